@@ -5,6 +5,7 @@
 //! - `sync_shim` makes its flush real.
 //! - Values longer than a quarter of a segment go into files that are never synced. Hence the segment size and the
 //!   limit of inline images.
+//! - Each open writes and syncs a segment of zeros, and a store keeps the size of segments that it was made with.
 //! - Damage makes it panic in open.
 //! - Its lock on the folder may outlive the store by a moment.
 //! - Disk is never given back, so a store far longer than its live values is copied (`place` has the steps).
@@ -23,8 +24,14 @@ use super::sync_shim;
 use super::{HeadChange, Heads};
 use crate::storage::StorageError;
 
-/// The largest size that sled takes.
-const SEGMENT_SIZE: usize = 16 << 20;
+/// The least size whose quarter holds sled's longest node, an inner one with 256 keys of 1 KiB. A start waits for so
+/// many zeros.
+const SEGMENT_SIZE: usize = 2 << 20;
+/// The size in stores of earlier releases.
+const FORMER_SEGMENT_SIZE: usize = 16 << 20;
+/// Such a store is copied with its next flush if it has at most so many bytes. A longer one would hold up checkpoints,
+/// and the zeros are little of its start.
+const FORMER_COPIED_BYTES: u64 = 256 << 20;
 /// sled's threads let go of its lock a moment after a store was dropped. The folder's own lock is ours by now, so there
 /// is no other host to wait for.
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
@@ -43,9 +50,23 @@ struct Extent {
     live: Option<u64>,
     /// The length on the disk from which a copy may be worth its time.
     copy_from: u64,
+    /// Whether the store is to be copied for the size of its segments.
+    is_outdated: bool,
 }
 
 impl Extent {
+    /// Whether a store of so many bytes on the disk is far longer than its live values.
+    fn is_sparse(&mut self, db: &sled::Db, bytes: u64) -> Result<bool, StorageError> {
+        if bytes <= self.copy_from {
+            return Ok(false);
+        }
+        let live = match self.live {
+            Some(live) => live,
+            None => *self.live.insert(live_bytes(db)?),
+        };
+        Ok(bytes > live.saturating_mul(SPREAD))
+    }
+
     /// Notes that `new` bytes took the place of `old` ones.
     fn replace(&mut self, old: usize, new: usize) {
         if let Some(live) = &mut self.live {
@@ -74,10 +95,16 @@ impl SledHeads {
     fn open_with_floor(dir: &Path, cache_bytes: u64, floor_bytes: u64) -> Result<SledHeads, StorageError> {
         let place = StorePlace::new(dir);
         place.settle()?;
-        let db = open_db(dir, cache_bytes)?;
+        let (db, is_former) = match open_db(dir, cache_bytes, SEGMENT_SIZE) {
+            Err(StorageError::Io(error)) if error.kind() == io::ErrorKind::Unsupported => {
+                (open_db(dir, cache_bytes, FORMER_SEGMENT_SIZE)?, true)
+            }
+            opened => (opened?, false),
+        };
         let extent = Extent {
             live: db.is_empty().then_some(0),
             copy_from: floor_bytes,
+            is_outdated: is_former && place.bytes() <= FORMER_COPIED_BYTES,
         };
         Ok(SledHeads {
             place,
@@ -97,16 +124,9 @@ impl SledHeads {
     /// Copies the live values into a new store when the old one takes too much of the disk: sled gives nothing back.
     /// Reads go on in the old one until the last is done.
     fn shrink(&self, extent: &mut Extent) -> Result<(), StorageError> {
-        let bytes = self.place.bytes();
-        if bytes <= extent.copy_from {
-            return Ok(());
-        }
-        let db = self.db();
-        let live = match extent.live {
-            Some(live) => live,
-            None => *extent.live.insert(live_bytes(&db)?),
-        };
-        if bytes <= live.saturating_mul(SPREAD) {
+        let (db, bytes) = (self.db(), self.place.bytes());
+        let is_outdated = std::mem::take(&mut extent.is_outdated);
+        if !is_outdated && !extent.is_sparse(&db, bytes)? {
             return Ok(());
         }
         extent.copy_from = bytes + bytes / 4;
@@ -121,7 +141,7 @@ impl SledHeads {
         // Many small values take more than a few long ones. Then there's nothing to gain until the store has grown a
         // lot.
         extent.copy_from = self.floor_bytes.max(2 * now);
-        if now >= bytes {
+        if now >= bytes && !is_outdated {
             drop(copied);
             return Ok(self.place.remove_unfinished()?);
         }
@@ -138,7 +158,7 @@ impl SledHeads {
     fn copy(&self, old: &sled::Db) -> Result<sled::Db, StorageError> {
         self.place.remove_unfinished()?;
         let dir = self.place.unfinished();
-        let new = open_db(&dir, self.cache_bytes)?;
+        let new = open_db(&dir, self.cache_bytes, SEGMENT_SIZE)?;
         for entry in old.iter() {
             let (key, value) = entry.map_err(failed)?;
             new.insert(key, value).map_err(failed)?;
@@ -157,10 +177,11 @@ fn live_bytes(db: &sled::Db) -> Result<u64, StorageError> {
     lens.sum::<Result<u64, _>>().map_err(failed)
 }
 
-fn open_db(dir: &Path, cache_bytes: u64) -> Result<sled::Db, StorageError> {
+/// Opens or makes a store. One with another size of segments is [`io::ErrorKind::Unsupported`].
+fn open_db(dir: &Path, cache_bytes: u64, segment_size: usize) -> Result<sled::Db, StorageError> {
     let config = sled::Config::new()
         .path(dir)
-        .segment_size(SEGMENT_SIZE)
+        .segment_size(segment_size)
         .cache_capacity(cache_bytes);
     // Storage needs no timer of sled's, which would also sync in the middle of a checkpoint.
     let config = config.flush_every_ms(None);
@@ -206,6 +227,7 @@ fn failed(error: sled::Error) -> StorageError {
     match error {
         sled::Error::Io(error) => StorageError::Io(error),
         sled::Error::Corruption { .. } => StorageError::Corrupt(format!("the snapshot store: {error}")),
+        sled::Error::Unsupported(_) => StorageError::Io(io::Error::new(io::ErrorKind::Unsupported, error)),
         other => StorageError::Io(io::Error::other(other)),
     }
 }
@@ -358,7 +380,7 @@ mod tests {
 
     /// A store with the name of its folder in it.
     fn make(dir: &Path) {
-        let db = open_db(dir, CACHE).unwrap();
+        let db = open_db(dir, CACHE, SEGMENT_SIZE).unwrap();
         let name = dir.file_name().unwrap().to_str().unwrap();
         db.insert("name", name).unwrap();
     }
@@ -402,6 +424,36 @@ mod tests {
                 "{folders:?}"
             );
             assert_eq!(fs::read_dir(above.path()).unwrap().count(), 1, "{folders:?}");
+        }
+    }
+
+    #[test]
+    fn a_store_of_an_earlier_release_is_read_and_copied_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().join("snapshots");
+        let former = open_db(&dir, CACHE, FORMER_SEGMENT_SIZE).unwrap();
+        former.insert("key", "value").unwrap();
+        drop(former);
+        for copies in [1, 0] {
+            let heads = SledHeads::open(&dir, CACHE).unwrap();
+            for _ in 0..2 {
+                assert_eq!(value(&heads, b"key"), Some(b"value".to_vec()));
+                heads.flush().unwrap();
+            }
+            assert_eq!(heads.copies(), copies);
+        }
+    }
+
+    #[test]
+    fn the_longest_keys_spill_into_no_file_that_is_never_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let heads = SledHeads::open(dir.path(), CACHE).unwrap();
+        // Neighbours differ at their ends only and others at their fronts, so that inner nodes can't shorten the keys.
+        for i in 0..4000_u16 {
+            let key = [&[(i / 100) as u8][..], &[b'k'; 1086], &i.to_be_bytes()].concat();
+            heads.put(key, vec![1]).unwrap();
+            let spilt = fs::read_dir(dir.path().join("blobs")).unwrap().count();
+            assert_eq!(spilt, 0, "after {i} keys");
         }
     }
 }
