@@ -205,6 +205,19 @@ impl RecordView<'_> {
     }
 }
 
+/// The length that a group of this use claims at the start of `bytes`. Nothing is checked.
+pub(super) fn claimed_len(segment: &SegmentHeader, bytes: &[u8]) -> Option<usize> {
+    let header = GroupHeader::decode(bytes).filter(|header| header.incarnation == segment.incarnation)?;
+    usize::try_from(header.body_len).ok()?.checked_add(GROUP_HEADER_LEN)
+}
+
+/// Whether anything at a multiple of 8 in `bytes` begins like a group of this use.
+pub(super) fn may_have_group(segment: &SegmentHeader, bytes: &[u8]) -> bool {
+    let incarnation = segment.incarnation.to_le_bytes();
+    let mut pairs = bytes.as_chunks::<8>().0.array_windows();
+    pairs.any(|[first, second]| *second == incarnation && first.starts_with(&GROUP_MAGIC))
+}
+
 /// Whether the start of a segment's body shows that this use never wrote there: zeros, or a group of an earlier use.
 pub(super) fn is_untouched(segment: &SegmentHeader, body: &[u8]) -> bool {
     match GroupHeader::decode(body) {

@@ -1,30 +1,35 @@
 //! Reads and checks segments ahead of the walk at a start.
 //!
 //! Hashing each record takes about as long as entering it into the index, so two threads share the work. This thread
-//! hashes ahead of the walk. A segment is read at once; its groups are handed on in stretches.
+//! hashes ahead of the walk. A segment is read and handed on in stretches that fit the processor's cache: fresh memory
+//! for a whole segment would cost more than reading it.
 //!
 //! **Not here:** whether groups follow one another (`replay`).
 
 use std::io;
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
 use granary_core::id::Lsn;
 
-use super::format::{BODY_START, GroupView, RECORD_HEADER_LEN, RecordView, SegmentHeader, is_untouched};
+use super::format::{
+    BODY_START, GROUP_HEADER_LEN, GroupView, RECORD_HEADER_LEN, RecordView, SegmentHeader, claimed_len, is_untouched,
+    may_have_group,
+};
 use crate::storage::files::File;
 
-/// Bytes from which on a stretch is handed on.
-const STRETCH: usize = 256 << 10;
-/// Stretches that may be ahead of the walk: less than a segment, so that two are in memory at most.
-pub(super) const AHEAD: usize = 16;
+/// Bytes that are read at once, unless a group is longer.
+pub(super) const STRETCH: usize = 256 << 10;
+/// Stretches that may be ahead of the walk.
+pub(super) const AHEAD: usize = 4;
 
 /// Some of a segment's groups.
 pub(super) struct Stretch {
     pub(super) groups: Vec<SoundGroup>,
     /// The end of the segment's groups, in its last stretch.
     pub(super) end: Option<End>,
-    bytes: Arc<Vec<u8>>,
+    /// Where `bytes` start in the segment's file.
+    start: usize,
+    bytes: Vec<u8>,
 }
 
 /// A group whose check and bodies are right.
@@ -56,7 +61,12 @@ pub(super) struct End {
 
 impl Stretch {
     pub(super) fn body(&self, record: &SoundRecord) -> &[u8] {
-        &self.bytes[record.offset + RECORD_HEADER_LEN..][..record.len]
+        &self.bytes[record.offset - self.start + RECORD_HEADER_LEN..][..record.len]
+    }
+
+    /// Where the segment's next stretch starts, unless this is the last.
+    fn next(&self) -> Option<usize> {
+        self.end.is_none().then_some(self.start + self.bytes.len())
     }
 }
 
@@ -66,60 +76,87 @@ pub(super) fn run<'a>(
     walk: &SyncSender<io::Result<Stretch>>,
 ) {
     for (header, file) in segments {
-        let bytes = match read(header, file) {
-            Ok(bytes) => bytes,
-            Err(error) => {
-                // Nobody listens if the walk has ended by itself.
-                walk.send(Err(error)).ok();
+        let mut next = Some(BODY_START as usize);
+        while let Some(at) = next {
+            let stretch = Scan { header, file }.stretch(at);
+            next = stretch.as_ref().ok().and_then(Stretch::next);
+            if walk.send(stretch).is_err() {
                 return;
             }
-        };
-        if !scan(header, &bytes, &mut |stretch| walk.send(Ok(stretch)).is_ok()) {
-            return;
         }
     }
 }
 
-fn read(header: &SegmentHeader, file: &dyn File) -> io::Result<Arc<Vec<u8>>> {
-    let mut bytes = vec![0; header.file_len as usize];
-    file.read_at(&mut bytes, 0)?;
-    Ok(Arc::new(bytes))
+/// A segment that is being read.
+struct Scan<'a> {
+    header: &'a SegmentHeader,
+    file: &'a dyn File,
 }
 
-/// Hands on a segment's groups; false when nobody listens.
-fn scan(header: &SegmentHeader, bytes: &Arc<Vec<u8>>, hand_on: &mut dyn FnMut(Stretch) -> bool) -> bool {
-    let stretch = |groups, end| Stretch {
-        groups,
-        end,
-        bytes: Arc::clone(bytes),
-    };
-    let start = BODY_START as usize;
-    let (mut at, mut groups, mut handed_on) = (start, Vec::new(), start);
-    while let Some((group, len)) = sound_group(header, bytes, at) {
-        groups.push(group);
-        at += len;
-        if at - handed_on >= STRETCH {
-            handed_on = at;
-            if !hand_on(stretch(std::mem::take(&mut groups), None)) {
-                return false;
+impl Scan<'_> {
+    /// The sound groups from `start` on, or the segment's end if there is none.
+    fn stretch(&self, start: usize) -> io::Result<Stretch> {
+        let mut bytes = self.read(start, STRETCH)?;
+        if let Some(len) = claimed_len(self.header, &bytes).filter(|len| *len > bytes.len()) {
+            bytes = self.read(start, len)?;
+        }
+        let (mut groups, mut used) = (Vec::new(), 0);
+        while let Some((group, len)) = sound_group(self.header, &bytes[used..], start + used) {
+            groups.push(group);
+            used += len;
+        }
+        let end = groups.is_empty().then(|| self.end(start, &bytes)).transpose()?;
+        bytes.truncate(used);
+        Ok(Stretch {
+            groups,
+            end,
+            start,
+            bytes,
+        })
+    }
+
+    /// The end at `at`, where `bytes` are instead of a sound group.
+    fn end(&self, at: usize, bytes: &[u8]) -> io::Result<End> {
+        let later = self.later_group(at)?;
+        // A first group blanked by a lost write looks untouched, too: the groups behind it tell.
+        let is_untouched = at == BODY_START as usize && later.is_none() && is_untouched(self.header, bytes);
+        Ok(End {
+            at,
+            later,
+            is_untouched,
+        })
+    }
+
+    /// Where behind `at` a group with a right check starts.
+    fn later_group(&self, at: usize) -> io::Result<Option<usize>> {
+        let file_len = self.header.file_len as usize;
+        let mut buffer = vec![0; STRETCH.min(file_len)];
+        // Pieces overlap, so that each header is whole in one of them.
+        for from in (at + 8..file_len).step_by(STRETCH - GROUP_HEADER_LEN) {
+            let piece = &mut buffer[..STRETCH.min(file_len - from)];
+            self.file.read_at(piece, from as u64)?;
+            if may_have_group(self.header, piece) {
+                // Rare: the segment is damaged, or a guest's memory looks like a log.
+                let rest = self.read(from, file_len)?;
+                let is_group = |at: &usize| GroupView::read(self.header, &rest[at - from..]).is_some();
+                return Ok((from..file_len).step_by(8).find(is_group));
             }
         }
+        Ok(None)
     }
-    let later = later_group(header, &bytes[at..]).map(|behind| at + behind);
-    let first = &bytes[start..bytes.len().min(2 * start)];
-    // A first group blanked by a lost write looks untouched, too: the groups behind it tell.
-    let is_untouched = at == start && later.is_none() && is_untouched(header, first);
-    let end = End {
-        at,
-        later,
-        is_untouched,
-    };
-    hand_on(stretch(groups, Some(end)))
+
+    /// Reads `len` bytes from `at` on, fewer at the file's end.
+    fn read(&self, at: usize, len: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; len.min((self.header.file_len as usize).saturating_sub(at))];
+        self.file.read_at(&mut bytes, at as u64)?;
+        Ok(bytes)
+    }
 }
 
-/// The group at a place, if its check and all bodies are right, and its length.
+/// The group at the start of `bytes`, which are at `at` in the file, and its length; `None` unless its check and all
+/// bodies are right.
 fn sound_group(header: &SegmentHeader, bytes: &[u8], at: usize) -> Option<(SoundGroup, usize)> {
-    let group = GroupView::read(header, &bytes[at..])?;
+    let group = GroupView::read(header, bytes)?;
     let sound = |record: RecordView<'_>| {
         Some(SoundRecord {
             offset: at + record.offset,
@@ -131,11 +168,4 @@ fn sound_group(header: &SegmentHeader, bytes: &[u8], at: usize) -> Option<(Sound
     let first_lsn = group.header.first_lsn;
     let sound = SoundGroup { at, first_lsn, records };
     Some((sound, group.len()))
-}
-
-/// Where behind the first of `bytes` a group with a right check starts.
-fn later_group(header: &SegmentHeader, bytes: &[u8]) -> Option<usize> {
-    (8..bytes.len())
-        .step_by(8)
-        .find(|&at| GroupView::read(header, &bytes[at..]).is_some())
 }

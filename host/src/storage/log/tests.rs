@@ -26,9 +26,13 @@ struct Opened {
 }
 
 fn try_open(files: &FaultyFiles) -> Result<Opened, StorageError> {
+    try_open_with(files, &config())
+}
+
+fn try_open_with(files: &FaultyFiles, config: &StorageConfig) -> Result<Opened, StorageError> {
     let mut found = Vec::new();
     let no_fatal = Arc::new(|reason: &str| panic!("{reason}"));
-    let log = CommitLog::open(Arc::new(files.clone()), &config(), no_fatal, &mut |replayed| {
+    let log = CommitLog::open(Arc::new(files.clone()), config, no_fatal, &mut |replayed| {
         found.push((replayed.position, replayed.body.to_vec()));
         Ok(())
     })?;
@@ -203,6 +207,36 @@ fn a_flipped_byte_before_the_last_group_is_corruption_and_says_where() {
         files.set_bytes(name, &good);
     }
     assert_eq!(open(&files).bodies(), bodies);
+}
+
+#[test]
+fn groups_are_found_wherever_a_read_of_the_segment_ends() {
+    let config = StorageConfig {
+        segment_bytes: 3 * scan::STRETCH as u32,
+        ..config()
+    };
+    // The second group begins before the end of the first read, across it, and behind it.
+    for first_len in (scan::STRETCH - 200..scan::STRETCH).step_by(8) {
+        let files = disk();
+        let log = try_open_with(&files, &config).unwrap();
+        let bodies = [body(first_len, 1), body(40, 2)];
+        let first = log.append_groups(&bodies)[0];
+        let name = log.file_of(&first);
+        drop(log);
+        assert!(
+            try_open_with(&files, &config).unwrap().bodies() == bodies,
+            "{first_len}"
+        );
+
+        let mut bytes = files.bytes(&name);
+        bytes[first.offset as usize + 100] ^= 1;
+        files.set_bytes(&name, &bytes);
+        let opened = try_open_with(&files, &config);
+        assert!(
+            matches!(opened, Err(StorageError::Corrupt(_))),
+            "{first_len}: the second proves the damage"
+        );
+    }
 }
 
 #[test]
