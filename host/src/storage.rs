@@ -239,6 +239,9 @@ pub trait Storage: Send + Sync {
     /// Waits until all commits are durable. False when the disk failed.
     fn settle(&self) -> bool;
 
+    /// Returns false only when [`Storage::load`] would find nothing. Never waits for the disk.
+    fn may_have(&self, grain: &GrainName) -> bool;
+
     /// The grain's state with all commits, durable or not. `None` when the grain has never committed. May read the
     /// disk.
     fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError>;

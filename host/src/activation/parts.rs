@@ -86,6 +86,9 @@ impl Parts {
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't
     /// charged for them before.
     pub(super) async fn stored_state(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
+        if !self.storage.may_have(grain) {
+            return Ok(None);
+        }
         let _one_of_few = self.restores.acquire().await;
         self.load(grain).await
     }

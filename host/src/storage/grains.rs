@@ -49,6 +49,11 @@ pub(crate) struct Assembled {
 }
 
 impl Sources<'_> {
+    /// Returns false only for a grain that is stored nowhere. The index is asked first, as in every read.
+    pub(crate) fn may_have(&self, grain: &GrainName) -> bool {
+        self.index.has(grain) || self.heads.may_have(&grain_key(Table::Grain, grain))
+    }
+
     /// A grain's state with all commits up to `upto`.
     pub(crate) fn assemble(&self, grain: &GrainName, upto: Lsn) -> Result<Assembled, StorageError> {
         self.assemble_of(&Records::default(), grain, upto)

@@ -15,6 +15,7 @@
 //!
 //! A type holds no zero byte, so a grain's key can't reach into another type's range.
 
+pub(super) mod filter;
 #[cfg(test)]
 pub(super) mod model;
 pub(super) mod place;
@@ -35,6 +36,10 @@ pub(crate) type HeadChange = (Vec<u8>, Option<Vec<u8>>);
 pub(crate) trait Heads: Send + Sync {
     /// A key's value.
     fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
+    /// Returns false only for a key without a value. Never waits for the disk.
+    fn may_have(&self, _key: &[u8]) -> bool {
+        true
+    }
     /// Sets a key's value, lasting after the next [`Heads::flush`].
     fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StorageError>;
     /// Makes all changes or, after a crash, none; lasting after the next [`Heads::flush`]. Dearer than single puts:

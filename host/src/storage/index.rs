@@ -165,6 +165,11 @@ impl Index {
         Ok(long && !std::mem::replace(&mut chain.reported, true))
     }
 
+    /// Whether a grain has commits since its image.
+    pub(crate) fn has(&self, grain: &GrainName) -> bool {
+        self.shard(grain).contains_key(grain)
+    }
+
     /// A grain's commits since its image, oldest first.
     pub(crate) fn entries(&self, grain: &GrainName) -> Vec<Entry> {
         self.shard(grain)

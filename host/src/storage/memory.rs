@@ -164,6 +164,10 @@ impl Storage for MemoryStorage {
         true
     }
 
+    fn may_have(&self, grain: &GrainName) -> bool {
+        self.shared.lock().grains.contains_key(grain)
+    }
+
     fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError> {
         Ok(self.shared.lock().grains.get(grain).cloned())
     }

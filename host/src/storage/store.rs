@@ -317,6 +317,10 @@ impl Storage for SledStorage {
         self.log.drain()
     }
 
+    fn may_have(&self, grain: &GrainName) -> bool {
+        self.sources().may_have(grain)
+    }
+
     fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError> {
         Ok(self.sources().assemble(grain, Lsn(u64::MAX))?.stored)
     }

@@ -19,6 +19,7 @@ use granary_core::id::HostId;
 
 use super::super::StorageError;
 use super::super::files::Files;
+use super::super::heads::filter::KeyFilter;
 use super::super::heads::{HeadChange, Heads};
 use super::copy::{self, Contents, Copy, Round};
 use super::reserve_file::ReserveFile;
@@ -34,6 +35,8 @@ pub(crate) struct CopiedHeads {
     files: Arc<dyn Files>,
     reserve_file: Arc<ReserveFile>,
     host: HostId,
+    /// Gets each key before the store does.
+    keys: Arc<KeyFilter>,
     state: Mutex<CopiedHeadsState>,
 }
 
@@ -47,7 +50,6 @@ struct CopiedHeadsState {
 }
 
 /// Store and copy, compared.
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Comparison {
     /// Keys that the store lacks or has with an older value.
     pub(crate) stale: u64,
@@ -57,6 +59,8 @@ pub(crate) struct Comparison {
     pub(crate) newest: Round,
     /// Bytes of keys and values in the store.
     bytes: u64,
+    /// The keys in the store.
+    keys: Arc<KeyFilter>,
 }
 
 impl Comparison {
@@ -90,6 +94,7 @@ impl CopiedHeads {
             files,
             reserve_file,
             host: contents.host,
+            keys: Arc::clone(&compared.keys),
             state: Mutex::new(CopiedHeadsState {
                 copy,
                 round: contents.ended + 1,
@@ -110,12 +115,14 @@ impl CopiedHeads {
         // Values in the copy have to be on the disk in the store.
         inner.flush()?;
         let round = newest.max(1);
-        let (copy, limit) = write_copy(&*inner, &*files, host, round)?;
+        let keys = Arc::new(KeyFilter::new());
+        let (copy, limit) = write_copy(&*inner, &*files, host, round, |key| keys.insert(key))?;
         Ok(CopiedHeads {
             inner,
             files,
             reserve_file,
             host,
+            keys,
             state: Mutex::new(CopiedHeadsState {
                 copy,
                 round: round + 1,
@@ -130,11 +137,19 @@ impl CopiedHeads {
     }
 }
 
-/// Writes the next copy from the whole store. Also returns the length from which another is due.
-fn write_copy(inner: &dyn Heads, files: &dyn Files, host: HostId, round: Round) -> Result<(Copy, u64), StorageError> {
+/// Writes the next copy from the whole store, and shows `visit` each key. Also returns
+/// the length from which another is due.
+fn write_copy(
+    inner: &dyn Heads,
+    files: &dyn Files,
+    host: HostId,
+    round: Round,
+    visit: impl Fn(&[u8]),
+) -> Result<(Copy, u64), StorageError> {
     let mut copy = Copy::create(files, copy::next_number(files)?, host)?;
     let mut failed: io::Result<()> = Ok(());
     inner.scan(Bound::Unbounded, &mut |key, value| {
+        visit(key);
         failed = copy.note(round, &(key.to_vec(), Some(value.to_vec())));
         failed.is_ok()
     })?;
@@ -167,8 +182,15 @@ pub(crate) fn compare(inner: &dyn Heads, files: &dyn Files) -> Result<(Contents,
             (false, Some(_)) => {}
         }
     })?;
-    let mut compared = Comparison::default();
+    let mut compared = Comparison {
+        stale: 0,
+        risen: 0,
+        newest: 0,
+        bytes: 0,
+        keys: Arc::new(KeyFilter::new()),
+    };
     inner.scan(Bound::Unbounded, &mut |key, value| {
+        compared.keys.insert(key);
         compared.bytes += (key.len() + value.len()) as u64;
         let expected = live.remove(&short(key));
         let round = round_of(value).unwrap_or(0);
@@ -240,7 +262,12 @@ impl Heads for CopiedHeads {
         }))
     }
 
+    fn may_have(&self, key: &[u8]) -> bool {
+        self.keys.may_have(key)
+    }
+
     fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StorageError> {
+        self.keys.insert(&key);
         let mut state = self.lock();
         let round = state.start(&self.reserve_file);
         let (key, value) = with_round((key, Some(value)), round);
@@ -254,6 +281,7 @@ impl Heads for CopiedHeads {
         let round = state.start(&self.reserve_file);
         let changes: Vec<_> = changes.into_iter().map(|change| with_round(change, round)).collect();
         for change in &changes {
+            self.keys.insert(&change.0);
             state.copy.note(round, change)?;
         }
         if changes.iter().any(|(_, value)| value.is_none()) {
@@ -274,7 +302,7 @@ impl Heads for CopiedHeads {
         state.changed = false;
         state.round += 1;
         if state.copy.bytes() > state.limit {
-            (state.copy, state.limit) = write_copy(&*self.inner, &*self.files, self.host, round)?;
+            (state.copy, state.limit) = write_copy(&*self.inner, &*self.files, self.host, round, |_| ())?;
         }
         Ok(())
     }

@@ -258,6 +258,7 @@ fn check_grain(storage: &SledStorage, which: usize, history: &[Step]) -> Result<
         let forgotten = history.iter().rposition(|step| step.deleted);
         return Ok(Extent::Forgotten(forgotten.map_or(0, |at| at + 1)));
     };
+    assert!(storage.may_have(&name(which)), "a stored grain is taken for a new one");
     let at = history.iter().rposition(|step| step.head == stored.head);
     let at = at.ok_or_else(|| format!("{} has a head that it never had: {:?}", name(which), stored.head))?;
     let step = &history[at];

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use granary_core::commit::{CommitChange, Head};
 use granary_core::id::{GrainType, Revision, Seq};
 
-use super::suite::{append, commit, grain, small_config, write};
+use super::suite::{append, commit, each, grain, small_config, write};
 use crate::storage::files::faulty::{Faults, FaultyFiles, Power};
 use crate::storage::heads::model::ModelHeads;
 use crate::storage::*;
@@ -205,4 +205,24 @@ fn a_deleted_grain_counts_on_until_it_is_forgotten_and_longer_while_the_log_has_
         (gone, true),
         "the log still counts on it"
     );
+}
+
+#[test]
+fn a_stored_grain_is_never_taken_for_a_new_one() {
+    each(|bench| {
+        // Enough for checkpoints meanwhile; deletions go into the snapshot store by batches.
+        let names: Vec<_> = (0..600).map(|i| grain(&format!("grain-{i}"))).collect();
+        for (i, name) in names.iter().enumerate() {
+            let (head, _) = append(bench.storage(), &write(name, None, 0, 1));
+            if i % 2 == 0 {
+                append(bench.storage(), &commit(name, Some(&head), CommitChange::Delete));
+            }
+        }
+        assert!(bench.storage().settle());
+        for _ in 0..2 {
+            assert!(names.iter().all(|name| bench.storage().may_have(name)));
+            assert!(!bench.storage().may_have(&grain("new")));
+            bench.reopen();
+        }
+    });
 }
