@@ -180,6 +180,8 @@ impl Chain {
             }
             Input::Received { from, message } => self.receive(now, from, message, out),
             Input::Persisted(ticket) => self.persisted(ticket, out),
+            // Other machines' deadlines come with every commit, and a look at what is due goes through all slots.
+            Input::Wake if self.due.is_some_and(|due| now < due) => return,
             Input::Wake => {}
         }
         loop {
