@@ -110,7 +110,7 @@ impl Calls {
     async fn ask_grain(&self, envelope: Envelope) -> Reply {
         let alone = self.stays_alone().await;
         if let Some(cluster) = self.parts().cluster() {
-            return self.forward(cluster, &envelope, None, ForwardState::default()).await;
+            return Box::pin(self.forward(cluster, &envelope, None, ForwardState::default())).await;
         }
         let pending = self.deliver(envelope, Caller::Outside);
         drop(alone);

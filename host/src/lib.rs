@@ -39,4 +39,5 @@ pub mod storage;
 pub mod telemetry;
 #[doc(hidden)]
 pub mod threads;
+mod timeout;
 pub mod wasm;

@@ -415,8 +415,9 @@ impl Driver {
             };
             match job {
                 None => return,
-                Some(Job::Load) => self.load().await,
-                Some(Job::Upgrade) => self.upgrade().await,
+                // Boxed: nearly every turn has a task of its own, which would have room for these.
+                Some(Job::Load) => Box::pin(self.load()).await,
+                Some(Job::Upgrade) => Box::pin(self.upgrade()).await,
                 Some(Job::Run(request)) => self.turn(request).await,
             }
             if Background::is_here() {

@@ -17,6 +17,7 @@ use granary_core::routing::{ForwardState, RouteError};
 use super::Calls;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
 use crate::cluster::{CallError, Handle, Route, decode};
+use crate::timeout;
 
 /// The first pause before a request goes out again; each further one is twice as long.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -72,7 +73,7 @@ impl Calls {
     ) -> Tried {
         let id = envelope.grain.id();
         let ended = self.migrations.ended(id);
-        if tokio::time::timeout(self.time_left(envelope.deadline), ended)
+        if timeout::lazy(|| self.time_left(envelope.deadline), ended)
             .await
             .is_err()
         {
@@ -84,7 +85,7 @@ impl Calls {
         } else {
             let (policy, from) = (self.placement(&envelope.grain.kind), sender.map(|(host, _)| host));
             let route = cluster.route(id, policy, from, forward_state);
-            match tokio::time::timeout(self.time_left(envelope.deadline), route).await {
+            match timeout::lazy(|| self.time_left(envelope.deadline), route).await {
                 Ok(way) => way,
                 Err(_) => return Tried::Done(Reply::refused(CallFailure::deadline(Committed::No))),
             }
@@ -120,7 +121,7 @@ impl Calls {
     /// Brings a request to its grain here, or begins an activation for it.
     pub(crate) async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Tried {
         let find = self.parts().modules.find(&envelope.grain.kind);
-        match tokio::time::timeout(self.time_left(envelope.deadline), find).await {
+        match timeout::lazy(|| self.time_left(envelope.deadline), find).await {
             Ok(Ok(_)) => {}
             Ok(Err(failure)) => return Tried::Done(Reply::refused(failure)),
             Err(_) => return Tried::Done(Reply::refused(CallFailure::deadline(Committed::No))),
@@ -210,7 +211,7 @@ impl Calls {
         let _passed = within_a_turn.map(|call| self.remote_calls.pass_on(call, callee, (to, number)));
         let answer = match envelope.caller {
             Some(caller) => {
-                self.watch_for_deadlock(cluster, (caller, callee), &envelope.grain, (to, number), answer)
+                Box::pin(self.watch_for_deadlock(cluster, (caller, callee), &envelope.grain, (to, number), answer))
                     .await
             }
             None => answer.await,

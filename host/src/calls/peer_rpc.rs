@@ -22,7 +22,7 @@ impl Calls {
             }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
-                Some(encode(&self.probe_deadlock(cluster, origin, at, hops).await))
+                Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await))
             }
             GrainRequest::Cancel(number) => {
                 self.cancel(cluster, from, number).await;

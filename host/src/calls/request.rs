@@ -101,7 +101,7 @@ impl Calls {
                 timeout: call.timeout,
                 restores: &self.parts().restores,
             };
-            return self.read_stale(&revisions, read).await;
+            return Box::pin(self.read_stale(&revisions, read)).await;
         }
         let once = call.idempotency.map(|key| {
             let fingerprint = revisions.current().contract.fingerprint(&target.method, &call.args);

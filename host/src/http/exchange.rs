@@ -188,10 +188,27 @@ where
                 api.call_times.count(admitted.answered(), has_failed);
                 called
             }
-            path::Target::Grain(grain) => grains::one(api, &caller, parts, grain).await,
-            path::Target::Type(kind) => grains::list(api, &caller, parts, kind).await,
+            // All but calls are boxed: a request's future has room for its largest branch, and is copied whole.
+            path::Target::Grain(grain) => Box::pin(grains::one(api, &caller, parts, grain)).await,
+            path::Target::Type(kind) => Box::pin(grains::list(api, &caller, parts, kind)).await,
         };
     }
+    Box::pin(routed(api, rest, caller, parts, body)).await
+}
+
+/// Has axum's routes answer a request that isn't about grains, if its caller has the right.
+async fn routed<H, B>(
+    api: &Api<H>,
+    rest: &axum::Router,
+    caller: Caller,
+    parts: &Parts,
+    body: &mut Option<B>,
+) -> Result<Response, HttpError>
+where
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<axum::BoxError>,
+{
+    let path = parts.uri.path();
     let need = Need::of(&parts.method, path);
     need.act().map_or(Ok(()), |act| caller.may(act))?;
     let trail = match need.is_audited() {

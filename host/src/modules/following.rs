@@ -97,10 +97,12 @@ impl Modules {
             Ok(_) => Duration::MAX,
             Err(_) => ASK_AGAIN,
         };
-        let mut followed = self.shared.ask(again, |_| false).await;
-        if followed.is_ok() {
-            followed = self.shared.follow(kind).await;
-        }
+        // Boxed: every call's future would have room for it otherwise, and is copied several times.
+        let followed = Box::pin(async {
+            self.shared.ask(again, |_| false).await?;
+            self.shared.follow(kind).await
+        });
+        let followed = followed.await;
         // Without anything newer the old revisions are served. No grain is upgraded to them, and nothing is written
         // without the others.
         self.revisions(kind)

@@ -33,7 +33,7 @@ pub(super) async fn translate(
     if *revision == running.revision {
         return Ok(request);
     }
-    let meant = grain.parts.modules.numbered(&grain.revisions, *revision).await?;
+    let meant = Box::pin(grain.parts.modules.numbered(&grain.revisions, *revision)).await?;
     let wanted = (&**method, *read, &args[..]);
     *args = between(&meant, running, wanted)
         .map_err(|(code, what)| CallFailure::before(code, format!("{what}; {}", why_here(grain, running))))?;

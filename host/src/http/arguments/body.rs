@@ -7,11 +7,12 @@ use axum::http::HeaderMap;
 use granary_core::api::Code;
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::http::error::HttpError;
 use crate::http::headers::expects_continue;
 use crate::http::memory::{Memory, SMALL, Share};
+use crate::timeout;
 
 /// Slower clients than this, in bytes a second, run out of time, sending or reading.
 pub(in crate::http) const SLOWEST: usize = 32 << 10;
@@ -103,7 +104,7 @@ where
 /// The next piece of content; trailers are passed over.
 async fn piece<B: Body<Data = Bytes> + Unpin>(body: &mut B, deadline: Instant) -> Result<Option<Bytes>, HttpError> {
     loop {
-        match timeout_at(deadline, body.frame()).await {
+        match timeout::lazy(|| deadline - Instant::now(), body.frame()).await {
             Err(_) => {
                 return Err(HttpError::new(
                     Code::SlowClient,

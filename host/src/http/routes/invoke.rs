@@ -19,6 +19,7 @@ use crate::http::arguments::{body, query};
 use crate::http::backend::{Backend, Deployed};
 use crate::http::error::HttpError;
 use crate::http::{Response, arguments, full, headers};
+use crate::timeout;
 
 /// Calls a method of a grain, which was taken on.
 pub(in crate::http) async fn call<H, B>(
@@ -36,7 +37,7 @@ where
     // A caller that may not even read isn't told which methods there are.
     caller.may(Act::Read(&grain.kind))?;
     let timeout = headers::timeout(&parts.headers, &api.config)?;
-    let found = tokio::time::timeout(timeout, deployed(&api.backend, &grain.kind)).await;
+    let found = timeout::lazy(|| timeout, deployed(&api.backend, &grain.kind)).await;
     let deployment = found.map_err(|_| CallFailure::deadline(Committed::No))??;
     let described = method_of(&deployment, method, caller)?;
     let by_query = by_query(&parts.method, described)?;
