@@ -25,6 +25,9 @@ const GAP: usize = 4;
 /// Bytes that are compared at once.
 const LINE: usize = 64;
 
+/// Bytes of a small turn's patch: room for them is made at once, not by doubling from eight.
+const USUAL: usize = 192;
+
 /// The page that a patch is laid over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Over {
@@ -113,20 +116,20 @@ impl Patches {
     }
 
     fn push(&mut self, index: u32, over: Over, before: &Page, after: &Page) -> bool {
-        let start = self.bytes.len();
+        let mut next = next_difference(before, after, 0);
+        if next.is_none() && over == Over::Previous {
+            return false;
+        }
+        self.bytes.reserve(USUAL);
         put_varint(&mut self.bytes, index);
         self.bytes.push(over as u8);
-        let (mut at, mut written) = (0, 0);
-        while let Some(from) = next_difference(before, after, at) {
+        let mut written = 0;
+        while let Some(from) = next {
             let to = run_end(before, after, from);
             put_varint(&mut self.bytes, (from - written) as u32);
             put_varint(&mut self.bytes, (to - from) as u32);
             self.bytes.extend_from_slice(&after[from..to]);
-            (at, written) = (to, to);
-        }
-        if written == 0 && over == Over::Previous {
-            self.bytes.truncate(start);
-            return false;
+            (next, written) = (next_difference(before, after, to), to);
         }
         self.bytes.extend_from_slice(&[0, 0]);
         true
@@ -287,16 +290,22 @@ impl Overlay {
         }
     }
 
-    fn is_known(&self, i: usize) -> bool {
-        self.known[i / 64] & (1 << (i % 64)) != 0
+    /// The first byte at or after `at` that is known, or the first that isn't.
+    fn next(&self, at: usize, is_known: bool) -> Option<usize> {
+        let mut words = self.known.iter().enumerate().skip(at / 64);
+        words.find_map(|(nth, known)| {
+            let wanted = if is_known { *known } else { !*known };
+            let wanted = wanted & u64::MAX << at.saturating_sub(nth * 64);
+            (wanted != 0).then(|| nth * 64 + wanted.trailing_zeros() as usize)
+        })
     }
 
     fn write(&self, index: u32, out: &mut Vec<u8>) {
         put_varint(out, index);
         out.push(self.over as u8);
         let (mut at, mut written) = (0, 0);
-        while let Some(from) = (at..PAGE_SIZE).find(|&i| self.is_known(i)) {
-            let to = (from..PAGE_SIZE).find(|&i| !self.is_known(i)).unwrap_or(PAGE_SIZE);
+        while let Some(from) = self.next(at, true) {
+            let to = self.next(from, false).unwrap_or(PAGE_SIZE);
             put_varint(out, (from - written) as u32);
             put_varint(out, (to - from) as u32);
             out.extend_from_slice(&self.page[from..to]);

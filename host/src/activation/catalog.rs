@@ -38,12 +38,11 @@ impl Catalog {
     /// Hands a request to its grain's activation, which is made when there is none, and returns the activation.
     pub(crate) fn deliver(
         self: &Arc<Self>,
-        grain: &GrainName,
+        (grain, id): (&GrainName, GrainId),
         revisions: &Arc<TypeRevisions>,
         request: Request,
         waiter: Waiter,
     ) -> Arc<Driver> {
-        let id = grain.id();
         let mut envelope = (request, waiter);
         loop {
             let driver = self.driver(id, grain, revisions);

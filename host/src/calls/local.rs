@@ -45,7 +45,7 @@ impl Calls {
             tokio::spawn(run_stateless(parts.clone(), revisions, (grain, id), request, waiter));
             None
         } else {
-            Some(self.catalog.deliver(&grain, &revisions, request, waiter))
+            Some(self.catalog.deliver((&grain, id), &revisions, request, waiter))
         };
         Ok(Pending {
             driver,

@@ -155,7 +155,7 @@ impl Calls {
             grain,
             work,
             once,
-            chain: Arc::new([]),
+            chain: Arc::default(),
             deadline: self.parts().clock.time().plus_nanos(timeout.as_nanos() as u64),
             caller: None,
             max_age: Duration::ZERO,

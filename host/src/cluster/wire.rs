@@ -17,10 +17,13 @@ use serde::de::DeserializeOwned;
 pub(super) use self::older::{from_peer, to_peer};
 pub use self::version::WireVersion;
 
+/// Bytes that hold most messages: room for them is made at once, not by doubling from eight.
+const SHORT: usize = 512;
+
 /// Encodes a value in postcard's form.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     // Encoding fails only for lack of memory.
-    postcard::to_allocvec(value).map_or_else(|_| Bytes::new(), Bytes::from)
+    postcard::to_extend(value, Vec::with_capacity(SHORT)).map_or_else(|_| Bytes::new(), Bytes::from)
 }
 
 /// Decodes a value that takes all of the bytes.
@@ -45,8 +48,7 @@ pub(crate) enum Topic {
 
 /// Encodes a question on a topic.
 pub(crate) fn question<T: Serialize>(topic: Topic, value: &T) -> Bytes {
-    // Encoding fails only for lack of memory.
-    postcard::to_extend(value, vec![topic as u8]).map_or_else(|_| Bytes::new(), Bytes::from)
+    encode(&(topic as u8, value))
 }
 
 /// Splits a question into its topic and the rest; `None` when there's no such topic.

@@ -166,9 +166,14 @@ pub(super) fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
 
 /// Adds the last commit, the revision and the durability that a grain's reply names.
 pub(super) fn stamp(headers: &mut HeaderMap, reply: &Reply) {
-    headers.insert(SEQ, HeaderValue::from(reply.seq.0));
-    headers.insert(REVISION, HeaderValue::from(reply.revision.0));
+    headers.insert(SEQ, number(reply.seq.0));
+    headers.insert(REVISION, number(reply.revision.0.into()));
     headers.insert(DURABILITY, HeaderValue::from_static(reply.durability.as_str()));
+}
+
+/// A number as a header, in one allocation: the library's own way takes two.
+fn number(number: u64) -> HeaderValue {
+    HeaderValue::from_str(itoa::Buffer::new().format(number)).expect("digits are a header value")
 }
 
 /// A request's id as a header.

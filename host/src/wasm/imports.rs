@@ -3,6 +3,7 @@
 //! The host's side of a turn is a [`TurnHost`], made anew for each turn; nothing that a guest asks for outlives its
 //! turn. **Not here:** who answers a call, and what a log record becomes.
 
+mod arguments;
 mod calls;
 mod last_words;
 mod log;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
+pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
@@ -97,8 +99,7 @@ pub(super) struct Turn {
     pub(super) kind: TurnKind,
     /// Number of calls that the turn has made.
     calls: usize,
-    /// Buffers that the guest has to allocate before its function begins, last one first.
-    arguments: Vec<Vec<u8>>,
+    arguments: Arguments,
     /// The reply of a call, while it's being put into the memory.
     reply: Option<Reply>,
     /// The result of the turn's function, once it has returned.
@@ -125,9 +126,7 @@ pub(super) enum TurnKind {
 }
 
 impl Turn {
-    /// `arguments` in the order of the function's parameters.
-    pub(super) fn new(host: Arc<dyn TurnHost>, kind: TurnKind, mut arguments: Vec<Vec<u8>>) -> Turn {
-        arguments.reverse();
+    pub(super) fn new(host: Arc<dyn TurnHost>, kind: TurnKind, arguments: Arguments) -> Turn {
         Turn {
             host,
             gate: None,
@@ -281,10 +280,13 @@ fn put_buffer(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result
     let (memory, state) = memory_and_state(caller)?;
     let turn = state.turn()?;
     let len = memory.len();
-    if let Some(bytes) = turn.arguments.pop() {
+    let fill = |bytes: &[u8]| {
         let range = place(len, ptr, bytes.len(), 1, "what cabi_realloc returned").map_err(raise)?;
-        memory[range].copy_from_slice(&bytes);
-        return Ok(());
+        memory[range].copy_from_slice(bytes);
+        Ok(())
+    };
+    if let Some(filled) = turn.arguments.pop(fill) {
+        return filled;
     }
     match &mut turn.reply {
         Some(reply) => reply.put(memory, ptr).map_err(raise),

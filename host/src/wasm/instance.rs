@@ -18,7 +18,7 @@ use wasmtime::{Extern, Global, Memory, Store, TypedFunc, V128, Val, WasmParams};
 
 use super::engine::Engine;
 use super::failure::{Circumstances, Fault, StartError, TurnFailure, UsedUp};
-use super::imports::{GuestState, Turn, TurnHost, TurnKind};
+use super::imports::{Arguments, GuestState, Turn, TurnHost, TurnKind};
 use super::module::{Entry, Module};
 use super::slab::{KeptMemory, Slot};
 use super::stacks::Stacks;
@@ -151,7 +151,7 @@ impl Instance {
         self.construct(&host).await?;
         let arguments = [key.as_bytes(), request_id.as_bytes(), method.as_bytes(), args];
         let lengths = arguments.map(|bytes| bytes.len() as u32);
-        let turn = Turn::new(host, TurnKind::Value, arguments.map(<[u8]>::to_vec).into());
+        let turn = Turn::new(host, TurnKind::Value, Arguments::new(&arguments));
         let call = self.call.clone();
         self.enter(turn, &call, (lengths[0], lengths[1], lengths[2], lengths[3]))
             .await
@@ -173,7 +173,7 @@ impl Instance {
     async fn save_by(&mut self, host: Arc<dyn TurnHost>, entry: Entry) -> Result<Answer, TurnFailure> {
         self.construct(&host).await?;
         let save = self.entry(entry)?;
-        self.enter(Turn::new(host, TurnKind::State, Vec::new()), &save, ())
+        self.enter(Turn::new(host, TurnKind::State, Arguments::default()), &save, ())
             .await
     }
 
@@ -187,9 +187,8 @@ impl Instance {
         state: Vec<u8>,
     ) -> Result<Result<(), Fault>, TurnFailure> {
         self.construct(&host).await?;
-        // A state may be long: only the guest gets a copy.
-        let arguments: Vec<Vec<u8>> = vec![key.into(), request_id.into(), state];
-        let lengths = [0, 1, 2].map(|place: usize| arguments[place].len() as u32);
+        let lengths = [key.len(), request_id.len(), state.len()].map(|len| len as u32);
+        let arguments = Arguments::ending_with(&[key.as_bytes(), request_id.as_bytes()], state);
         let load = self.entry(Entry::Load)?;
         let turn = Turn::new(host, TurnKind::Empty, arguments);
         let answer = self
@@ -209,7 +208,7 @@ impl Instance {
         let arguments = [key.as_bytes(), request_id.as_bytes()];
         let lengths = arguments.map(|bytes| bytes.len() as u32);
         let check = self.entry(Entry::Check)?;
-        let turn = Turn::new(host, TurnKind::Empty, arguments.map(<[u8]>::to_vec).into());
+        let turn = Turn::new(host, TurnKind::Empty, Arguments::new(&arguments));
         let answer = self.enter(turn, &check, (lengths[0], lengths[1])).await?;
         Ok(answer.map(drop))
     }
@@ -219,7 +218,7 @@ impl Instance {
         self.construct(&host).await?;
         let describe = self.entry(Entry::Describe)?;
         let answer = self
-            .enter(Turn::new(host, TurnKind::Describe, Vec::new()), &describe, ())
+            .enter(Turn::new(host, TurnKind::Describe, Arguments::default()), &describe, ())
             .await?;
         answer.map_err(|_| TurnFailure::Abi("describe has no fault".to_owned()))
     }
@@ -319,7 +318,7 @@ impl Instance {
             let construct = self.entry(Entry::Construct)?;
             let _ = self
                 .enter(
-                    Turn::new(Arc::clone(host), TurnKind::Construct, Vec::new()),
+                    Turn::new(Arc::clone(host), TurnKind::Construct, Arguments::default()),
                     &construct,
                     (),
                 )

@@ -20,6 +20,10 @@ impl Mailbox {
 
     pub(super) fn push(&mut self, request: Request) {
         self.bytes += request.cost();
+        if self.requests.capacity() == 0 {
+            // Most grains never have two, and every grain in memory keeps the room.
+            self.requests.reserve_exact(1);
+        }
         self.requests.push_back(request);
     }
 

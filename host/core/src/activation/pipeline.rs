@@ -30,6 +30,10 @@ impl Pipeline {
         let reply = pending.answer.as_ref().map(|(_, reply)| &reply.result);
         pending.bytes += reply.and_then(|result| result.as_ref().ok()).map_or(0, Vec::len);
         self.bytes += pending.bytes;
+        if self.turns.capacity() == 0 {
+            // Most grains never have two, and every grain in memory keeps the room.
+            self.turns.reserve_exact(1);
+        }
         self.turns.push_back(pending);
     }
 

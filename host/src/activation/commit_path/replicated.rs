@@ -21,6 +21,8 @@ use crate::storage::{Appended, Stored};
 /// How long replicas have to promise. Waiting longer than the lease of a holder that has just died is of no use:
 /// callers wait.
 const PROMISE_PATIENCE: Duration = Duration::from_secs(4);
+/// Bytes that hold the commit of a small turn.
+const SMALL_COMMIT: usize = 256;
 
 /// The state of an activation's replicas, as far as the activation knows it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -141,7 +143,7 @@ impl Replicas {
 
     /// Has a commit accepted by a quorum. The commit's place is its number.
     pub(super) fn propose(&self, commit: &Commit) -> Appended {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(SMALL_COMMIT);
         commit.encode(&mut bytes);
         let appended = Appended {
             lsn: Lsn(commit.seq.0),

@@ -1,0 +1,70 @@
+//! The arguments of a turn on their way into the guest's memory, all in one allocation.
+
+/// The most buffers that an entry function takes: key, request id, method, arguments.
+const MOST: usize = 4;
+
+/// Buffers that the guest has to allocate before its function begins: a stack with the first one on top.
+#[derive(Debug, Default)]
+pub(in crate::wasm) struct Arguments {
+    bytes: Vec<u8>,
+    starts: [usize; MOST],
+    count: usize,
+}
+
+impl Arguments {
+    /// Copies buffers, given in the order of the function's parameters.
+    pub(in crate::wasm) fn new(buffers: &[&[u8]]) -> Arguments {
+        Arguments::default().behind(buffers)
+    }
+
+    /// Like [`Arguments::new`] with one more buffer, which may be long and so isn't copied.
+    pub(in crate::wasm) fn ending_with(buffers: &[&[u8]], last: Vec<u8>) -> Arguments {
+        let last = Arguments {
+            bytes: last,
+            starts: [0; MOST],
+            count: 1,
+        };
+        last.behind(buffers)
+    }
+
+    /// Removes the next buffer and returns what `take` makes of it.
+    pub(super) fn pop<T>(&mut self, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.count = self.count.checked_sub(1)?;
+        let start = self.starts[self.count];
+        let taken = take(&self.bytes[start..]);
+        match self.count {
+            // A turn may run for long.
+            0 => self.bytes = Vec::new(),
+            _ => self.bytes.truncate(start),
+        }
+        Some(taken)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    fn behind(mut self, buffers: &[&[u8]]) -> Arguments {
+        self.bytes
+            .reserve_exact(buffers.iter().map(|buffer| buffer.len()).sum());
+        for buffer in buffers.iter().rev() {
+            self.starts[self.count] = self.bytes.len();
+            self.count += 1;
+            self.bytes.extend_from_slice(buffer);
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffers_come_in_their_order_and_empty_ones_too() {
+        let mut arguments = Arguments::ending_with(&[b"key", b""], b"state".to_vec());
+        let all: Vec<_> = std::iter::from_fn(|| arguments.pop(<[u8]>::to_vec)).collect();
+        assert_eq!(all, [&b"key"[..], b"", b"state"]);
+        assert!(arguments.is_empty());
+    }
+}
