@@ -95,6 +95,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("storage", &["clock", "threads"]),
     ("telemetry", &[]),
     ("threads", &["outlet"]),
+    ("timeout", &[]),
     ("wasm", &["child", "clock", "snapshot", "threads"]),
 ];
 
