@@ -10,6 +10,7 @@
 mod backlog;
 mod call_router;
 mod catalog;
+pub(crate) mod cohort;
 mod commit_path;
 mod driver;
 mod figures;

@@ -31,7 +31,7 @@ use super::jobs::upgrade::{UpgradeOutcome, upgrade};
 use super::release::AwaitsDurable;
 use super::resident_instance::ResidentInstance;
 use super::turn_history::{Asked, TurnRecord};
-use super::{Catalog, Parts, Waiter, work_meter};
+use super::{Catalog, Parts, Waiter, cohort, work_meter};
 use crate::cluster::{ActivationEvent, ActivationListener};
 use crate::modules::{TypeRevisions, UpgradeFailure};
 use crate::threads::{Background, until_wanted};
@@ -406,6 +406,7 @@ impl Driver {
 
     /// Does jobs until there are none.
     async fn work(self: Arc<Self>) {
+        cohort::join().await;
         loop {
             let job = {
                 let mut state = self.lock();

@@ -8,7 +8,7 @@ use granary_core::id::{CallRoot, GrainName, RequestId, SpanId};
 use granary_core::message::{Envelope, Once, Reply, Work};
 
 use super::Calls;
-use crate::activation::CopyRead;
+use crate::activation::{CopyRead, cohort};
 
 /// A call from outside, checked as far as HTTP can check it.
 #[derive(Clone, Debug)]
@@ -117,8 +117,12 @@ impl Calls {
             span: call.span,
             ..self.envelope(call.id, call.grain, target.work(call.args), once, call.timeout)
         };
-        let reply = self.serve(envelope);
-        of_a_repeat(may_be_a_repeat, reply.await)
+        let reply = self.serve(envelope).await;
+        if self.parts().backlog.waiting().0 > 0 {
+            // Other calls' turns run first, then all replies are written.
+            cohort::join().await;
+        }
+        of_a_repeat(may_be_a_repeat, reply)
     }
 
     /// Deletes a grain, through its mailbox.
