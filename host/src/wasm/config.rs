@@ -24,7 +24,8 @@ pub struct WasmConfig {
     pub turn_cpu: Duration,
     /// CPU time of `describe` at upload.
     pub describe_cpu: Duration,
-    /// The interrupt tick: how long a guest runs before its neighbours on the thread get a chance.
+    /// The interrupt tick: how long a guest runs before its neighbours on the thread get a chance. The first two of a
+    /// long turn may take four times as long.
     pub tick: Duration,
     /// The longest result of a turn in bytes, and the longest arguments of a call. Stops a guest from filling the
     /// host's memory.

@@ -5,7 +5,8 @@
 //! CPU time is read from the thread's clock, so waiting and a busy machine don't count. A turn that ends within its
 //! first tick costs no system call.
 //!
-//! When no turn has run for a second the thread sleeps until one does.
+//! Each tick takes a processor from calls. So ticks are four times rarer while all turns are short, and stop when no turn
+//! has run for a second.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -23,7 +24,11 @@ use super::imports::GuestState;
 use crate::threads;
 
 /// Sleeps after this many ticks without a turn.
-const IDLE_TICKS: u64 = 1_000;
+const IDLE_TICKS: u64 = 250;
+/// How many times rarer ticks are while all turns are short.
+const RELAXED: u32 = 4;
+/// So many ticks come at the full rate after a turn has met its second one.
+const ALERT_TICKS: u64 = 200;
 
 /// The thread that raises the tick, and the state that it shares with turns.
 #[derive(Debug)]
@@ -38,6 +43,8 @@ struct Shared {
     ticks: AtomicU64,
     /// The tick at which a turn was last seen running.
     recent: AtomicU64,
+    /// The tick up to which ticks come at the full rate.
+    alert_until: AtomicU64,
     asleep: AtomicBool,
     stop: AtomicBool,
 }
@@ -64,7 +71,7 @@ impl Ticker {
         let (engine, theirs) = (engine.clone(), Arc::clone(&shared));
         let join = threads::start("interrupt-tick", move || {
             while !theirs.stop.load(Ordering::Relaxed) {
-                std::thread::park_timeout(period);
+                std::thread::park_timeout(theirs.pause(period));
                 let tick = theirs.ticks.fetch_add(1, Ordering::SeqCst) + 1;
                 engine.increment_epoch();
                 if tick.saturating_sub(theirs.recent.load(Ordering::SeqCst)) > IDLE_TICKS {
@@ -134,6 +141,12 @@ impl Drop for Ticker {
 }
 
 impl Shared {
+    /// The time to the next tick.
+    fn pause(&self, period: Duration) -> Duration {
+        let is_alert = self.ticks.load(Ordering::Relaxed) < self.alert_until.load(Ordering::Relaxed);
+        if is_alert { period } else { period * RELAXED }
+    }
+
     /// Sleeps until a turn runs. A turn writes `recent` before it reads `asleep`, the thread writes `asleep` before it
     /// reads `recent`: one of them sees the other.
     fn sleep(&self, tick: u64) {
@@ -163,6 +176,10 @@ pub(super) fn on_tick(mut store: StoreContextMut<'_, GuestState>, ticks: &Ticks)
         Some(start) => now.saturating_sub(start),
         None => state.config.tick,
     };
+    // Any turn may meet one tick.
+    if slice.cpu.is_some() && state.cpu >= state.config.tick * 3 / 2 {
+        ticks.0.alert_until.store(tick + ALERT_TICKS, Ordering::Relaxed);
+    }
     slice.interrupted = true;
     slice.cpu = Some(now);
     slice.tick = tick;
