@@ -202,7 +202,10 @@ fn document(failure: &CallFailure, status: StatusCode, id: RequestId) -> Vec<u8>
         retryable: is_retryable(failure),
         error,
     };
-    serde_json::to_vec(&problem).expect("texts, numbers and checked JSON have a JSON form")
+    // Room for a usual document at once: an overloaded host writes little else.
+    let mut text = Vec::with_capacity(512);
+    serde_json::to_writer(&mut text, &problem).expect("texts, numbers and checked JSON have a JSON form");
+    text
 }
 
 fn title(code: Code) -> &'static str {

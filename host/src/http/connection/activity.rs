@@ -200,6 +200,9 @@ impl<S: Stream> TrackedStream<S> {
     }
 }
 
+/// A reply of at most so many bytes is sent in one piece: the kernel's way for several costs more than the copy.
+const JOINED: usize = 1024;
+
 /// A header that every reply of ours has.
 const REQUEST_ID: &[u8] = b"granary-request-id";
 
@@ -243,7 +246,11 @@ impl<S: Stream> AsyncWrite for TrackedStream<S> {
         {
             return Poll::Ready(Ok(only.len()));
         }
-        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        let stream = Pin::new(&mut self.stream);
+        let polled = match bufs {
+            [head, body] if head.len() + body.len() <= JOINED => stream.poll_write(cx, &[&**head, &**body].concat()),
+            _ => stream.poll_write_vectored(cx, bufs),
+        };
         self.activity.wrote(&polled);
         polled
     }
