@@ -86,7 +86,10 @@ impl Release {
 impl DurableSink for Release {
     fn durable(&self, upto: Lsn) {
         self.durable.fetch_max(upto.0, Ordering::AcqRel);
-        self.bell.notify_one();
+        // An activation that registers after this look sees the new place, and rings by itself.
+        if self.waiting() > 0 {
+            self.bell.notify_one();
+        }
     }
 
     fn in_flight(&self) -> usize {
