@@ -7,7 +7,8 @@
 //! skip them by their numbers.
 //!
 //! Rounds start when the log is a third full or holds commits of very many grains, and at close. A grain with so many
-//! commits that its activation would be slow starts one, too. Rounds never touch activations or memories.
+//! commits that its activation would be slow starts one, too. So does a pause in commits while many grains are in the
+//! log: the next callers, or the next start, would pay for them. Rounds never touch activations or memories.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,6 +33,11 @@ use super::{Before, StorageError};
 
 /// The pause after a round that found the disk full.
 const RETRY: Duration = Duration::from_secs(1);
+/// A log without commits for so long is idle.
+const IDLE: Duration = Duration::from_secs(1);
+/// An idle log is freed while it holds more than this part of the grains that it may.
+const IDLE_SHARE: u64 = 8;
+
 const UNPOISONED: &str = "no thread panics while it holds the checkpointer's lock";
 
 /// Writes checkpoints. One thread runs it.
@@ -144,8 +150,13 @@ impl Checkpointer {
     pub(crate) fn run(&self) {
         loop {
             let mut wanted = self.wanted.lock().expect(UNPOISONED);
-            while !wanted.stop && !wanted.log && wanted.grains.is_empty() {
-                wanted = self.changed.wait(wanted).expect(UNPOISONED);
+            let mut is_idle_work = false;
+            while !wanted.stop && !wanted.log && wanted.grains.is_empty() && !is_idle_work {
+                let (before, waited) = (self.log.durable(), self.changed.wait_timeout(wanted, IDLE));
+                let (guard, wait) = waited.expect(UNPOISONED);
+                let is_idle = wait.timed_out() && self.log.durable() == before;
+                is_idle_work = is_idle && self.index.grains() > self.free_from_grains / IDLE_SHARE;
+                wanted = guard;
             }
             if wanted.stop {
                 return;
@@ -154,7 +165,7 @@ impl Checkpointer {
             wanted.log = false;
             drop(wanted);
             self.is_asked.store(false, Ordering::Relaxed);
-            let segments = self.segments_to_free();
+            let segments = self.segments_to_free(is_idle_work);
             if !self.round_or_die(&segments, grains) {
                 return;
             }
@@ -177,11 +188,11 @@ impl Checkpointer {
         self.round_or_die(&segments, Vec::new());
     }
 
-    /// The oldest segments that bring the log's bytes below their limit. For the limit on grains only the oldest
-    /// segment: the next look counts again.
-    fn segments_to_free(&self) -> Vec<Incarnation> {
+    /// The oldest segments that bring the log's bytes below their limit. For the limit on grains, and in an idle log,
+    /// only the oldest segment: the next look counts again.
+    fn segments_to_free(&self, is_idle_work: bool) -> Vec<Incarnation> {
         let mut bytes = self.log.live_bytes();
-        let is_over = self.is_over(bytes);
+        let is_over = is_idle_work || self.is_over(bytes);
         if is_over && self.log.sealed().is_empty() {
             self.log.seal();
         }

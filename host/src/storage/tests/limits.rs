@@ -226,3 +226,16 @@ fn a_stored_grain_is_never_taken_for_a_new_one() {
         }
     });
 }
+
+#[test]
+fn an_idle_log_with_many_grains_is_checkpointed() {
+    let storage = Disk::new().open_with(StorageConfig {
+        log_grains: 80,
+        ..small_config()
+    });
+    // Far below every limit.
+    for i in 0..20 {
+        append(&storage, &write(&grain(&format!("grain-{i}")), None, 0, 1));
+    }
+    until("the log keeps them", || storage.stats().dirty_grains <= 10);
+}
