@@ -1,15 +1,15 @@
 //! The index of commits that are in the log only.
 //!
 //! Every append passes through here, so the map is cut into shards by a hash of the grain's name. A shard's lock is
-//! held for one look-up and one push, and two grains seldom share one. Within a shard grains are ordered by name, as a
-//! listing merges them with the ordered snapshot store.
+//! held for one look-up and one push, and two grains seldom share one. Within a shard grains are found by hash. Their
+//! names are also kept in order, as a listing merges them with the ordered snapshot store.
 //!
 //! Each log segment has a list of the grains whose *oldest* indexed commit is in it: a checkpoint writes them before it
 //! frees the segment. A grain may stay on an earlier list, too, and is then written once more than needed.
 //!
 //! **Not here:** bodies of commits: the log has them.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,9 +75,37 @@ impl Chain {
     }
 }
 
+/// Some grains' chains. A look-up in a tree would follow pointers to dozens of names, for each commit.
+#[derive(Default)]
+struct Shard {
+    chains: HashMap<GrainName, Chain>,
+    names: BTreeSet<GrainName>,
+}
+
+impl Shard {
+    fn insert(&mut self, grain: &GrainName, chain: Chain) -> &mut Chain {
+        self.names.insert(grain.clone());
+        self.chains.entry(grain.clone()).or_insert(chain)
+    }
+
+    fn remove(&mut self, grain: &GrainName) {
+        self.names.remove(grain);
+        self.chains.remove(grain);
+        if self.chains.len() < self.chains.capacity() / 4 {
+            self.chains.shrink_to_fit();
+        }
+    }
+
+    /// The grains from `from` on, in order.
+    fn range(&self, from: Bound<&GrainName>) -> impl Iterator<Item = (&GrainName, &Chain)> {
+        let names = self.names.range((from, Bound::Unbounded));
+        names.map(|name| (name, &self.chains[name]))
+    }
+}
+
 /// The commits that are in the log only, by grain.
 pub(crate) struct Index {
-    shards: Vec<Mutex<BTreeMap<GrainName, Chain>>>,
+    shards: Vec<Mutex<Shard>>,
     hasher: RandomState,
     /// Grains by the segment of their oldest entry. Locked inside of a shard's lock, never the other way round.
     oldest: Mutex<BTreeMap<Incarnation, Vec<GrainName>>>,
@@ -109,14 +137,14 @@ impl Index {
         }
     }
 
-    fn shard(&self, grain: &GrainName) -> MutexGuard<'_, BTreeMap<GrainName, Chain>> {
+    fn shard(&self, grain: &GrainName) -> MutexGuard<'_, Shard> {
         let hash = self.hasher.hash_one(grain);
         self.shards[hash as usize % SHARDS].lock().expect(UNPOISONED)
     }
 
     /// Checks that a commit may come next: it follows the grain's last one, or stands by itself.
     pub(crate) fn check(&self, grain: &GrainName, seq: Seq, prev_hash: [u8; 16], whole: bool) -> Result<(), String> {
-        match self.shard(grain).get(grain) {
+        match self.shard(grain).chains.get(grain) {
             Some(chain) if !whole => chain.check(grain, seq, prev_hash),
             _ => Ok(()),
         }
@@ -135,7 +163,7 @@ impl Index {
     /// the last one.
     pub(crate) fn push(&self, grain: &GrainName, entry: Entry, link: CommitLink) -> Result<bool, String> {
         let mut shard = self.shard(grain);
-        let chain = match shard.get_mut(grain) {
+        let chain = match shard.chains.get_mut(grain) {
             Some(chain) => {
                 if entry.whole {
                     // The grain may stay on an earlier segment's list, too: then it's written once more than needed.
@@ -151,12 +179,15 @@ impl Index {
             None => {
                 self.grains.fetch_add(1, Ordering::Relaxed);
                 self.enlist(grain, entry.position.incarnation);
-                shard.entry(grain.clone()).or_insert(Chain {
-                    entries: Vec::new(),
-                    last: link.head,
-                    bytes: 0,
-                    reported: false,
-                })
+                shard.insert(
+                    grain,
+                    Chain {
+                        entries: Vec::new(),
+                        last: link.head,
+                        bytes: 0,
+                        reported: false,
+                    },
+                )
             }
         };
         chain.entries.push(entry);
@@ -167,12 +198,13 @@ impl Index {
 
     /// Whether a grain has commits since its image.
     pub(crate) fn has(&self, grain: &GrainName) -> bool {
-        self.shard(grain).contains_key(grain)
+        self.shard(grain).chains.contains_key(grain)
     }
 
     /// A grain's commits since its image, oldest first.
     pub(crate) fn entries(&self, grain: &GrainName) -> Vec<Entry> {
         self.shard(grain)
+            .chains
             .get(grain)
             .map_or(Vec::new(), |chain| chain.entries.clone())
     }
@@ -181,7 +213,7 @@ impl Index {
     /// that the snapshot store doesn't matter.
     pub(crate) fn head(&self, grain: &GrainName) -> Option<(StoredHead, bool)> {
         let shard = self.shard(grain);
-        let chain = shard.get(grain)?;
+        let chain = shard.chains.get(grain)?;
         let head = StoredHead {
             head: chain.last.clone(),
             deleted: chain.entries.last().is_some_and(|entry| entry.deletes),
@@ -194,7 +226,7 @@ impl Index {
     pub(crate) fn names(&self) -> Vec<GrainName> {
         let shards = self.shards.iter();
         shards
-            .flat_map(|shard| shard.lock().expect(UNPOISONED).keys().cloned().collect::<Vec<_>>())
+            .flat_map(|shard| shard.lock().expect(UNPOISONED).names.clone())
             .collect()
     }
 
@@ -205,7 +237,9 @@ impl Index {
         let first = GrainName::new(kind.clone(), first);
         for shard in &self.shards {
             let shard = shard.lock().expect(UNPOISONED);
-            let grains = shard.range(&first..).take_while(|(grain, _)| grain.kind == *kind);
+            let grains = shard
+                .range(Bound::Included(&first))
+                .take_while(|(grain, _)| grain.kind == *kind);
             modules.extend(grains.map(|(_, chain)| chain.last.module));
         }
         modules
@@ -215,7 +249,9 @@ impl Index {
     /// another history may have used the same ones.
     pub(crate) fn drop_upto(&self, grain: &GrainName, upto: Lsn) {
         let mut shard = self.shard(grain);
-        let Some(chain) = shard.get_mut(grain) else { return };
+        let Some(chain) = shard.chains.get_mut(grain) else {
+            return;
+        };
         chain.entries.retain(|entry| entry.position.lsn > upto);
         chain.bytes = chain.entries.iter().map(|entry| u64::from(entry.position.len)).sum();
         chain.reported = false;
@@ -262,7 +298,7 @@ impl Index {
         let from = from.map(|key| GrainName::new(kind.clone(), key.clone()));
         for shard in &self.shards {
             let shard = shard.lock().expect(UNPOISONED);
-            let grains = shard.range((from.clone(), Bound::Unbounded));
+            let grains = shard.range(from.as_ref());
             let grains = grains.take_while(|(grain, _)| grain.kind == *kind && grain.key.as_str().starts_with(prefix));
             let before = found.len();
             found.extend(grains.take(share).map(|(grain, chain)| Found {
