@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
 macro_rules! metrics {
     ($($(#[doc = $doc:literal])* $field:ident: $type:ident = $name:literal;)*) => {
@@ -183,6 +183,21 @@ impl Metrics {
             .register(Box::new(watch))
             .expect("each part is watched once");
     }
+
+    /// Like [`Metrics::watch`] for several parts of one kind: gauges, with each part's number as the value of `label`.
+    pub(crate) fn watch_each<T: 'static>(&self, label: &str, figures: &[Figure<T>], look: fn() -> Vec<(usize, T)>) {
+        let gauges = figures.iter().map(|(name, help, read)| {
+            let gauges = IntGaugeVec::new(Opts::new(*name, *help), &[label]);
+            (gauges.expect("a metric's name is valid"), *read)
+        });
+        let watch = WatchEach {
+            look,
+            gauges: gauges.collect(),
+        };
+        self.registry
+            .register(Box::new(watch))
+            .expect("each part is watched once");
+    }
 }
 
 /// A figure of a part's counts: its name, its help text, and the function that reads its value.
@@ -248,6 +263,26 @@ impl<T> Collector for Watch<T> {
             shown.collector().collect()
         };
         self.shown.iter().flat_map(show).collect()
+    }
+}
+
+struct WatchEach<T> {
+    look: fn() -> Vec<(usize, T)>,
+    gauges: Vec<(IntGaugeVec, Look<T>)>,
+}
+
+impl<T> Collector for WatchEach<T> {
+    fn desc(&self) -> Vec<&Desc> {
+        self.gauges.iter().flat_map(|(gauges, _)| gauges.desc()).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        for (number, counts) in (self.look)() {
+            for (gauges, read) in &self.gauges {
+                Shown::Gauge(gauges.with_label_values(&[number.to_string()])).set(read(&counts));
+            }
+        }
+        self.gauges.iter().flat_map(|(gauges, _)| gauges.collect()).collect()
     }
 }
 

@@ -45,6 +45,19 @@ const HEAP: [Figure<Heap>; 2] = [
     ),
 ];
 
+const ARENAS: [Figure<Heap>; 2] = [
+    (
+        "granary_arena_used_bytes",
+        "Bytes of an arena of the heap that are in use.",
+        |arena| arena.used,
+    ),
+    (
+        "granary_arena_kept_bytes",
+        "Bytes of an arena of the heap that are free and not given back yet.",
+        |arena| arena.kept,
+    ),
+];
+
 /// Figures of the backlog: requests and bytes.
 const BACKLOG: [Figure<(u64, u64)>; 2] = [
     (
@@ -112,6 +125,7 @@ impl Catalog {
         let (budget, backlog) = (parts.budget.clone(), parts.backlog.clone());
         parts.metrics.watch(&MEMORY, move || budget.view());
         parts.metrics.watch(&HEAP, Heap::now);
+        parts.metrics.watch_each("arena", &ARENAS, Heap::by_arena);
         parts.metrics.watch(&BACKLOG, move || backlog.waiting());
         let (engine, slab, tracking) = (
             parts.engine.clone(),

@@ -1,11 +1,11 @@
 //! The host's allocator. Its free memory is given back when the budget needs it, and counted for metrics.
 //!
-//! A call makes some forty small allocations, and what one thread allocates another one often frees: jemalloc is faster
+//! A call makes some thirty small allocations, and what one thread allocates another one often frees: jemalloc is faster
 //! at that than glibc. What is freed stays with the allocator for ten seconds, in case it's wanted again. A budget that
 //! is short of memory doesn't wait for that.
 #![allow(unsafe_code, reason = "the allocator is told and asked by pointers")]
 
-use std::ffi::CStr;
+use std::ffi::{CStr, CString};
 use std::ptr::{from_mut, null_mut};
 
 use tikv_jemalloc_sys::mallctl;
@@ -14,7 +14,10 @@ use tikv_jemallocator::Jemalloc;
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 
-/// Bytes of the heap.
+/// Arenas that are shown. The allocator makes up to four for each processor, and one for huge allocations.
+const ARENAS_MOST: usize = 257;
+
+/// Bytes of the heap, or of one of its arenas.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Heap {
     /// Bytes that are allocated.
@@ -27,7 +30,22 @@ impl Heap {
     /// Counts anew, under the locks of all arenas.
     pub(crate) fn now() -> Heap {
         count();
-        let [used, resident] = [c"stats.allocated", c"stats.resident"].map(read);
+        let [used, resident] = [c"stats.allocated", c"stats.resident"].map(|name| read(name).unwrap_or(0));
+        Heap::of(used, resident)
+    }
+
+    /// Counts each arena anew, and returns those in use with their numbers. A thread allocates in one arena.
+    pub(crate) fn by_arena() -> Vec<(usize, Heap)> {
+        count();
+        let arena = |number: usize| {
+            let read = |figure| read(&CString::new(format!("stats.arenas.{number}.{figure}")).ok()?);
+            let used = read("small.allocated")? + read("large.allocated")?;
+            Some((number, Heap::of(used, read("resident")?)))
+        };
+        (0..ARENAS_MOST).filter_map(arena).collect()
+    }
+
+    fn of(used: u64, resident: u64) -> Heap {
         Heap {
             used,
             kept: resident.saturating_sub(used),
@@ -44,13 +62,13 @@ pub(super) fn trim() -> bool {
     failed == 0
 }
 
-/// Reads one of the allocator's figures that is a `size_t`; 0 if there is no such figure.
-fn read(name: &CStr) -> u64 {
+/// Reads one of the allocator's figures that is a `size_t`; `None` if there is no such figure.
+fn read(name: &CStr) -> Option<u64> {
     let (mut figure, mut len) = (0_usize, size_of::<usize>());
     // SAFETY: the name ends in a zero, and the figure and its length are written where they have room. A figure of
     // another length isn't written at all.
-    unsafe { mallctl(name.as_ptr(), from_mut(&mut figure).cast(), &raw mut len, null_mut(), 0) };
-    figure as u64
+    let failed = unsafe { mallctl(name.as_ptr(), from_mut(&mut figure).cast(), &raw mut len, null_mut(), 0) };
+    (failed == 0).then_some(figure as u64)
 }
 
 /// Begins an epoch: the figures are counted anew.
@@ -80,6 +98,7 @@ mod tests {
         assert!(trim());
         let block = std::hint::black_box(vec![0_u8; 1 << 30]);
         assert!(Heap::now().used > 1 << 30, "a new epoch has new figures");
+        assert!(Heap::by_arena().iter().any(|(_, arena)| arena.used >= 1 << 30));
         drop(block);
     }
 }
