@@ -15,7 +15,7 @@ use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
 use granary_core::membership::Life;
 use quinn::crypto::rustls::{HandshakeData, NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
-use quinn::{ClientConfig, Connection, IdleTimeout, ServerConfig, TransportConfig, VarInt};
+use quinn::{AckFrequencyConfig, ClientConfig, Connection, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
@@ -34,6 +34,11 @@ pub(super) const JOIN: &[u8] = b"granary-join/3";
 const IDLE: Duration = Duration::from_secs(3);
 /// Time between signs of life on a quiet connection.
 const KEEP_ALIVE: Duration = Duration::from_millis(800);
+/// Packets that a peer takes before it acknowledges them, fewer than a first congestion window. Frames go one way on a
+/// connection, so each acknowledgement is a datagram of its own.
+const UNACKNOWLEDGED_MOST: u32 = 8;
+/// How long a peer waits for so many: what a round trip costs while losses keep the congestion window below that.
+const ACK_DELAY: Duration = Duration::from_millis(10);
 /// How many questions a peer may ask at once.
 const QUESTIONS_MOST: u32 = 1024;
 /// How many streams of frames a peer may have.
@@ -132,8 +137,12 @@ fn unusable(_: rustls::Error) -> AuthorityError {
 
 /// Settings among hosts that know each other.
 fn for_peers() -> TransportConfig {
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MOST))
+        .max_ack_delay(Some(ACK_DELAY));
     let mut transport = TransportConfig::default();
     transport
+        .ack_frequency_config(Some(acks))
         .max_idle_timeout(IdleTimeout::try_from(IDLE).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
         .initial_rtt(Duration::from_millis(30))
