@@ -33,10 +33,11 @@ use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
 use self::protocols::{Output as Said, Protocols};
 use self::soundness::is_sound;
-use crate::id::GrainId;
+use crate::id::{GrainId, HostId};
 use crate::message::Token;
 use crate::replication::messages::{CommitHash, GrainState};
 use crate::replication::proposer;
+use crate::routing::ForwardState;
 use crate::slot::Slot;
 use crate::time::Time;
 
@@ -110,6 +111,11 @@ impl Cluster {
             }
         }
         self.run(now, files, out);
+    }
+
+    /// Returns where a new request goes if routing's cache alone decides that; otherwise give [`Input::Route`].
+    pub fn forward_cached(&mut self, now: Time, grain: GrainId) -> Option<(HostId, ForwardState)> {
+        self.protocols.forward_cached(now, grain)
     }
 
     /// When [`Input::Wake`] is due.

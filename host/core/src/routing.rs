@@ -223,6 +223,26 @@ impl Routing {
         }
     }
 
+    /// Returns where a new request goes if the cache alone decides that, as [`Input::Request`] would. A driver may so
+    /// spare the request its way through a queue. With `None` nothing has happened.
+    pub fn forward_cached(&mut self, now: Time, grain: GrainId) -> Option<(HostId, ForwardState)> {
+        let is_valid = |until: &Time| *until > now;
+        let knows_better = self.waiting.contains_key(&grain)
+            || self.directory.own(grain).is_some()
+            || self.activating.get(&grain).is_some_and(|(_, until)| is_valid(until))
+            || self.handed.get(&grain).is_some_and(|(_, until)| is_valid(until));
+        if knows_better {
+            return None;
+        }
+        let ballot = self.cache.find(now, grain)?;
+        self.counts.forwarded += 1;
+        let forward_state = ForwardState {
+            hops: 1,
+            ..ForwardState::default()
+        };
+        Some((ballot.host, forward_state))
+    }
+
     /// When `Input::Directory(Wake)` is due.
     pub fn deadline(&self) -> Option<Time> {
         self.directory.deadline()

@@ -203,6 +203,11 @@ impl Protocols {
         }
     }
 
+    /// See [`Routing::forward_cached`].
+    pub(super) fn forward_cached(&mut self, now: Time, grain: GrainId) -> Option<(HostId, routing::ForwardState)> {
+        self.routing.forward_cached(now, grain)
+    }
+
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
         let machines = [

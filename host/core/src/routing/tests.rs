@@ -68,6 +68,19 @@ enum End {
     Refused(RouteError),
 }
 
+/// Where a new request would go by the cache alone. Every test holds that against where it does go.
+fn cached(routing: &Routing, now: Time, input: &Input) -> Option<Output> {
+    let Input::Request(request) = input else { return None };
+    let is_new = request.from.is_none() && request.forward_state == ForwardState::default();
+    let (to, forward_state) = is_new.then(|| routing.clone().forward_cached(now, request.grain))??;
+    let token = request.token;
+    Some(Output::Forward {
+        token,
+        to,
+        forward_state,
+    })
+}
+
 struct World {
     now: Time,
     rng: Rng,
@@ -118,7 +131,13 @@ impl World {
                 continue;
             }
             let mut out = Vec::new();
-            self.hosts.get_mut(&at).unwrap().handle(self.now, input, &mut out);
+            let routing = self.hosts.get_mut(&at).unwrap();
+            let cached = cached(routing, self.now, &input);
+            routing.handle(self.now, input, &mut out);
+            assert!(
+                cached.is_none_or(|cached| out == [cached]),
+                "the cache alone says otherwise than {out:?}"
+            );
             for output in out {
                 self.output(at, output, &mut queue);
             }
@@ -516,4 +535,32 @@ fn too_many_that_wait_are_refused_and_those_nobody_can_answer_too() {
         )
     });
     assert_eq!((refused.count(), routing.waiting()), (2, 0));
+}
+
+#[test]
+fn the_cache_alone_forwards_until_it_is_known_to_be_wrong() {
+    let on = |number| Ballot {
+        counter: 1,
+        host: host(number),
+        incarnation: 1,
+    };
+    let (grain, ballot) = (grain(1), on(2));
+    let news = [
+        Input::Directory(directory::Input::Seen(seen(
+            2,
+            Some(MemberStatus::Alive),
+            MemberStatus::Down,
+        ))),
+        Input::Directory(directory::Input::Activated { grain, ballot: on(1) }),
+        Input::Handed { grain, to: on(3) },
+    ];
+    for news in news {
+        let mut world = World::new(3);
+        let to = |world: &mut World| Some(world.hosts.get_mut(&1)?.forward_cached(world.now, grain)?.0);
+        assert_eq!(to(&mut world), None);
+        world.input(1, Input::Learned { grain, ballot });
+        assert_eq!(to(&mut world), Some(host(2)));
+        world.input(1, news.clone());
+        assert_eq!(to(&mut world), None, "{news:?}");
+    }
 }
