@@ -227,6 +227,16 @@ pub trait Storage: Send + Sync {
     /// When the commit doesn't follow the grain's last one, before anything is written: the host has lost its way.
     fn append(&self, commit: &Commit) -> Appended;
 
+    /// [`Storage::append`] for a commit whose stored form, and that form's [`Commit::hash`], are at hand.
+    fn append_encoded(&self, commit: &Commit, _encoded: &[u8], _hash: [u8; 16]) -> Appended {
+        self.append(commit)
+    }
+
+    /// Runs `appends` once, so that their commits share a sync. They must not wait for durability.
+    fn batch(&self, appends: &mut dyn FnMut()) {
+        appends();
+    }
+
     /// Sets the sink that hears of durability. Called once, before the first append.
     fn set_sink(&self, sink: Arc<dyn DurableSink>);
 

@@ -122,6 +122,8 @@ struct LogState {
     /// A buffer of a written group, for the next one.
     buffer: Vec<u8>,
     writer_waits: WriterWaits,
+    /// Batches of appends that are under way.
+    batches: usize,
     stopping: bool,
     /// The disk failed: nothing becomes durable any more.
     dead: bool,
@@ -167,6 +169,7 @@ impl CommitLog {
                 writing: None,
                 buffer: Vec::new(),
                 writer_waits: WriterWaits::Not,
+                batches: 0,
                 stopping: false,
                 dead: false,
             }),
@@ -213,23 +216,11 @@ impl CommitLog {
         let group = state.groups.back_mut().expect("make_room leaves an open group");
         let segment = Arc::clone(&group.segment);
         let offset = group.push(&header, body);
-        let size = group.size();
         segment.set_used(u64::from(offset) + need as u64);
         let hold = segment.hold();
         self.shared.pending_bytes.fetch_add(need, Ordering::Relaxed);
         self.shared.live_bytes.fetch_add(need as u64, Ordering::Relaxed);
-        let wake = match state.writer_waits {
-            WriterWaits::Not => false,
-            WriterWaits::ForRecords => true,
-            WriterWaits::ForCompany => rolled || size.is_enough(self.shared.in_flight()),
-        };
-        if wake {
-            state.writer_waits = WriterWaits::Not;
-        }
-        drop(state);
-        if wake {
-            self.shared.work.notify_one();
-        }
+        self.shared.wake_writer(state);
         let position = Position {
             lsn,
             incarnation: segment.incarnation(),
@@ -237,6 +228,15 @@ impl CommitLog {
             len,
         };
         Placed { position, rolled, hold }
+    }
+
+    /// Runs `appends` and wakes the writer after them. Woken by the first, it would sync that one alone.
+    pub(crate) fn batch(&self, appends: &mut dyn FnMut()) {
+        self.shared.lock().batches += 1;
+        appends();
+        let mut state = self.shared.lock();
+        state.batches -= 1;
+        self.shared.wake_writer(state);
     }
 
     /// The place up to which all is durable.
@@ -352,6 +352,24 @@ impl Shared {
     /// Calls that are worked on: some of their commits may be on their way to the log.
     fn in_flight(&self) -> usize {
         self.sink.get().map_or(0, |sink| sink.in_flight())
+    }
+
+    /// Releases the lock, and wakes the writer if it has what it waits for.
+    fn wake_writer(&self, mut state: MutexGuard<'_, LogState>) {
+        let Some(group) = state.groups.front() else { return };
+        let is_due = match state.writer_waits {
+            WriterWaits::Not => false,
+            // A group with another behind it gets no more records.
+            _ if state.groups.len() > 1 => true,
+            _ if state.batches > 0 => false,
+            WriterWaits::ForRecords => true,
+            WriterWaits::ForCompany => group.size().is_enough(self.in_flight()),
+        };
+        if is_due {
+            state.writer_waits = WriterWaits::Not;
+            drop(state);
+            self.work.notify_one();
+        }
     }
 
     /// Ends the process, or in tests marks the log as dead.

@@ -36,7 +36,7 @@ use super::fatal::{Fatal, end_process};
 use super::files::{Files, RealFiles};
 use super::folder::identity;
 use super::folder::identity::{Identity, lock_folder};
-use super::folder::modules::ModuleFiles;
+use super::folder::modules::{ModuleFiles, read_module};
 use super::folder::revisions::Revisions;
 use super::folder::space::Room;
 use super::grains::Sources;
@@ -90,12 +90,26 @@ pub struct SledStorage {
 impl SledStorage {
     /// Opens the data folder, or makes it, and replays the log.
     pub fn open(dir: &Path, config: StorageConfig) -> Result<Arc<SledStorage>, StorageError> {
+        SledStorage::open_showing_modules(dir, config, &mut |_, _| ())
+    }
+
+    /// [`SledStorage::open`], which shows `visit` the types' current modules on another thread while the log is read.
+    pub(crate) fn open_showing_modules(
+        dir: &Path,
+        config: StorageConfig,
+        visit: VisitModule<'_>,
+    ) -> Result<Arc<SledStorage>, StorageError> {
         opening::enter(dir)?;
         let lock = lock_folder(dir)?;
         let files = Arc::new(RealFiles::new(dir, config.sabotage));
         let reserve_file = Arc::new(ReserveFile::new(files.clone(), config.ballast_bytes));
         reserve_file.relieve();
-        let open_heads = |identity| opening::open_heads(dir, identity, &files, &reserve_file, &config);
+        let open_heads = |identity| {
+            let heads = opening::open_heads(dir, identity, &files, &reserve_file, &config)?;
+            // What can't be read is reported when it's needed.
+            let _ = show_modules(dir, heads.clone(), visit);
+            Ok(heads)
+        };
         let mut storage = SledStorage::assemble(files.clone(), open_heads, config.clone(), end_process())?;
         reserve_file.load();
         storage._lock = Some(lock);
@@ -232,9 +246,39 @@ impl SledStorage {
         }
         Ok(used)
     }
+}
 
-    fn append_encoded(&self, commit: &Commit, encoded: &[u8]) -> Appended {
-        let hash = Commit::hash(encoded);
+impl Storage for SledStorage {
+    fn host(&self) -> HostId {
+        self.identity.host
+    }
+
+    fn incarnation(&self) -> u32 {
+        self.identity.incarnation
+    }
+
+    fn admit(&self) -> Result<(), StorageError> {
+        if self.log.pending_bytes() > self.config.pending_limit_bytes
+            || self.log.live_bytes() > self.config.log_limit_bytes
+        {
+            return Err(StorageError::Overloaded);
+        }
+        self.room.check()
+    }
+
+    fn append(&self, commit: &Commit) -> Appended {
+        ENCODED.with_borrow_mut(|buffer| {
+            buffer.clear();
+            commit.encode(buffer);
+            let appended = self.append_encoded(commit, buffer, Commit::hash(buffer));
+            if buffer.capacity() > BUFFER_LIMIT {
+                *buffer = Vec::new();
+            }
+            appended
+        })
+    }
+
+    fn append_encoded(&self, commit: &Commit, encoded: &[u8], hash: [u8; 16]) -> Appended {
         let whole = matches!(commit.change, CommitChange::Whole { .. });
         // The caller numbers and chains a grain's commits. A wrong one must not get into the log: no start could read
         // it.
@@ -269,36 +313,9 @@ impl SledStorage {
             bytes: encoded.len(),
         }
     }
-}
 
-impl Storage for SledStorage {
-    fn host(&self) -> HostId {
-        self.identity.host
-    }
-
-    fn incarnation(&self) -> u32 {
-        self.identity.incarnation
-    }
-
-    fn admit(&self) -> Result<(), StorageError> {
-        if self.log.pending_bytes() > self.config.pending_limit_bytes
-            || self.log.live_bytes() > self.config.log_limit_bytes
-        {
-            return Err(StorageError::Overloaded);
-        }
-        self.room.check()
-    }
-
-    fn append(&self, commit: &Commit) -> Appended {
-        ENCODED.with_borrow_mut(|buffer| {
-            buffer.clear();
-            commit.encode(buffer);
-            let appended = self.append_encoded(commit, buffer);
-            if buffer.capacity() > BUFFER_LIMIT {
-                *buffer = Vec::new();
-            }
-            appended
-        })
+    fn batch(&self, appends: &mut dyn FnMut()) {
+        self.log.batch(appends);
     }
 
     fn set_sink(&self, sink: Arc<dyn DurableSink>) {
@@ -412,6 +429,23 @@ impl Drop for SledStorage {
         self.stop();
         self.log.stop();
     }
+}
+
+/// Takes a module's hash and bytes.
+type VisitModule<'a> = &'a mut (dyn FnMut(ModuleHash, &[u8]) + Send);
+
+/// Shows `visit` the current module of each type.
+fn show_modules(dir: &Path, heads: Arc<dyn Heads>, visit: VisitModule<'_>) -> Result<(), StorageError> {
+    let revisions = Revisions::new(heads, end_process());
+    let currents: HashSet<_> = revisions.currents()?.into_iter().collect();
+    for record in revisions.records()? {
+        if currents.contains(&(record.kind, record.revision))
+            && let Some(bytes) = read_module(dir, &record.module)?
+        {
+            visit(record.module, &bytes);
+        }
+    }
+    Ok(())
 }
 
 /// Refuses limits that can't hold together and would stop the host later, under load.

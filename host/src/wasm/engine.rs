@@ -1,8 +1,9 @@
 //! The one engine of a host: memories, stacks, interrupt ticks, and what guests may import.
 
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use granary_core::id::ModuleHash;
@@ -27,6 +28,8 @@ pub struct Engine {
     linker: Linker<GuestState>,
     cache: Option<Cache>,
     compiler: Compiler,
+    /// Modules that were checked ahead, until they are prepared.
+    checked: Mutex<HashMap<ModuleHash, CheckedModule>>,
     pub(super) gate: OnceLock<Arc<dyn MemoryGate>>,
     pub(super) log_rate: Arc<LogRate>,
 }
@@ -102,6 +105,7 @@ impl Engine {
             linker,
             cache,
             compiler: Compiler::new(&config.compiler),
+            checked: Mutex::default(),
             gate: OnceLock::new(),
             log_rate: Arc::new(LogRate::new(config.log_rate, Instant::now())),
         }))
@@ -122,13 +126,19 @@ impl Engine {
         CheckedModule::new(bytes, &self.config)
     }
 
+    /// Takes modules that were checked under this engine's limits, so that [`Engine::prepare`] needn't.
+    pub(crate) fn set_checked(&self, checked: HashMap<ModuleHash, CheckedModule>) {
+        *self.checked.lock().expect("no panic under this lock") = checked;
+    }
+
     /// Checks, compiles and describes a module where [`CompilerConfig`](super::CompilerConfig) says, or takes it from
     /// the cache.
     pub async fn prepare(self: &Arc<Engine>, hash: ModuleHash, bytes: Vec<u8>) -> Result<Prepared, ModuleError> {
         // A module from the cache waits for no compilation.
         let (checked, kept, bytes) = self
             .aside(move |engine| {
-                let checked = engine.check(&bytes)?;
+                let ahead = engine.checked.lock().expect("no panic under this lock").remove(&hash);
+                let checked = ahead.map_or_else(|| engine.check(&bytes), Ok)?;
                 let kept = engine.kept(&hash, &checked.wasm);
                 Ok((checked, kept, bytes))
             })

@@ -32,7 +32,7 @@ use super::event::ClusterRecord;
 use crate::commit::{Commit, CommitChange, NOTHING};
 use crate::id::{Ballot, GrainId, GrainName, Lsn, Seq};
 use crate::replication::body::Body;
-use crate::replication::messages::{Accepted, GrainState, Payload, Proposal};
+use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
 use crate::replication::mutation::{Mutation, Rules};
 use crate::replication::record;
 use crate::slot::Slot;
@@ -46,6 +46,11 @@ const REMOVED_AT_ONCE: usize = 256;
 pub trait Files {
     /// Appends a commit to the log and returns its place.
     fn append(&mut self, commit: &Commit) -> Lsn;
+    /// [`Files::append`] for a commit whose stored form, and that form's hash, are at hand.
+    fn append_encoded(&mut self, commit: &Commit, _encoded: &[u8], _hash: CommitHash) -> Lsn {
+        self.append(commit)
+    }
+
     /// Appends a record to the journal. Give its mark to [`Persistence::journaled`] when the record is durable.
     fn journal(&mut self, mark: u64, record: &ClusterRecord);
     /// Replaces all records of the journal by these.
@@ -195,7 +200,7 @@ impl Persistence {
             if self.is_last(&stored)
                 && let Some(known) = self.grains.remove(&key(stored.grain))
             {
-                self.append(files, &Commit::absence(known.name));
+                self.appended = self.appended.max(files.append(&Commit::absence(known.name)));
             }
             if let Entry::Occupied(mut left) = self.left.entry(Slot::of(stored.grain)) {
                 *left.get_mut() -= 1;
@@ -394,7 +399,14 @@ impl Persistence {
         if self.rules.breaks(Mutation::AuthorsBallot) {
             commit.ballot = author;
         }
-        let at = self.append(files, &commit);
+        let at = match commit.change {
+            CommitChange::Whole { .. } => files.append(&commit),
+            // Stored as its author has encoded it. A peer's hash was checked when it came.
+            CommitChange::Delta(_) | CommitChange::Delete => {
+                files.append_encoded(&commit, body.as_bytes(), accepted.hash)
+            }
+        };
+        self.appended = self.appended.max(at);
         self.note_stored(&commit.grain, Stored { grain, accepted, at });
         Some(at)
     }
@@ -402,12 +414,6 @@ impl Persistence {
     /// Whether this is still the grain's last record.
     fn is_last(&self, stored: &Stored) -> bool {
         self.record_of(stored.grain).as_ref() == Some(stored)
-    }
-
-    fn append(&mut self, files: &mut dyn Files, commit: &Commit) -> Lsn {
-        let lsn = files.append(commit);
-        self.appended = self.appended.max(lsn);
-        lsn
     }
 
     /// Gives the journal a record as soon as rules 2 and 3 let it. Records keep their order, so the durable ones are

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use granary_core::cluster::{ClusterRecord, persistence};
 use granary_core::commit::Commit;
 use granary_core::id::Lsn;
-use granary_core::replication::messages::Accepted;
+use granary_core::replication::messages::{Accepted, CommitHash};
 
 use super::journal::Journal;
 use crate::cluster::wire;
@@ -22,6 +22,10 @@ pub(in crate::cluster) struct Files {
 impl persistence::Files for Files {
     fn append(&mut self, commit: &Commit) -> Lsn {
         self.storage.append(commit).lsn
+    }
+
+    fn append_encoded(&mut self, commit: &Commit, encoded: &[u8], hash: CommitHash) -> Lsn {
+        self.storage.append_encoded(commit, encoded, hash).lsn
     }
 
     fn journal(&mut self, mark: u64, record: &ClusterRecord) {

@@ -458,6 +458,24 @@ fn all_that_wait_share_one_sync() {
 }
 
 #[test]
+fn the_writer_sleeps_until_a_batch_is_whole() {
+    let log = open(&disk());
+    let is_asleep = || log.log.shared.lock().writer_waits == WriterWaits::ForRecords;
+    while !is_asleep() {
+        std::thread::yield_now();
+    }
+    log.log.batch(&mut || {
+        for seed in 0..10 {
+            log.append(&body(100, seed));
+            assert!(is_asleep());
+        }
+    });
+    assert!(log.log.drain());
+    log.log.stop();
+    assert_eq!(log.log.groups(), 1);
+}
+
+#[test]
 fn a_header_says_what_it_is_made_of() {
     let files = disk();
     let log = open(&files);
