@@ -29,6 +29,7 @@ mod request;
 mod stale;
 mod unconfirmed;
 mod waits;
+mod worker_delay;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

@@ -1,7 +1,7 @@
 //! This host's part in its cluster: carries out what `granary_core::cluster` decides.
 //!
 //! ```text
-//!   transport  --frames-->  cluster thread (one, the machine)  --accepted commits-->  storage's log
+//!   transport  --frames-->  cluster task (one, the machine)    --accepted commits-->  storage's log
 //!   (QUIC)             ^      |                          --everything else---->  journal
 //!                      |      v
 //!   activations, calls, membership: commands and events
@@ -19,9 +19,9 @@ mod keys;
 mod member;
 mod membership_thread;
 mod persistence;
+mod task;
 #[cfg(test)]
 mod tests;
-mod thread;
 mod transport;
 mod wire;
 
@@ -29,7 +29,7 @@ pub(crate) use commands::{ActivationEvent, ActivationListener, Edited, OpenError
 pub use config::ClusterConfig;
 pub(crate) use entry::was_in_one;
 pub(crate) use error::MemberError;
-pub(crate) use handle::{Handle, Inbox, channel_to_thread};
+pub(crate) use handle::{Handle, Inbox, channel_to_task};
 pub(crate) use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
 pub(crate) use transport::quic::{Answered, Answering, Joining};

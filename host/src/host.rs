@@ -14,8 +14,10 @@ mod stopping;
 #[cfg(test)]
 mod upgrade_tests;
 
+use std::collections::HashMap;
 use std::future::Future;
 use std::net::SocketAddr;
+use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -23,6 +25,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use granary_core::id::ModuleHash;
 use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
 use tokio::sync::{Notify, Semaphore};
@@ -41,7 +44,7 @@ use crate::activation::{
 use crate::audit::{self, Audit};
 use crate::calls::Calls;
 use crate::clock::Clock;
-use crate::cluster::{ClusterMember, Handle, MemberError, channel_to_thread};
+use crate::cluster::{ClusterMember, Handle, MemberError, channel_to_task};
 use crate::config::{BUDGET_LEAST, HostConfig};
 use crate::http::{self, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
 use crate::modules::Modules;
@@ -53,7 +56,7 @@ use crate::spans::Spans;
 use crate::storage::{GAVE_UP, SledStorage, Storage, StorageError};
 use crate::telemetry::Metrics;
 use crate::threads::{self, Background};
-use crate::wasm::Engine;
+use crate::wasm::{CheckedModule, Engine};
 
 /// How long the token holds that a host prints when it starts.
 const INVITATION: Duration = Duration::from_secs(60 * 60);
@@ -370,7 +373,7 @@ async fn open_member(
         );
         return Ok(None);
     };
-    let (handle, inbox) = channel_to_thread();
+    let (handle, inbox) = channel_to_task();
     let opened = membership::open(config, cluster, parts, (handle.clone(), inbox)).await;
     let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
     tracing::info!(address = %member.address(), "other hosts reach this one here");
@@ -396,7 +399,7 @@ async fn open_parts(
     memory_bytes: u64,
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
-    let storage = open_storage(config).await?;
+    let (storage, checked) = open_storage(config).await?;
     let metrics = Arc::new(Metrics::new());
     let backlog = open_backlog(config, memory_bytes, &metrics);
     let release = Arc::new(Release::new(storage.durable(), backlog.clone()));
@@ -411,6 +414,7 @@ async fn open_parts(
         .map_err(|error| StartError::Wasm(error.to_string()))?;
     let tracking = Tracking::new(&config.snapshot, engine.slab().range())
         .map_err(|error| StartError::DirtyTracking(error.to_string()))?;
+    engine.set_checked(checked);
     let modules = Modules::open(engine.clone(), storage.clone())
         .await
         .map_err(StartError::Storage)?;
@@ -489,21 +493,27 @@ fn parallel_restores(config: &HostConfig, bytes: u64) -> (usize, usize) {
     (for_calls, fit.saturating_sub(for_calls).clamp(1, threads))
 }
 
-/// Opens the data folder, on a thread that may wait for the disk.
-async fn open_storage(config: &HostConfig) -> Result<Arc<dyn Storage>, StartError> {
-    let (data, storage) = (config.data.clone(), config.storage.clone());
+/// Opens the data folder, on a thread that may wait for the disk. The types' modules are checked meanwhile.
+async fn open_storage(
+    config: &HostConfig,
+) -> Result<(Arc<dyn Storage>, HashMap<ModuleHash, CheckedModule>), StartError> {
+    let (data, storage, guests) = (config.data.clone(), config.storage.clone(), config.guests());
     let open = tokio::task::spawn_blocking(move || {
-        let storage = SledStorage::open(&data, storage)?;
+        let mut checked = HashMap::new();
+        let storage = SledStorage::open_showing_modules(&data, storage, &mut |hash, bytes| {
+            // A module that fails is checked again when its type is loaded, which says why.
+            if let Ok(Ok(module)) = catch_unwind(|| CheckedModule::new(bytes, &guests)) {
+                checked.insert(hash, module);
+            }
+        })?;
         // In a cluster a deletion is forgotten when all replicas know of it.
         if !crate::cluster::was_in_one(&data) {
             storage.forget_deleted()?;
         }
-        Ok(storage)
+        Ok((storage as Arc<dyn Storage>, checked))
     });
     let opened = open.await.expect("storage catches its panics");
-    opened
-        .map(|storage| storage as Arc<dyn Storage>)
-        .map_err(|error| in_folder(&config.data, error))
+    opened.map_err(|error| in_folder(&config.data, error))
 }
 
 /// Returns why storage doesn't open, with the folder's path if the system's error is bare.

@@ -88,7 +88,7 @@ impl Operations {
         })
     }
 
-    /// Returns the cluster as this host sees it; `None` for a host that is alone, or whose cluster thread doesn't
+    /// Returns the cluster as this host sees it; `None` for a host that is alone, or whose cluster task doesn't
     /// answer.
     pub async fn cluster_view(&self) -> Option<ClusterView> {
         self.member.as_ref()?.view().await

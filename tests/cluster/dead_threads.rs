@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use granary_tests::{Cluster, Host, Request, wait};
 
 /// The host's own threads; [`TASKS`] are tasks that stand for one.
-const THREADS: [&str; 11] = [
+const THREADS: [&str; 10] = [
     "checkpointer",
-    "cluster",
     "cluster-journal",
     "cluster-reads",
     "disk-room",
@@ -18,7 +17,8 @@ const THREADS: [&str; 11] = [
     "memory-budget",
     "net",
 ];
-const TASKS: [&str; 7] = [
+const TASKS: [&str; 8] = [
+    "cluster",
     "idle",
     "keys",
     "net-accept",
@@ -66,7 +66,7 @@ fn a_host_whose_part_in_its_cluster_hangs_is_not_ready() {
     host.kill();
     host.sabotage(Some("stalled-thread:cluster"));
     host.start_again();
-    until_unready(host, "the cluster's thread");
+    until_unready(host, "the cluster's task");
     host.kill();
     host.sabotage(None);
     host.start_again();

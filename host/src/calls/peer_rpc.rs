@@ -1,7 +1,5 @@
 //! Answers the questions that other hosts ask about calls to grains.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
@@ -13,11 +11,11 @@ use super::envelope::{GrainRequest, SentEnvelope, SentReply};
 use crate::cluster::{Handle, decode, encode};
 
 impl Calls {
-    /// Answers a question of another host, which has waited so long for a worker thread; `None` when it can't be read.
-    pub(crate) async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes, waited: Duration) -> Option<Bytes> {
+    /// Answers a question of another host; `None` when it can't be read.
+    pub(crate) async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
         match decode::<GrainRequest<SentEnvelope>>(&asked)? {
             GrainRequest::Invoke(sent) => {
-                let reply = self.invoke_sent(cluster, from, sent, waited).await;
+                let reply = self.invoke_sent(cluster, from, sent).await;
                 Some(encode(&SentReply::new(reply)))
             }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
@@ -32,12 +30,12 @@ impl Calls {
     }
 
     /// Serves a request that another host has sent here, unless it's of a surplus.
-    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope, waited: Duration) -> Reply {
+    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope) -> Reply {
         let sender = (from, sent.number());
         let Some((envelope, forward_state)) = sent.open(from, self.parts().clock.time()) else {
             return Reply::refused(CallFailure::before(Code::BadArguments, "no grain can have this name"));
         };
-        let admitted = is_from_outside(&envelope).then(|| self.admission_control.admit(&envelope.grain, waited));
+        let admitted = is_from_outside(&envelope).then(|| self.admission_control.admit_passed_on(&envelope.grain));
         let admitted = match admitted.transpose() {
             Ok(admitted) => admitted,
             Err(failure) => {

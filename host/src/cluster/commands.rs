@@ -1,4 +1,4 @@
-//! Commands to the cluster thread and its answers: the types between this thread and the rest of the host.
+//! Commands to the cluster task and its answers: the types between this task and the rest of the host.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::transport::quic::Held;
 use crate::storage::Stored;
 
-/// Hears the events of an activation. Called on the cluster thread: must be quick.
+/// Hears the events of an activation. Called on the cluster task: must be quick.
 pub(crate) trait ActivationListener: Send + Sync {
     /// Takes an event of the activation.
     fn on_event(self: Arc<Self>, event: ActivationEvent);
@@ -62,7 +62,7 @@ pub(crate) enum Route {
 /// the edit may be in the table already, so it has to check.
 pub(crate) type Edit = Box<dyn FnOnce(Option<&[u8]>) -> Option<Vec<u8>> + Send>;
 
-/// Commands that the cluster thread takes.
+/// Commands that the cluster task takes.
 pub(super) enum ClusterCommand {
     Frame {
         from: HostId,
@@ -108,30 +108,30 @@ pub(super) enum ClusterCommand {
         edit: Edit,
         reply: oneshot::Sender<Edited>,
     },
-    Look(oneshot::Sender<ThreadStatus>),
+    Look(oneshot::Sender<TaskStatus>),
     Loads(oneshot::Sender<Vec<(HostId, LoadReport)>>),
     Ping(oneshot::Sender<()>),
     Stop,
 }
 
-/// Counters of the cluster thread's backlog.
+/// Counters of the cluster task's backlog.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    /// Frames that wait for the cluster thread.
+    /// Frames that wait for the cluster task.
     pub(super) frames: AtomicUsize,
     /// Frames that were dropped.
     pub(super) dropped: AtomicU64,
     /// Bytes of records that aren't in the journal yet.
     pub(super) journal_bytes: AtomicU64,
-    /// Rounds of the cluster thread that took longer than they may.
+    /// Rounds of the cluster task that took longer than they may.
     pub(super) busy: AtomicU64,
     /// Activations, each counted from the request to open it until its end.
     pub(super) activations: AtomicUsize,
 }
 
-/// Status of the cluster thread.
+/// Status of the cluster task.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ThreadStatus {
+pub(crate) struct TaskStatus {
     /// The configuration in force.
     pub(crate) config: Option<Arc<Config>>,
     /// Slots that this host serves.

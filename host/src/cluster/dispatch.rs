@@ -1,6 +1,7 @@
-//! Passes messages of other hosts on: frames to the cluster thread, datagrams to the membership thread, questions to
+//! Passes messages of other hosts on: frames to the cluster task, datagrams to the membership thread, questions to
 //! the RPC handler.
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -14,8 +15,12 @@ use super::keys::Keys;
 use super::membership_thread::MembershipHandle;
 use super::transport::RpcHandler;
 use super::transport::quic::{Answered, Answering, Events, Held, Joining, Quic, Telling};
+use super::wire::{Topic, topic_of};
 
-/// Passes messages of other hosts to the cluster thread, the membership thread or the RPC handler.
+/// Bytes of a call that the network's thread decodes itself. A longer one would hold up frames and probes.
+const SHORT_CALL: usize = 16 << 10;
+
+/// Passes messages of other hosts to the cluster task, the membership thread or the RPC handler.
 pub(super) struct Dispatch {
     pub(super) me: HostId,
     /// The network, which holds this dispatch.
@@ -23,7 +28,7 @@ pub(super) struct Dispatch {
     pub(super) handle: Handle,
     pub(super) members: Arc<OnceLock<MembershipHandle>>,
     pub(super) answerer: Arc<dyn RpcHandler>,
-    /// The runtime for answers: not the network's thread.
+    /// The workers, for all that may take long.
     pub(super) runtime: tokio::runtime::Handle,
 }
 
@@ -50,7 +55,17 @@ impl Events for Dispatch {
     }
 
     fn ask(&self, from: HostId, question: Bytes) -> Answering {
-        let answer = self.runtime.spawn(self.answerer.answer(from, question));
+        let is_call = matches!(topic_of(&question), Some((Topic::Grains, asked)) if asked.len() <= SHORT_CALL);
+        let (mut answer, runtime) = (self.answerer.answer(from, question), self.runtime.clone());
+        if is_call {
+            // A call's way to its mailbox and its reply's way back are short, and cheaper than waking a worker twice. The
+            // turn is a task of its own, and so starts on a worker.
+            return Box::pin(poll_fn(move |cx| {
+                let _inside = runtime.enter();
+                answer.as_mut().poll(cx)
+            }));
+        }
+        let answer = runtime.spawn(answer);
         // An error means a panic, or that the host stops.
         Box::pin(async move { answer.await.unwrap_or(Answered::Lost) })
     }
@@ -60,10 +75,10 @@ impl Events for Dispatch {
     }
 
     fn rewound(&self, host: HostId, life: Life, durable: Lsn) -> Telling {
-        let (quic, cluster_thread, me) = (self.quic.upgrade(), self.handle.clone(), self.me);
+        let (quic, cluster_task, me) = (self.quic.upgrade(), self.handle.clone(), self.me);
         let told = self.runtime.spawn(async move {
             if let Some(quic) = quic {
-                Keys { quic, cluster_thread }.warn(me, host, life, durable).await;
+                Keys { quic, cluster_task }.warn(me, host, life, durable).await;
             }
         });
         Box::pin(async move { drop(told.await) })

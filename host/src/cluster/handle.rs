@@ -1,12 +1,10 @@
-//! The cluster as the rest of the host sees it: requests are commands to the cluster thread, answers come back.
+//! The cluster as the rest of the host sees it: requests are commands to the cluster task, answers come back.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,18 +17,19 @@ use granary_core::message::Token;
 use granary_core::placement::{LoadReport, Policy};
 use granary_core::replication::messages::{CommitHash, Proposal};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use tokio::runtime;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
-use super::commands::{
-    ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, ThreadStatus,
-};
+use super::commands::{ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, TaskStatus};
 use super::config::ClusterConfig;
 use super::persistence::files;
 use super::persistence::files::Files;
 use super::persistence::journal;
 use super::persistence::journal::Journal;
 use super::persistence::reader::Reader;
-use super::thread::ClusterThread;
+use super::task::ClusterTask;
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
 use super::wire;
@@ -38,7 +37,7 @@ use crate::clock::Clock;
 use crate::storage::{DurableSink, Storage, StorageError};
 use crate::threads;
 
-/// How many frames from peers may wait for the cluster thread. Further ones are dropped, and a sender that wants an
+/// How many frames from peers may wait for the cluster task. Further ones are dropped, and a sender that wants an
 /// answer sends again.
 const FRAMES_MOST: usize = 4096;
 /// How many bytes of records may wait for the journal's disk. Beyond that frames are dropped, since most records come
@@ -46,7 +45,7 @@ const FRAMES_MOST: usize = 4096;
 const JOURNAL_BYTES_MOST: u64 = 64 << 20;
 /// The folder for all that is kept besides commits.
 pub(crate) const FOLDER: &str = "cluster";
-/// Settings and parts of the cluster thread.
+/// Settings and parts of the cluster task.
 pub(crate) struct Start<'a> {
     pub(crate) data: &'a Path,
     pub(crate) cluster: ClusterId,
@@ -54,19 +53,23 @@ pub(crate) struct Start<'a> {
     pub(crate) founds: Option<Member>,
     pub(crate) storage: Arc<dyn Storage>,
     pub(crate) transport: Arc<dyn Transport>,
+    /// The runtime of the network's thread.
+    pub(crate) net: runtime::Handle,
     pub(crate) clock: Clock,
     pub(crate) seed: u64,
     /// The address and times that an operator sets.
     pub(crate) config: &'a ClusterConfig,
 }
 
-/// The commands on their way to a cluster thread that isn't open yet.
-pub(crate) struct Inbox(Receiver<ClusterCommand>);
+/// The commands on their way to a cluster task that isn't open yet.
+pub(crate) struct Inbox(UnboundedReceiver<ClusterCommand>);
 
-/// Sends commands to the cluster thread. Cheap to clone.
+/// Sends commands to the cluster task. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Handle {
-    commands: Sender<ClusterCommand>,
+    commands: UnboundedSender<ClusterCommand>,
+    /// The driver, for a look into its routes between two rounds.
+    driver: Arc<OnceLock<Weak<Mutex<ClusterTask>>>>,
     counts: Arc<Counts>,
     /// The last token that was drawn for a route.
     tokens: Arc<AtomicU64>,
@@ -75,11 +78,12 @@ pub(crate) struct Handle {
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
 }
 
-/// Returns a handle whose commands wait until the cluster thread is opened.
-pub(crate) fn channel_to_thread() -> (Handle, Inbox) {
-    let (commands, inbox) = channel();
+/// Returns a handle whose commands wait until the cluster task is opened.
+pub(crate) fn channel_to_task() -> (Handle, Inbox) {
+    let (commands, inbox) = unbounded_channel();
     let handle = Handle {
         commands,
+        driver: Arc::default(),
         counts: Arc::default(),
         tokens: Arc::default(),
         config: Arc::default(),
@@ -89,7 +93,7 @@ pub(crate) fn channel_to_thread() -> (Handle, Inbox) {
     (handle, Inbox(inbox))
 }
 
-/// Replays what the host has on its disk, and starts the cluster thread.
+/// Replays what the host has on its disk, and starts the cluster task.
 pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<JoinHandle<()>, StorageError> {
     let Start {
         data,
@@ -97,6 +101,7 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
         founds,
         storage,
         transport,
+        net,
         clock,
         seed,
         config,
@@ -117,16 +122,12 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
     handle.transport.get_or_init(|| transport.clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
-    let mut cluster_thread = ClusterThread::new(cluster, (files, reader), transport, clock, agreed, counts);
-    cluster_thread.step(now, Input::Start { founds });
-    let inbox = inbox.0;
-    let runtime = tokio::runtime::Handle::current();
-    let thread = threads::start("cluster", move || {
-        // Drivers that hear of events start tasks.
-        let _inside = runtime.enter();
-        cluster_thread.run(&inbox);
-    })?;
-    Ok(thread)
+    let mut cluster_task = ClusterTask::new(cluster, (files, reader), transport, clock, agreed, counts);
+    cluster_task.step(now, Input::Start { founds });
+    let driver = Arc::new(Mutex::new(cluster_task));
+    handle.driver.get_or_init(|| Arc::downgrade(&driver));
+    let run = ClusterTask::run(driver, inbox.0, runtime::Handle::current());
+    Ok(net.spawn(threads::task("cluster", run)))
 }
 
 /// Opens the journal and hands each of its records to `visit`.
@@ -143,7 +144,7 @@ fn open_journal(data: &Path, handle: &Handle, visit: &mut dyn FnMut(ClusterRecor
             Ok(())
         },
         move |marks| {
-            // The cluster thread may have closed.
+            // The cluster task may have closed.
             let _ = told.send(ClusterCommand::Tell(Input::Journaled(marks.to_vec())));
         },
         |why| {
@@ -184,7 +185,7 @@ impl Handle {
         }
     }
 
-    /// Returns the counters of the cluster thread's backlog.
+    /// Returns the counters of the cluster task's backlog.
     pub(super) fn counts(&self) -> &Counts {
         &self.counts
     }
@@ -213,7 +214,7 @@ impl Handle {
         self.others.lock().expect("no panic under this lock").clone()
     }
 
-    /// Gives the cluster thread this host's load report.
+    /// Gives the cluster task this host's load report.
     pub(crate) fn report_load(&self, load_report: LoadReport) {
         self.tell(Input::Load(load_report));
     }
@@ -263,6 +264,10 @@ impl Handle {
         from: Option<HostId>,
         forward_state: ForwardState,
     ) -> Route {
+        let is_new = from.is_none() && forward_state == ForwardState::default();
+        if is_new && let Some(route) = self.forward_cached(grain) {
+            return route;
+        }
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed) + 1);
         let (reply, answer) = oneshot::channel();
         let request = RouteRequest {
@@ -277,6 +282,12 @@ impl Handle {
         let route = answer.await;
         waits.0 = None;
         route.unwrap_or(Route::Closed)
+    }
+
+    /// Looks into routing's cache without waking the cluster task. In the middle of a round the task is awake anyway,
+    /// and is asked by a command.
+    fn forward_cached(&self, grain: GrainId) -> Option<Route> {
+        self.driver.get()?.upgrade()?.try_lock().ok()?.forward_cached(grain)
     }
 
     /// Tells routing under which ballot a grain has answered.
@@ -317,7 +328,7 @@ impl Handle {
         self.config.lock().expect("no panic under this lock").clone()
     }
 
-    /// Returns whether the cluster thread takes a command within `patience`.
+    /// Returns whether the cluster task takes a command within `patience`.
     pub(crate) async fn answers(&self, patience: Duration) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Ping(reply));
@@ -326,14 +337,14 @@ impl Handle {
             .is_ok_and(|answer| answer.is_ok())
     }
 
-    /// Returns the cluster thread's status, unless the thread doesn't answer in time.
-    pub(crate) async fn view(&self, patience: Duration) -> Option<ThreadStatus> {
+    /// Returns the cluster task's status, unless the task doesn't answer in time.
+    pub(crate) async fn view(&self, patience: Duration) -> Option<TaskStatus> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Look(reply));
         tokio::time::timeout(patience, answer).await.ok()?.ok()
     }
 
-    /// Returns the members' fresh load reports; none when the cluster thread doesn't answer in time.
+    /// Returns the members' fresh load reports; none when the cluster task doesn't answer in time.
     pub(crate) async fn load_reports(&self, patience: Duration) -> Vec<(HostId, LoadReport)> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Loads(reply));
@@ -341,7 +352,7 @@ impl Handle {
         answer.ok().and_then(Result::ok).unwrap_or_default()
     }
 
-    /// Stops the cluster thread, when all else has stopped.
+    /// Stops the cluster task, when all else has stopped.
     pub(crate) fn stop(&self) {
         self.send(ClusterCommand::Stop);
     }
@@ -351,7 +362,7 @@ impl Handle {
     }
 
     fn send(&self, command: ClusterCommand) {
-        // A stopped cluster thread answers nobody, and waiting callers see that.
+        // A stopped cluster task answers nobody, and waiting callers see that.
         let _ = self.commands.send(command);
     }
 }

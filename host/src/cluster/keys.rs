@@ -65,14 +65,14 @@ enum KeyResponse {
 #[derive(Clone)]
 pub(super) struct Keys {
     pub(super) quic: Arc<Quic>,
-    pub(super) cluster_thread: Handle,
+    pub(super) cluster_task: Handle,
 }
 
 impl Keys {
     /// Answers another host's question; `None` when it can't be read.
     pub(super) fn answer(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
         let ask: KeyRequest = decode(asked)?;
-        let told = self.cluster_thread.config().map_or_else(
+        let told = self.cluster_task.config().map_or_else(
             || KeyResponse::Refused("no configuration is known".to_owned()),
             |config| self.tell(&config, from, ask).unwrap_or_else(KeyResponse::Refused),
         );
@@ -129,7 +129,7 @@ impl Keys {
     pub(super) async fn keep_up(self, me: HostId) {
         loop {
             tokio::time::sleep(LOOK).await;
-            let Some(config) = self.cluster_thread.config().filter(|config| config.is_voter(me)) else {
+            let Some(config) = self.cluster_task.config().filter(|config| config.is_voter(me)) else {
                 continue;
             };
             if self.quic.authority().is_some() {
@@ -164,7 +164,7 @@ impl Keys {
         }
         let valid_ms = u64::try_from(valid.as_millis()).unwrap_or(u64::MAX);
         let mut why = "no configuration is known yet".to_owned();
-        for voter in self.cluster_thread.config().iter().flat_map(|config| &config.voters) {
+        for voter in self.cluster_task.config().iter().flat_map(|config| &config.voters) {
             match self.ask(*voter, &KeyRequest::Token { valid_ms }).await {
                 Ok(KeyResponse::Token(token)) => return Ok(token),
                 Ok(_) => why = format!("host {voter} answers something else"),
@@ -179,7 +179,7 @@ impl Keys {
         if self.quic.authority().is_none() {
             return Err("this host hasn't the authority: ask a voter, one of the cluster's oldest hosts".to_owned());
         }
-        let config = self.cluster_thread.config();
+        let config = self.cluster_task.config();
         let members = config.iter().flat_map(|config| &config.members);
         let others: Vec<HostId> = members.map(|member| member.host).filter(|host| *host != me).collect();
         let next = Authority::found(self.quic.identity().cluster).map_err(failed)?;
@@ -251,7 +251,7 @@ impl Keys {
 
     /// Tells the other members of a process that lacks commits that its host has acknowledged.
     pub(super) async fn warn(self, me: HostId, host: HostId, life: Life, durable: Lsn) {
-        let Some(config) = self.cluster_thread.config() else {
+        let Some(config) = self.cluster_task.config() else {
             return;
         };
         let others = config.members.iter().map(|member| member.host);

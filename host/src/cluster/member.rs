@@ -1,4 +1,4 @@
-//! This host in its cluster: starts and stops network, membership thread and cluster thread in order.
+//! This host in its cluster: starts and stops network, membership thread and cluster task in order.
 //!
 //! **Not here:** the parts' own work, and answers to peers about grains (`calls`, by [`RpcHandler`]).
 
@@ -23,7 +23,7 @@ use granary_core::slot::SLOTS;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::commands::ThreadStatus;
+use super::commands::TaskStatus;
 use super::config::ClusterConfig;
 use super::dispatch::Dispatch;
 use super::entry::{enter, was_in_one};
@@ -39,7 +39,7 @@ use crate::threads;
 
 /// How long a starting host waits to be in a configuration before it takes calls all the same.
 const READY_PATIENCE: Duration = Duration::from_secs(15);
-/// How long the cluster thread may take to tell its status.
+/// How long the cluster task may take to tell its status.
 const VIEW_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Settings of a host's part in its cluster.
@@ -68,7 +68,8 @@ pub(crate) struct ClusterMember {
     rest: Mutex<Option<Rest>>,
     /// The membership thread, once the host takes part.
     members: Arc<OnceLock<MembershipHandle>>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// The cluster task and the membership thread, until they are stopped.
+    running: Mutex<Option<(tokio::task::JoinHandle<()>, JoinHandle<()>)>>,
     tasks: Mutex<JoinSet<()>>,
     /// Held while this host moves the cluster to a new authority.
     rotation: Arc<tokio::sync::Mutex<()>>,
@@ -201,7 +202,7 @@ impl ClusterMember {
             is_unknown,
             rest: Mutex::new(Some(Rest { settings, inbox })),
             members: Arc::default(),
-            threads: Mutex::default(),
+            running: Mutex::default(),
             tasks: Mutex::default(),
             rotation: Arc::default(),
         })
@@ -246,11 +247,12 @@ impl ClusterMember {
             founds: self.founds.clone(),
             storage: storage.clone(),
             transport: self.quic.clone(),
+            net: self.quic.runtime().clone(),
             clock,
             seed,
             config: &config,
         };
-        let cluster_thread = handle::open(start, &self.handle, inbox).map_err(|error| match error {
+        let cluster_task = handle::open(start, &self.handle, inbox).map_err(|error| match error {
             // The error's text names the file or the thread, and the disk needn't be at fault.
             StorageError::Io(error) => MemberError::System("this host can't take part in its cluster", error),
             other => MemberError::Storage(other),
@@ -264,17 +266,14 @@ impl ClusterMember {
             seeds: config.seeds,
             seed,
             transport: self.quic.clone(),
-            cluster_thread: self.handle.clone(),
+            cluster_task: self.handle.clone(),
             clock,
             load_report,
         })
         .map_err(|error| MemberError::System("the thread that probes other hosts", error))?;
         self.members.get_or_init(|| members);
         self.spawn("keys", self.keys().keep_up(self.me));
-        self.threads
-            .lock()
-            .expect("no panic under this lock")
-            .extend([cluster_thread, prober]);
+        *self.running.lock().expect("no panic under this lock") = Some((cluster_task, prober));
         Ok(())
     }
 
@@ -338,7 +337,7 @@ impl ClusterMember {
     fn keys(&self) -> Keys {
         Keys {
             quic: self.quic.clone(),
-            cluster_thread: self.handle.clone(),
+            cluster_task: self.handle.clone(),
         }
     }
 
@@ -371,7 +370,7 @@ impl ClusterMember {
     pub(crate) fn counts(&self) -> MemberCounts {
         let TrafficBytes { sent, received } = self.quic.bytes();
         let (held_bytes, waiting_bytes, dropped) = self.quic.memory();
-        let cluster_thread = self.handle.counts();
+        let cluster_task = self.handle.counts();
         let (members, config) = (self.seen(), self.config());
         MemberCounts {
             sent,
@@ -380,9 +379,9 @@ impl ClusterMember {
             half_open: self.quic.half_open() as u64,
             held_bytes,
             waiting_bytes,
-            dropped_frames: dropped + cluster_thread.dropped.load(Ordering::Relaxed),
-            journal_bytes: cluster_thread.journal_bytes.load(Ordering::Relaxed),
-            busy: cluster_thread.busy.load(Ordering::Relaxed),
+            dropped_frames: dropped + cluster_task.dropped.load(Ordering::Relaxed),
+            journal_bytes: cluster_task.journal_bytes.load(Ordering::Relaxed),
+            busy: cluster_task.busy.load(Ordering::Relaxed),
             others: members.members().filter(|member| member.status.is_active()).count() as u64,
             configuration: config.as_ref().map_or(0, |config| config.n.0),
             degraded: config.map_or(0, |config| self.degraded(&config, &members)) as u64,
@@ -394,18 +393,18 @@ impl ClusterMember {
         degraded(config, |host| host == self.me || seen.is_active(host))
     }
 
-    /// Returns the cluster as this host sees it, unless the cluster thread is silent.
+    /// Returns the cluster as this host sees it, unless the cluster task is silent.
     pub(crate) async fn view(&self) -> Option<ClusterView> {
         if self.members.get().is_none() {
             return Some(self.describe_alone());
         }
-        let cluster_thread = self.handle.view(VIEW_PATIENCE).await?;
-        Some(self.describe(&cluster_thread, &self.seen()))
+        let cluster_task = self.handle.view(VIEW_PATIENCE).await?;
+        Some(self.describe(&cluster_task, &self.seen()))
     }
 
     /// Describes a cluster that nobody has joined: this host has all slots.
     fn describe_alone(&self) -> ClusterView {
-        let mut view = self.describe(&ThreadStatus::default(), &membership::MembershipView::default());
+        let mut view = self.describe(&TaskStatus::default(), &membership::MembershipView::default());
         view.serving = usize::from(SLOTS);
         for host in &mut view.hosts {
             (host.is_member, host.slots) = (true, usize::from(SLOTS));
@@ -413,8 +412,8 @@ impl ClusterMember {
         view
     }
 
-    fn describe(&self, cluster_thread: &ThreadStatus, seen: &membership::MembershipView) -> ClusterView {
-        let config = cluster_thread.config.as_deref();
+    fn describe(&self, cluster_task: &TaskStatus, seen: &membership::MembershipView) -> ClusterView {
+        let config = cluster_task.config.as_deref();
         let mut hosts: Vec<HostId> = seen.members().map(|member| member.host).collect();
         hosts.extend(
             config
@@ -442,7 +441,7 @@ impl ClusterMember {
                 is_member: config.is_some_and(|config| config.member(host).is_some()),
                 share: config.and_then(|config| config.member(host)).map(Share::of),
                 slots: config.map_or(0, |config| slots_of(config, host)),
-                load_report: cluster_thread
+                load_report: cluster_task
                     .load_reports
                     .iter()
                     .find(|(of, _)| *of == host)
@@ -453,14 +452,14 @@ impl ClusterMember {
             cluster: self.cluster,
             configuration: config.map_or(0, |config| config.n.0),
             hosts: hosts.into_iter().map(host_view).collect(),
-            serving: cluster_thread.serving,
-            installing: cluster_thread.installing,
+            serving: cluster_task.serving,
+            installing: cluster_task.installing,
             degraded: config.map_or(0, |config| self.degraded(config, seen)),
-            copies: cluster_thread.registers,
-            activations: cluster_thread.activations,
-            isolated: cluster_thread.isolated,
-            requests: cluster_thread.counts,
-            remembered: cluster_thread.cached,
+            copies: cluster_task.registers,
+            activations: cluster_task.activations,
+            isolated: cluster_task.isolated,
+            requests: cluster_task.counts,
+            remembered: cluster_task.cached,
             refused: self.quic.refusals(),
         }
     }
@@ -473,10 +472,10 @@ impl ClusterMember {
             members.stop();
         }
         self.handle.stop();
-        for thread in self.threads.lock().expect("no panic under this lock").drain(..) {
-            if thread.join().is_err() {
-                tracing::error!("a thread of the cluster's has failed");
-            }
+        if let Some((cluster_task, prober)) = self.running.lock().expect("no panic under this lock").take() {
+            // A panic of either has ended the host.
+            let _ = self.quic.runtime().block_on(cluster_task);
+            let _ = prober.join();
         }
         self.quic.close(is_answered);
     }

@@ -55,7 +55,7 @@ pub(crate) struct MembershipSettings {
     pub(crate) seeds: Vec<String>,
     pub(crate) seed: u64,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) cluster_thread: Handle,
+    pub(crate) cluster_task: Handle,
     pub(crate) clock: Clock,
     /// Measures this host's load.
     pub(crate) load_report: Box<dyn Fn() -> LoadReport + Send>,
@@ -143,7 +143,7 @@ struct MembershipThread {
     machine: Membership,
     shared: MembershipHandle,
     transport: Arc<dyn Transport>,
-    cluster_thread: Handle,
+    cluster_task: Handle,
     clock: Clock,
     load_report: Box<dyn Fn() -> LoadReport + Send>,
     load_report_at: Time,
@@ -164,7 +164,7 @@ impl MembershipThread {
             machine,
             shared,
             transport: start.transport,
-            cluster_thread: start.cluster_thread,
+            cluster_task: start.cluster_task,
             clock: start.clock,
             load_report: start.load_report,
             load_report_at: now,
@@ -206,7 +206,7 @@ impl MembershipThread {
             }
             if self.load_report_at <= now {
                 self.load_report_at = now.plus_nanos(BEAT.as_nanos() as u64);
-                self.cluster_thread.report_load((self.load_report)());
+                self.cluster_task.report_load((self.load_report)());
                 self.configure();
                 self.write_book();
             }
@@ -215,7 +215,7 @@ impl MembershipThread {
 
     /// Tells membership which hosts have to be there, by the configuration.
     fn configure(&mut self) {
-        if let Some(config) = self.cluster_thread.config().filter(|config| config.n > self.configured) {
+        if let Some(config) = self.cluster_task.config().filter(|config| config.n > self.configured) {
             self.configured = config.n;
             let members = config.members.iter().map(|member| member.host).collect();
             self.step(Input::Configured(members));
@@ -236,7 +236,7 @@ impl MembershipThread {
                     let (host, address) = (change.now.host, change.now.address);
                     tracing::info!(%host, %address, standing = ?change.now.status, "a host is seen otherwise");
                     *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
-                    self.cluster_thread.seen(change);
+                    self.cluster_task.seen(change);
                     if change.now.status.is_active() && self.book.note(host, address) {
                         self.transport.learn(host, address);
                         self.write_book();
@@ -270,7 +270,7 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::cluster::handle::channel_to_thread;
+    use crate::cluster::handle::channel_to_task;
     use crate::cluster::transport::{CallError, RpcFuture};
 
     const PATIENCE: Duration = Duration::from_secs(30);
@@ -329,7 +329,7 @@ mod tests {
                 from: host(n),
                 to: other.clone(),
             }),
-            cluster_thread: channel_to_thread().0,
+            cluster_task: channel_to_task().0,
             clock: Clock::start(),
             load_report: Box::new(LoadReport::default),
         });

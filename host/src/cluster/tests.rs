@@ -1,4 +1,4 @@
-//! Three cluster threads with real disks, over a network of this process.
+//! Three cluster tasks with real disks, over a network of this process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, RwLock};
@@ -64,14 +64,14 @@ struct Side {
     id: HostId,
     handle: Handle,
     storage: Arc<SledStorage>,
-    cluster_thread: Option<std::thread::JoinHandle<()>>,
+    cluster_task: Option<tokio::task::JoinHandle<()>>,
     data: tempfile::TempDir,
 }
 
 impl Side {
     fn start(net: &Arc<Net>, data: tempfile::TempDir, founds: bool) -> Side {
         let storage = SledStorage::open(data.path(), StorageConfig::default()).unwrap();
-        let (handle, inbox) = channel_to_thread();
+        let (handle, inbox) = channel_to_task();
         storage.set_sink(Arc::new(handle.clone()));
         let id = storage.host();
         let member = Member {
@@ -89,25 +89,26 @@ impl Side {
             founds: founds.then_some(member),
             storage: storage.clone(),
             transport: Arc::new(transport),
+            net: tokio::runtime::Handle::current(),
             clock: Clock::start(),
             seed: 7,
             config: &ClusterConfig::new("127.0.0.1:1".parse().unwrap()),
         };
-        let cluster_thread = Some(open(start, &handle, inbox).unwrap());
+        let cluster_task = Some(open(start, &handle, inbox).unwrap());
         net.hosts.write().unwrap().insert(id, handle.clone());
         Side {
             id,
             handle,
             storage,
-            cluster_thread,
+            cluster_task,
             data,
         }
     }
 
     /// Stops this side and starts it again.
-    fn again(mut self, net: &Arc<Net>) -> Side {
+    async fn again(mut self, net: &Arc<Net>) -> Side {
         self.handle.stop();
-        self.cluster_thread.take().unwrap().join().unwrap();
+        self.cluster_task.take().unwrap().await.unwrap();
         self.storage.close();
         let Side {
             storage, handle, data, ..
@@ -310,7 +311,7 @@ async fn all_hosts_start_again_and_nothing_is_lost() {
     }
     let mut again = Vec::new();
     for side in sides {
-        again.push(side.again(&net));
+        again.push(side.again(&net).await);
     }
     for side in &again {
         for other in again.iter().filter(|other| other.id != side.id) {

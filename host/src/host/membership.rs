@@ -6,7 +6,6 @@ mod founding;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Instant;
 
 use bytes::Bytes;
 use granary_core::id::{HostId, Lsn};
@@ -27,7 +26,7 @@ use crate::config::HostConfig;
 use crate::operations::Operations;
 use crate::storage::DurableSink;
 
-/// Passes on up to where the log is durable: to the replies of a host alone, and to the cluster thread, once there is
+/// Passes on up to where the log is durable: to the replies of a host alone, and to the cluster task, once there is
 /// one.
 pub(super) struct Sinks {
     pub(super) release: Arc<Release>,
@@ -144,8 +143,7 @@ impl RpcHandler for Membership {
         match topic {
             Topic::Grains => {
                 let (calls, cluster) = (self.operations.calls().clone(), self.handle.clone());
-                let came = Instant::now();
-                Box::pin(async move { answered(calls.answer(&cluster, from, asked, came.elapsed()).await) })
+                Box::pin(async move { answered(calls.answer(&cluster, from, asked).await) })
             }
             Topic::Revisions => {
                 let follower = follower.clone();

@@ -1,5 +1,5 @@
 //! Whether this host takes calls. Every call depends on the log that makes commits durable, on room in memory, and, in
-//! a cluster, on the cluster thread.
+//! a cluster, on the cluster task.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ impl Operations {
 
     async fn cluster_answers(&self) -> Result<(), &'static str> {
         match self.cluster() {
-            Some(cluster) if !cluster.answers(PATIENCE).await => Err("the cluster's thread doesn't answer"),
+            Some(cluster) if !cluster.answers(PATIENCE).await => Err("the cluster's task doesn't answer"),
             _ => Ok(()),
         }
     }

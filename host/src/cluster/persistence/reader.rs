@@ -1,6 +1,6 @@
-//! The thread that reads grains' whole states for other hosts, so that the cluster thread never waits for a disk.
+//! The thread that reads grains' whole states for other hosts, so that the cluster task never waits for a disk.
 //!
-//! The next state is read when the cluster thread has taken the last. However many are asked for, only one is in
+//! The next state is read when the cluster task has taken the last. However many are asked for, only one is in
 //! memory.
 
 use std::io;
@@ -9,6 +9,7 @@ use std::sync::mpsc::{Sender, channel, sync_channel};
 
 use granary_core::id::GrainName;
 use granary_core::replication::messages::GrainState;
+use tokio::sync::mpsc::UnboundedSender;
 
 use super::copies::state_of;
 use crate::cluster::commands::ClusterCommand;
@@ -22,7 +23,10 @@ pub(in crate::cluster) struct Reader {
 
 impl Reader {
     /// Starts the thread, which sends each state that it has read as [`ClusterCommand::Loaded`].
-    pub(in crate::cluster) fn start(storage: Arc<dyn Storage>, told: Sender<ClusterCommand>) -> io::Result<Reader> {
+    pub(in crate::cluster) fn start(
+        storage: Arc<dyn Storage>,
+        told: UnboundedSender<ClusterCommand>,
+    ) -> io::Result<Reader> {
         let (wanted, names) = channel::<GrainName>();
         threads::start("cluster-reads", move || {
             for name in names {

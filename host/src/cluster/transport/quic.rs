@@ -123,7 +123,7 @@ struct Shown {
 /// Bytes of other hosts' messages that this host holds.
 #[derive(Debug)]
 pub(super) struct HeldBytes {
-    /// Frames, until the cluster thread takes them.
+    /// Frames, until the cluster task takes them.
     frames: Allowance,
     /// Questions, until they are answered.
     questions: Allowance,

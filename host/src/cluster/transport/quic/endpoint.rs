@@ -165,6 +165,11 @@ impl Quic {
         }
     }
 
+    /// Returns the runtime of the network's thread.
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.net
+    }
+
     /// Returns the address that others dial.
     pub(crate) fn advertised(&self) -> SocketAddr {
         self.advertised

@@ -1,15 +1,14 @@
-//! The thread that runs the cluster's machine for this host, and the commands that it takes.
+//! The task that runs the cluster's machine for this host.
 //!
-//! The thread takes one command after the other, gives it to the machine (`granary_core::cluster`) and does what that
-//! says. Slow work is done elsewhere: commits go to the log's thread, records to the journal's, frames to the network,
-//! reads to the [reader](super::persistence::reader). The cluster has a thread of its own, so that guests that compute
-//! don't keep the host from renewing its ballots.
+//! The task takes commands in rounds, gives them to the machine (`granary_core::cluster`) and does what that says. It
+//! shares the network's thread: a frame gets in and out without waking anybody, and guests that compute don't keep the
+//! host from renewing its ballots. So nothing here may wait. Commits go to the log's thread, records to the journal's,
+//! reads to the [reader](super::persistence::reader).
 //!
 //! **Not here:** rules (the machine), how frames travel (`transport`).
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -20,10 +19,13 @@ use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::routing;
 use granary_core::time::Time;
+use tokio::runtime;
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::commands::Counts;
-use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Opened, Route, ThreadStatus};
+use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Opened, Route, TaskStatus};
 use super::persistence::copies::stored_of;
 use super::persistence::files::Files;
 use super::persistence::reader::Reader;
@@ -40,7 +42,9 @@ const LONG_FRAME: usize = 64 << 10;
 const BUSY_NANOS: u64 = 100_000_000;
 /// A round that takes longer than this is worth a line in the log.
 const STUCK_NANOS: u64 = 1_000_000_000;
-/// Longest wait for a command, so that a stopped host is noticed.
+/// The runtime's timers are no finer than this.
+const ALARM_STEP: Duration = Duration::from_millis(1);
+/// Longest wait for a command: the runtime's clock stands still while the machine sleeps, and the host's doesn't.
 const REST: Duration = Duration::from_millis(500);
 
 /// An activation of this host, with its listener.
@@ -58,7 +62,7 @@ struct Editor {
 }
 
 /// Drives the cluster's machine: takes commands and frames, does what the machine says.
-pub(super) struct ClusterThread {
+pub(super) struct ClusterTask {
     cluster: Cluster,
     files: Files,
     reader: Reader,
@@ -66,7 +70,7 @@ pub(super) struct ClusterThread {
     clock: Clock,
     /// The newest configuration, for other threads.
     config: Arc<Mutex<Option<Arc<Config>>>>,
-    /// Counters of the thread's backlog, for other threads.
+    /// Counters of the task's backlog, for other threads.
     counts: Arc<Counts>,
     activations: HashMap<Token, ActivationEntry>,
     readers: HashMap<Token, oneshot::Sender<bool>>,
@@ -74,10 +78,12 @@ pub(super) struct ClusterThread {
     routes: HashMap<Token, oneshot::Sender<Route>>,
     /// The last token that was drawn here. The handle draws the tokens of routes.
     tokens: u64,
-    mail: HashMap<HostId, Vec<PeerMessage>>,
+    mail: BTreeMap<HostId, Vec<PeerMessage>>,
+    /// Empty between steps; kept to save allocations.
+    outputs: Vec<Output>,
 }
 
-impl ClusterThread {
+impl ClusterTask {
     pub(super) fn new(
         cluster: Cluster,
         (files, reader): (Files, Reader),
@@ -85,8 +91,8 @@ impl ClusterThread {
         clock: Clock,
         config: Arc<Mutex<Option<Arc<Config>>>>,
         counts: Arc<Counts>,
-    ) -> ClusterThread {
-        ClusterThread {
+    ) -> ClusterTask {
+        ClusterTask {
             cluster,
             files,
             reader,
@@ -99,86 +105,108 @@ impl ClusterThread {
             editors: HashMap::new(),
             routes: HashMap::new(),
             tokens: 0,
-            mail: HashMap::new(),
+            mail: BTreeMap::new(),
+            outputs: Vec::new(),
         }
     }
 
-    /// Takes commands until the thread is told to stop.
-    pub(super) fn run(mut self, commands: &Receiver<ClusterCommand>) {
-        self.flush();
+    /// Takes commands until it is told to stop. Tasks that listeners start run on `workers`.
+    pub(super) async fn run(
+        this: Arc<Mutex<Self>>,
+        mut inbox: UnboundedReceiver<ClusterCommand>,
+        workers: runtime::Handle,
+    ) {
+        let mut commands = Vec::with_capacity(BATCH);
+        let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
-            let now = self.clock.time();
-            let rest = match self.cluster.deadline() {
-                _ if self.cluster.has_work() => Duration::ZERO,
-                Some(at) => Duration::from_nanos(at.nanos_since(now)).min(REST),
-                None => REST,
+            let rest = {
+                let _inside = workers.enter();
+                this.lock().expect("a panic here ends the host").round(&mut commands)
             };
-            let mut next = match commands.recv_timeout(rest) {
-                Ok(command) => Some(command),
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return,
-            };
-            let began = self.clock.time();
-            for taken in 0..BATCH {
-                let Some(command) = next else { break };
-                if matches!(command, ClusterCommand::Stop) {
-                    self.flush();
-                    return;
-                }
-                if matches!(command, ClusterCommand::Frame { .. }) {
-                    self.counts.frames.fetch_sub(1, Ordering::Relaxed);
-                }
-                self.take(command);
-                next = if taken + 1 < BATCH {
-                    commands.try_recv().ok()
-                } else {
-                    None
-                };
+            let Some(rest) = rest else { return };
+            // An alarm that is too early costs a round, and setting it anew would cost each round.
+            let due = Instant::now() + rest;
+            if alarm.is_elapsed() || due + ALARM_STEP < alarm.deadline() {
+                alarm.as_mut().reset(due);
             }
-            let now = self.clock.time();
-            if self.cluster.deadline().is_some_and(|at| at <= now) {
-                self.step(now, Input::Wake);
+            if !inbox.is_empty() {
+                // The network sends what this round has said, and hears probes.
+                tokio::task::yield_now().await;
             }
+            tokio::select! {
+                biased;
+                count = inbox.recv_many(&mut commands, BATCH) => if count == 0 { return },
+                () = &mut alarm => {}
+            }
+        }
+    }
+
+    /// Returns where a new request goes, if routing's cache alone decides that.
+    pub(super) fn forward_cached(&mut self, grain: GrainId) -> Option<Route> {
+        let (to, forward_state) = self.cluster.forward_cached(self.clock.time(), grain)?;
+        Some(Route::There(to, forward_state))
+    }
+
+    /// Takes some commands and does what is due. Returns how long nothing more is; `None` when told to stop.
+    fn round(&mut self, commands: &mut Vec<ClusterCommand>) -> Option<Duration> {
+        let began = self.clock.time();
+        let stop = commands
+            .iter()
+            .position(|command| matches!(command, ClusterCommand::Stop));
+        commands.truncate(stop.unwrap_or(BATCH));
+        let storage = self.files.storage.clone();
+        storage.batch(&mut || commands.drain(..).for_each(|command| self.take(command)));
+        if stop.is_some() {
             self.flush();
-            let journal = &self.files.journal;
-            self.counts.journal_bytes.store(journal.waiting(), Ordering::Relaxed);
-            let is_long = journal.is_long();
-            self.cluster.tidy(is_long, &mut self.files);
-            let took = self.clock.time().nanos_since(began);
-            if took > BUSY_NANOS {
-                self.counts.busy.fetch_add(1, Ordering::Relaxed);
-            }
-            if took > STUCK_NANOS {
-                let took_ms = took / 1_000_000;
-                tracing::warn!(
-                    took_ms,
-                    "the cluster thread was stuck: other hosts may have taken this one for dead"
-                );
-            }
+            return None;
+        }
+        let now = self.clock.time();
+        if self.cluster.deadline().is_some_and(|at| at <= now) {
+            self.step(now, Input::Wake);
+        }
+        self.flush();
+        let journal = &self.files.journal;
+        self.counts.journal_bytes.store(journal.waiting(), Ordering::Relaxed);
+        let is_long = journal.is_long();
+        self.cluster.tidy(is_long, &mut self.files);
+        let now = self.clock.time();
+        self.note_round(now.nanos_since(began));
+        Some(match self.cluster.deadline() {
+            _ if self.cluster.has_work() => Duration::ZERO,
+            Some(at) => Duration::from_nanos(at.nanos_since(now)).min(REST),
+            None => REST,
+        })
+    }
+
+    fn note_round(&self, took_nanos: u64) {
+        if took_nanos > BUSY_NANOS {
+            self.counts.busy.fetch_add(1, Ordering::Relaxed);
+        }
+        if took_nanos > STUCK_NANOS {
+            let took_ms = took_nanos / 1_000_000;
+            tracing::warn!(
+                took_ms,
+                "the cluster task was stuck: other hosts may have taken this one for dead"
+            );
         }
     }
 
     /// Gives the machine an input, does what the machine says, and answers what it asks.
     pub(super) fn step(&mut self, now: Time, input: Input) {
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            let mut out = Vec::new();
+        let (mut first, mut inputs) = (Some(input), VecDeque::new());
+        let mut out = std::mem::take(&mut self.outputs);
+        while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
             self.cluster.handle(now, input, &mut self.files, &mut out);
-            inputs.extend(out.into_iter().filter_map(|output| self.apply_output(output)));
+            inputs.extend(out.drain(..).filter_map(|output| self.apply_output(output)));
         }
+        out.shrink_to(BATCH);
+        self.outputs = out;
     }
 
     fn take(&mut self, command: ClusterCommand) {
         let now = self.clock.time();
         match command {
-            ClusterCommand::Frame { from, frame, _held } => match wire::unframe(&frame) {
-                None => tracing::warn!(%from, bytes = frame.len(), "a frame can't be read: another release?"),
-                Some(messages) => {
-                    for message in messages {
-                        self.step(now, Input::Received { from, message });
-                    }
-                }
-            },
+            ClusterCommand::Frame { from, frame, _held } => self.take_frame(now, from, &frame),
             ClusterCommand::Durable => {
                 let upto = self.files.storage.durable();
                 self.step(now, Input::LogDurable(upto));
@@ -190,6 +218,16 @@ impl ClusterThread {
             }
             ClusterCommand::Stop => {}
             asked => self.take_ask(now, asked),
+        }
+    }
+
+    fn take_frame(&mut self, now: Time, from: HostId, frame: &[u8]) {
+        self.counts.frames.fetch_sub(1, Ordering::Relaxed);
+        let Some(messages) = wire::unframe(frame) else {
+            return tracing::warn!(%from, bytes = frame.len(), "a frame can't be read: another release?");
+        };
+        for message in messages {
+            self.step(now, Input::Received { from, message });
         }
     }
 
@@ -366,7 +404,7 @@ impl ClusterThread {
     }
 
     fn flush(&mut self) {
-        for (to, messages) in self.mail.drain() {
+        while let Some((to, messages)) = self.mail.pop_first() {
             let frame = wire::frame(&messages);
             if frame.len() > LONG_FRAME {
                 self.transport.send_bulk(to, frame);
@@ -385,12 +423,12 @@ impl ClusterThread {
             .collect()
     }
 
-    fn view(&self) -> ThreadStatus {
+    fn view(&self) -> TaskStatus {
         let protocols = self.cluster.protocols();
         let replicas = protocols.replicas();
         let lives = self.cluster.lives();
         let proposers = lives.grains().filter_map(|grain| protocols.proposers().proposer(grain));
-        ThreadStatus {
+        TaskStatus {
             config: protocols.config().cloned(),
             serving: replicas
                 .iter()
