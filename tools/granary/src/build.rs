@@ -18,6 +18,26 @@ const LINKED: [&str; 2] = ["-Clink-arg=-zstack-size=65536", "-Cstrip=debuginfo"]
 /// guest's tables, whether it writes floats or not.
 const SMALL_TABLES: &str = r#"profile.release.package.zmij.opt-level="s""#;
 
+/// Optimises a guest and its dependencies as a whole, which leaves a fifth of its constants out of every grain in memory.
+/// cargo does so only for a library that is nothing but a module.
+const AS_A_WHOLE: [&str; 6] = [
+    "--crate-type",
+    "cdylib",
+    "--config",
+    "profile.release.lto=true",
+    "--config",
+    "profile.release.codegen-units=1",
+];
+
+/// What matters in a build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Aim {
+    /// Grains that take little memory, for some seconds more.
+    SmallGrains,
+    /// A short time from a saved file to its module.
+    ShortBuild,
+}
+
 /// Builds the guest in this folder
 #[derive(Args, Debug)]
 pub(crate) struct Build {
@@ -46,23 +66,26 @@ impl Choice {
 impl Build {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let guest = workspace::guest(&self.folder, self.choice.name())?;
-        out!("{}", module(&guest)?.display());
+        out!("{}", module(&guest, Aim::SmallGrains)?.display());
         Ok(())
     }
 }
 
 /// Builds a guest and returns where its module is.
-pub(crate) fn module(guest: &Guest) -> Result<PathBuf, Failure> {
+pub(crate) fn module(guest: &Guest, aim: Aim) -> Result<PathBuf, Failure> {
     match &guest.builder {
-        Builder::Cargo { id } => module_of_crate(guest, id),
+        Builder::Cargo { id } => module_of_crate(guest, id, aim),
         Builder::Command(settings) => settings.build(&guest.folder),
     }
 }
 
-fn module_of_crate(guest: &Guest, id: &str) -> Result<PathBuf, Failure> {
+fn module_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<PathBuf, Failure> {
     let mut cargo = cargo(&guest.folder);
     // These flags reach the module alone: dependencies are compiled as any other build has them.
     cargo.args(["rustc", "--release", "--lib", "--target", TARGET, "--package", id]);
+    if aim == Aim::SmallGrains {
+        cargo.args(AS_A_WHOLE);
+    }
     cargo.args([
         "--message-format",
         "json-render-diagnostics",

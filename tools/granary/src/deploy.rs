@@ -62,7 +62,10 @@ impl Deploy {
                 return Err(Failure::Usage(what.to_owned()));
             }
             Some(file) => file,
-            None => build::module(&workspace::guest(Path::new("."), self.choice.name())?)?,
+            None => build::module(
+                &workspace::guest(Path::new("."), self.choice.name())?,
+                build::Aim::SmallGrains,
+            )?,
         };
         if file.is_dir() {
             let folder = file.display();

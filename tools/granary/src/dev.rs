@@ -72,7 +72,7 @@ fn round(changes: &mut Changes, choice: &build::Choice, target: &Target) -> Resu
         changes.watch(&guest.folder)?;
     }
     for guest in &guests {
-        Deploy::in_development(build::module(guest)?, target.clone()).run()?;
+        Deploy::in_development(build::module(guest, build::Aim::ShortBuild)?, target.clone()).run()?;
     }
     Ok(())
 }

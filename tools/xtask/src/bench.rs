@@ -1,22 +1,34 @@
 //! `cargo xtask bench`: builds what the bench needs and runs it.
 
+use std::path::PathBuf;
+use std::process::Command;
+
 use crate::work::run_quietly;
-use crate::workspace::Workspace;
+use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
+
+/// The guests that the bench deploys.
+const GUESTS: [&str; 5] = [
+    "counter",
+    "presence-player",
+    "presence-session",
+    "probe",
+    "probe-volatile",
+];
 
 /// Builds all, then runs the bench with `args`.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let workspace = Workspace::find()?;
-    guests::build(&workspace)?;
     host::build_shipped(&workspace)?;
+    let modules = build_guests(&workspace)?;
     run_quietly(
         "bench",
         &mut workspace.cargo(&["build", "--release", "--locked", "--package", "bench"]),
     )?;
-    let status = std::process::Command::new(workspace.target.join("release/bench"))
+    let status = Command::new(workspace.target.join("release/bench"))
         .args(args)
         .env("GRANARY_BIN", workspace.shipped())
-        .env("GRANARY_GUESTS", workspace.modules())
+        .env("GRANARY_GUESTS", modules)
         .status()
         .map_err(|error| format!("the bench can't be started: {error}"))?;
     if status.success() {
@@ -24,4 +36,16 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     } else {
         Err(format!("the bench failed: {status}"))
     }
+}
+
+/// Builds guests as users do, by `granary build`, and returns the modules' folder. Those of tests stay as they are.
+fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
+    guests::add_target()?;
+    let target = workspace.shipped().with_file_name("guests");
+    for guest in GUESTS {
+        let mut build = Command::new(workspace.shipped());
+        build.args(["build", "--package", guest]).current_dir(&workspace.root);
+        run_quietly(guest, build.env("CARGO_TARGET_DIR", &target))?;
+    }
+    Ok(target.join(GUEST_TARGET).join("release"))
 }
