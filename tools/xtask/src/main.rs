@@ -37,7 +37,7 @@ usage: cargo xtask VERB
   counts          what core's machines take, against a committed file; --renew writes it
   fuzz TARGET     run a fuzz target of tests/fuzz; --seconds N, --keep what it learned
   simulate [ARGS] run seeds of a simulated cluster: --seeds N, --seed S, --mutation M, --whole
-  soak            long proofs and measurements, on a machine that is left alone: --minutes N
+  soak            long proofs and measurements, on a machine that is left alone: --minutes N, or --shipped
   openapi         compare the OpenAPI document with a live host: --seconds N, --planted
   dashboard       click through the dashboard in Chromium: --times N, --screenshots FOLDER
   package         what users install, into target/package: --out FOLDER, --binary FILE, --test

@@ -6,13 +6,15 @@
 //!
 //! Seeds are drawn, and each finding comes with the command that repeats it. A part that finds something doesn't stop
 //! the others.
+//!
+//! With `--shipped` it runs instead the tests of durability, hostility and clusters against the binary that users get.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::test::{self, Order};
 use crate::work::in_words;
 use crate::workspace::Workspace;
-use crate::{fuzz, simulate};
+use crate::{fuzz, host, simulate};
 
 const DEFAULT_MINUTES: u64 = 30;
 /// Shares of the time, in percent; the measured tests get the rest.
@@ -42,8 +44,14 @@ const MEASURED: [&str; 13] = [
     "own_crate::each_template",
 ];
 
+/// Tests whose outcome may depend on how the binary was optimised.
+const SHIPPED: [&str; 4] = ["crash ", "fsync ", "hostile_", "cluster "];
+
 /// Runs all parts, and fails when any found something.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
+    if args == ["--shipped"] {
+        return shipped(&Workspace::find()?);
+    }
     let time = Duration::from_secs(60 * minutes(args)?);
     let workspace = Workspace::find()?;
     // The time is for the parts, not for builds: a changed tree's fuzzer takes minutes.
@@ -74,13 +82,24 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     Err(format!("found:\n{}", soak.found.join("\n")))
 }
 
+fn shipped(workspace: &Workspace) -> Result<(), String> {
+    test::build(workspace)?;
+    host::build_shipped(workspace)?;
+    let order = Order {
+        filters: SHIPPED.map(str::to_owned).into(),
+        variables: vec![("GRANARY_BIN", workspace.shipped().display().to_string())],
+        ..Order::default()
+    };
+    test::run_built(workspace, &order)
+}
+
 fn minutes(args: &[&str]) -> Result<u64, String> {
     match args {
         [] => Some(DEFAULT_MINUTES),
         ["--minutes", minutes] => minutes.parse().ok().filter(|minutes| *minutes > 0),
         _ => None,
     }
-    .ok_or_else(|| "usage: cargo xtask soak [--minutes N]".to_owned())
+    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped]".to_owned())
 }
 
 struct Soak {
