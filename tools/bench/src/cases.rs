@@ -6,9 +6,11 @@
 mod compared;
 mod crash;
 mod growth;
+mod overload;
 mod presence;
 mod resident;
 mod state;
+mod three_hosts;
 mod throughput;
 mod turn;
 
@@ -60,5 +62,7 @@ pub(crate) const ALL: &[Case] = &[
     ("turn", turn::measure),
     ("state", state::measure),
     ("presence", presence::measure),
+    ("three", three_hosts::measure),
+    ("overload", overload::measure),
     ("growth", growth::measure),
 ];

@@ -12,7 +12,7 @@ use crate::Outcome;
 use crate::host::Server;
 use crate::load::{self, Call, Load, Until};
 
-const KEYS: usize = 200;
+pub(crate) const KEYS: usize = 200;
 /// How long a cluster may take to come together.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long hosts are watched while nobody calls.
@@ -106,8 +106,7 @@ fn row(name: &str, hosts: &[Server], time: Duration) -> Outcome<()> {
         let measured = load::run(&load)?;
         let cpu = processor_us(hosts)? - cpu;
         let sent = total(hosts, "granary_cluster_sent_bytes_total")? - sent;
-        // The warm-up's calls cost, too: the same rate is presumed for them.
-        let calls = measured.rate() * (time + Duration::from_millis(500)).as_secs_f64();
+        let calls = measured.calls();
         println!(
             "| {name} | {connections} | {:.0} | {:.2} | {:.2} | {:.0} | {:.0} |",
             measured.rate(),
@@ -121,7 +120,7 @@ fn row(name: &str, hosts: &[Server], time: Duration) -> Outcome<()> {
 }
 
 /// Starts so many hosts, all in the configuration, with the counter.
-fn cluster(count: usize) -> Outcome<Vec<Server>> {
+pub(crate) fn cluster(count: usize) -> Outcome<Vec<Server>> {
     let hosts = cluster_of(count, |_, flags| Server::bare(flags))?;
     hosts[0].deploy("counter")?;
     Ok(hosts)

@@ -164,16 +164,40 @@ impl Drop for Server {
     }
 }
 
-/// Binds all threads of a process to a processor.
-pub(crate) fn bind(pid: u32, processor: usize) -> Outcome<()> {
-    let (processor, pid) = (processor.to_string(), pid.to_string());
+/// Keeps this process on some processors until it's dropped.
+pub(crate) struct Bound {
+    before: String,
+}
+
+impl Bound {
+    /// `processors` is a list as `taskset` takes it.
+    pub(crate) fn to(processors: &str) -> Outcome<Bound> {
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        let before = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
+        let before = before
+            .ok_or("the kernel doesn't say on which processors this runs")?
+            .trim()
+            .to_owned();
+        bind(processors).map(|()| Bound { before })
+    }
+}
+
+impl Drop for Bound {
+    fn drop(&mut self) {
+        bind(&self.before).expect("later cases have all processors again");
+    }
+}
+
+/// Binds all threads of this process.
+fn bind(processors: &str) -> Outcome<()> {
+    let pid = std::process::id().to_string();
     let bound = Command::new("taskset")
-        .args(["--all-tasks", "--cpu-list", "--pid", &processor, &pid])
+        .args(["--all-tasks", "--cpu-list", "--pid", processors, &pid])
         .stdout(Stdio::null())
         .status();
     match bound {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("taskset can't bind a process to processor {processor}: {status}").into()),
+        Ok(status) => Err(format!("taskset can't bind a process to processor {processors}: {status}").into()),
         Err(error) => Err(format!("taskset, of util-linux, binds processes to processors: {error}").into()),
     }
 }

@@ -123,6 +123,11 @@ impl Measured {
         self.latencies_us.len() as f64 / self.seconds
     }
 
+    /// Calls that were answered, those of the warm-up included.
+    pub(crate) fn calls(&self) -> f64 {
+        self.acked.iter().copied().map(f64::from).sum()
+    }
+
     /// The latency in milliseconds that this share of the calls doesn't exceed.
     pub(crate) fn quantile_ms(&self, share: f64) -> f64 {
         quantile_ms(&self.latencies_us, share)

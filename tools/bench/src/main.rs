@@ -19,6 +19,7 @@ mod memory;
 mod open;
 mod passed_on;
 mod picture;
+mod profile;
 mod query;
 mod reference;
 mod restart;
@@ -41,6 +42,7 @@ const DETAILS: &[Detail] = &[
     ("gate", gate::measure),
     ("cluster", cluster::measure),
     ("hops", cluster::measure_hops),
+    ("profile", profile::measure),
     ("curve", curve::measure),
     ("restart", restart::measure),
     ("balance", balance::measure),

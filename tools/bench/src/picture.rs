@@ -1,4 +1,4 @@
-//! Pictures for the documents: diagrams one below the other, over the same horizontal axis, as SVG.
+//! Pictures for the documents: diagrams one below the other, over the same horizontal axis, or columns of bars, as SVG.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -41,16 +41,73 @@ impl Line {
 
 /// Draws the picture of these diagrams into a file.
 pub(crate) fn save(file: &Path, horizontal: &str, panels: &[Panel]) -> Outcome<()> {
-    std::fs::write(file, draw(horizontal, panels)).map_err(|error| format!("{}: {error}", file.display()).into())
+    write(file, &draw(horizontal, panels))
+}
+
+/// A column of bars.
+#[derive(Clone, Debug)]
+pub(crate) struct Bars {
+    pub(crate) title: String,
+    /// One for each row.
+    pub(crate) percents: Vec<f64>,
+}
+
+/// Draws columns of bars side by side into a file, with a row for each name.
+pub(crate) fn save_bars(file: &Path, names: &[&str], columns: &[Bars]) -> Outcome<()> {
+    const NAMES: f64 = 200.0;
+    const COLUMN: f64 = 150.0;
+    const ROW: f64 = 20.0;
+    let (x, y) = (
+        |column| NAMES + column as f64 * COLUMN,
+        |row| TOP + (row + 1) as f64 * ROW,
+    );
+    let longest = columns
+        .iter()
+        .flat_map(|column| &column.percents)
+        .copied()
+        .fold(1.0, f64::max);
+    let mut svg = canvas(x(columns.len()), y(names.len()));
+    for (row, name) in names.iter().enumerate() {
+        writeln!(
+            svg,
+            "<text x=\"{}\" y=\"{}\" text-anchor=\"end\">{name}</text>",
+            NAMES - 8.0,
+            y(row)
+        )?;
+    }
+    for (column, Bars { title, percents }) in columns.iter().enumerate() {
+        let x = x(column);
+        writeln!(svg, "<text x=\"{x}\" y=\"{TOP}\" font-weight=\"bold\">{title}</text>")?;
+        for (row, percent) in percents.iter().enumerate().filter(|(_, percent)| **percent >= 0.5) {
+            let (y, width) = (y(row), percent / longest * (COLUMN - 40.0));
+            writeln!(
+                svg,
+                "<rect x=\"{x}\" y=\"{}\" width=\"{width:.1}\" height=\"14\" fill=\"#1b7837\"/>\
+                 <text x=\"{:.1}\" y=\"{y}\">{percent:.0} %</text>",
+                y - 11.0,
+                x + width + 4.0
+            )?;
+        }
+    }
+    write(file, &(svg + "</svg>\n"))
+}
+
+fn write(file: &Path, svg: &str) -> Outcome<()> {
+    std::fs::write(file, svg).map_err(|error| format!("{}: {error}", file.display()).into())
+}
+
+/// The beginning of a picture of this size.
+fn canvas(width: f64, height: f64) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
+         <rect width=\"{width}\" height=\"{height}\" fill=\"white\"/>\n"
+    )
 }
 
 /// The picture of these diagrams; `horizontal` names their common axis.
 fn draw(horizontal: &str, panels: &[Panel]) -> String {
     let height = TOP + panels.len() as f64 * (PANEL + GAP);
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"white\"/>\n"
-    );
+    let mut svg = canvas(WIDTH, height);
     let points = || {
         panels
             .iter()

@@ -1,10 +1,12 @@
 //! Growth of grains: does a hot set slow down when very many other grains exist?
 
+use std::slice;
 use std::time::{Duration, Instant};
 
 use super::throughput::many_keys;
 use super::{Effort, Found};
 use crate::Outcome;
+use crate::cluster::processor_us;
 use crate::footprint::Usage;
 use crate::host::Server;
 use crate::load::{self, Call};
@@ -43,7 +45,7 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     };
     let usage = Usage::of(server.pid())?;
     let note = format!(
-        "growth of grains: {} grains made in {:.0} s ({}/s), all in the snapshot store {:.0} s later; with a budget of 4 GiB {} are in memory, {:.0} MiB are private memory, most of it \
+        "growth of grains: {} grains made in {:.0} s ({}/s), the host at rest {:.0} s later; with a budget of 4 GiB {} are in memory, {:.0} MiB are private memory, most of it \
          the snapshot store's, {:.0} MiB grains' memories; {:.0} MiB on the disk",
         thousands(many as f64),
         created.as_secs_f64(),
@@ -60,20 +62,19 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     })
 }
 
-/// Waits until the checkpointer has dealt with the new grains, and returns how long that took. The checkpointer leaves
-/// what the log has room for, so the end is when nothing changes any more.
+/// Waits until the checkpointer has dealt with the new grains, and returns how long that took. It leaves some in the
+/// log, and a round shows only at its end. So the end is when the host comes to rest.
 fn settle(server: &Server) -> Outcome<Duration> {
     const PATIENCE: Duration = Duration::from_secs(180);
-    const STILL: Duration = Duration::from_secs(2);
+    const LOOK: Duration = Duration::from_secs(3);
+    const AT_REST: f64 = 0.15;
     let started = Instant::now();
-    let mut changed = started;
-    let mut dirty = server.metric("granary_dirty_grains")?;
-    while changed.elapsed() < STILL && started.elapsed() < PATIENCE {
-        std::thread::sleep(Duration::from_millis(100));
-        let now = server.metric("granary_dirty_grains")?;
-        if now != dirty {
-            (dirty, changed) = (now, Instant::now());
+    loop {
+        let (took, before) = (started.elapsed(), processor_us(slice::from_ref(server))?);
+        std::thread::sleep(LOOK);
+        let busy = (processor_us(slice::from_ref(server))? - before) / LOOK.as_micros() as f64;
+        if busy < AT_REST || took > PATIENCE {
+            return Ok(took);
         }
     }
-    Ok(changed - started)
 }

@@ -11,7 +11,7 @@ use crate::table::{Row, thousands};
 
 const FEW: usize = 2000;
 const MANY: usize = 100_000;
-const BAR_KIB: f64 = 64.0;
+const BAR_KIB: f64 = 56.0;
 /// More mappings than with few grains: nothing that a grain has is a mapping of its own.
 const MORE_MAPPINGS: u64 = 16;
 /// The least share of the rate on few keys.
