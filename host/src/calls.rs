@@ -26,10 +26,10 @@ mod migrating;
 mod peer_rpc;
 mod read_cache;
 mod request;
+mod scheduling_delay;
 mod stale;
 mod unconfirmed;
 mod waits;
-mod worker_delay;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

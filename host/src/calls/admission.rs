@@ -13,7 +13,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::time::Time;
 
-use super::worker_delay::WorkerDelay;
+use super::scheduling_delay::SchedulingDelay;
 use crate::clock::Clock;
 
 /// Calls in flight are counted by their grains' hashes in so many places: two grains that share one are rare, and
@@ -28,7 +28,7 @@ const UNPOISONED: &str = "no panic under this lock";
 pub(crate) struct AdmissionControl {
     clock: Clock,
     admission: Mutex<Admission>,
-    worker_delay: WorkerDelay,
+    scheduling_delay: SchedulingDelay,
     by_grain: Box<[AtomicU32]>,
     in_flight: AtomicUsize,
     /// Calls in flight that weren't of a crowd when they came.
@@ -51,7 +51,7 @@ impl AdmissionControl {
         AdmissionControl {
             clock: Clock::start(),
             admission: Mutex::new(Admission::new(settings)),
-            worker_delay: WorkerDelay::default(),
+            scheduling_delay: SchedulingDelay::default(),
             by_grain: (0..PLACES).map(|_| AtomicU32::new(0)).collect(),
             in_flight: AtomicUsize::new(0),
             single: AtomicUsize::new(0),
@@ -60,7 +60,7 @@ impl AdmissionControl {
 
     /// Takes on a call that another host has passed on, or refuses it. Its wait for a worker thread is still ahead.
     pub(crate) fn admit_passed_on(&self, grain: &GrainName) -> Result<AdmittedCall<'_>, CallFailure> {
-        let mut admitted = self.admit(grain, self.worker_delay.sample())?;
+        let mut admitted = self.admit(grain, self.scheduling_delay.sample())?;
         admitted.came = admitted.came.plus_nanos(admitted.waited_nanos);
         Ok(admitted)
     }

@@ -15,7 +15,7 @@ const UNPOISONED: &str = "no panic under this lock";
 
 /// Measures the wait for a worker thread, as long as somebody asks.
 #[derive(Debug, Default)]
-pub(super) struct WorkerDelay(Arc<Mutex<Probe>>);
+pub(super) struct SchedulingDelay(Arc<Mutex<Probe>>);
 
 #[derive(Debug, Default)]
 struct Probe {
@@ -25,7 +25,7 @@ struct Probe {
     waited: Duration,
 }
 
-impl WorkerDelay {
+impl SchedulingDelay {
     /// Returns the wait as it was seen last, and sends the next probe to the current runtime if one is due.
     pub(super) fn sample(&self) -> Duration {
         let now = Instant::now();
@@ -53,7 +53,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_busy_worker_shows_before_and_after_the_probe_has_run() {
-        let delay = WorkerDelay::default();
+        let delay = SchedulingDelay::default();
         assert_eq!(delay.sample(), Duration::ZERO);
         // The one thread does nothing else meanwhile.
         std::thread::sleep(2 * INTERVAL);
