@@ -69,10 +69,12 @@ enum End {
 }
 
 /// Where a new request would go by the cache alone. Every test holds that against where it does go.
-fn cached(routing: &Routing, now: Time, input: &Input) -> Option<Output> {
+fn cached(routing: &mut Routing, now: Time, input: &Input) -> Option<Output> {
     let Input::Request(request) = input else { return None };
     let is_new = request.from.is_none() && request.forward_state == ForwardState::default();
-    let (to, forward_state) = is_new.then(|| routing.clone().forward_cached(now, request.grain))??;
+    let (to, forward_state) = is_new.then(|| routing.forward_cached(now, request.grain))??;
+    // The request is counted when it goes.
+    routing.counts.forwarded -= 1;
     let token = request.token;
     Some(Output::Forward {
         token,
