@@ -9,8 +9,7 @@
 //!
 //! Neither sign is enough. Calls take long on an idle host when guests or disks are slow, and fewer calls at a time
 //! wouldn't make them faster. Processors are busy on a host that is used well. While both signs hold, the host takes on
-//! somewhat fewer calls than it answers, else somewhat more. When that refuses no call, all are taken on. A surplus that
-//! lasts shortens the target (`strictness`).
+//! somewhat fewer calls than it answers, else somewhat more. When that refuses no call, all are taken on.
 //!
 //! Most limits by latency bound the number in flight; this one bounds a rate. Calls that wait for something else than a
 //! processor, a hot grain's mailbox say, are in flight as well. There may be thousands, and refusing others doesn't
@@ -24,9 +23,6 @@
 //!
 //! **Not here:** how waits are measured and calls counted (`granary_host::http`).
 
-mod strictness;
-
-use self::strictness::Strictness;
 use crate::time::Time;
 
 /// When calls are refused as surplus: limits and times of the admission control.
@@ -40,8 +36,7 @@ pub struct Settings {
     pub window_nanos: u64,
     /// Answers that a window needs. With fewer it's made longer, up to 20 times.
     pub least_samples: u32,
-    /// While fewer calls are in flight none is refused: so many keep the processors at work. Once a call was
-    /// refused, a quarter of this and of the target hold for a while.
+    /// While fewer calls are in flight none is refused: so many keep the processors at work.
     pub always: usize,
 }
 
@@ -68,7 +63,6 @@ pub struct Admission {
     rate: Option<Rate>,
     window_began: Time,
     window: Window,
-    strictness: Strictness,
 }
 
 /// A token bucket.
@@ -143,7 +137,6 @@ impl Admission {
             rate: None,
             window_began: Time::default(),
             window: Window::default(),
-            strictness: Strictness::default(),
         }
     }
 
@@ -161,14 +154,8 @@ impl Admission {
         window.came = window.came.saturating_add(1);
         window.waited += u32::from(waited_nanos > self.settings.wait_nanos);
         let Some(rate) = &mut self.rate else { return true };
-        let limit = |usual| self.strictness.limit(now, usual);
-        let is_among_few = (in_flight as u64) < limit(self.settings.always as u64);
-        let is_taken = rate.take(now, limit(self.settings.target_nanos), is_crowded) || is_among_few;
+        let is_taken = rate.take(now, self.settings.target_nanos, is_crowded) || in_flight < self.settings.always;
         window.refused += u32::from(!is_taken);
-        // A flood of one grain is no reason to be strict with others.
-        if !is_taken && !is_crowded {
-            self.strictness.refused(now);
-        }
         is_taken
     }
 
@@ -188,11 +175,10 @@ impl Admission {
     }
 
     fn time(&mut self, took_nanos: u64) {
-        let target_nanos = self.strictness.limit(self.window_began, self.settings.target_nanos);
         let window = &mut self.window;
         window.timed += 1;
-        window.slow += u32::from(took_nanos > target_nanos);
-        window.very_slow += u32::from(took_nanos > target_nanos.saturating_mul(2));
+        window.slow += u32::from(took_nanos > self.settings.target_nanos);
+        window.very_slow += u32::from(took_nanos > self.settings.target_nanos.saturating_mul(2));
     }
 
     /// Whether calls may be refused at present.
@@ -338,15 +324,6 @@ mod tests {
                 "{percent} %: {} of {best}",
                 seen.answered
             );
-        }
-    }
-
-    #[test]
-    fn a_surplus_that_lasts_gets_a_short_queue() {
-        for percent in [120, 150, 200] {
-            let seen = offered(percent, 0, false);
-            let median = seen.latencies[seen.latencies.len() / 2];
-            assert!(median < TARGET / 2, "{percent} %: {median} us");
         }
     }
 
