@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use granary_core::commit::Delta;
 use granary_core::page::{PAGE_SIZE, Page, Patches};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use super::dirty::Mapping;
 use super::{BaseImage, Choice, Method, SnapshotConfig, Span, Tracker, Tracking};
@@ -379,6 +380,27 @@ fn dead_pages_are_left_out_until_they_live() {
         grain.dead = 0..0;
         assert_eq!(grain.collect(), [0]);
         grain.assert_restored();
+    });
+}
+
+#[test]
+fn a_page_that_was_discarded_while_it_was_dead_is_collected_rightly_by_this_process_and_the_next_ones() {
+    each_method(|config| {
+        for restarts in 0..3 {
+            let mut grain = Grain::new(&config, 16);
+            grain.write(1, 0, 1);
+            grain.collect();
+            grain.dead = 0..2 * PAGE_SIZE;
+            grain.rest();
+            let (span, hole) = (grain.span(), FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE);
+            fallocate(span.file, hole, span.offset, span.dead.end as u64).unwrap();
+            (0..restarts).for_each(|_| grain.hand_over());
+            grain.dead = 0..0;
+            // As the base has it, and not as it was committed.
+            grain.write(1, 0, 0);
+            grain.collect();
+            grain.assert_restored();
+        }
     });
 }
 

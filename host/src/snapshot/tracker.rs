@@ -145,11 +145,15 @@ impl Tracker {
         let mut found = self.left.clone();
         self.tracking.dirty.scan(span, 0..self.armed, &mut found)?;
         written_ever(span, self.armed..span.bytes.len() / PAGE_SIZE, &mut found)?;
+        // A dead page may have been discarded, which no scan shows. Reading it would bring it back.
+        let known = self.known.iter().map(|known| known.index);
+        found.extend(known.filter(|index| is_dead(span, *index)));
         found.sort_unstable();
         found.dedup();
         found.retain(|index| {
             let page = page(span, *index);
             match self.known.binary_search_by_key(index, |known| known.index) {
+                _ if is_dead(span, *index) => true,
                 Ok(at) => !self.is(&self.known[at].was, *index, page),
                 Err(_) => page != self.base.page(*index),
             }

@@ -20,7 +20,7 @@ use super::engine::Engine;
 use super::failure::{Circumstances, Fault, StartError, TurnFailure, UsedUp};
 use super::imports::{Arguments, GuestState, Turn, TurnHost, TurnKind};
 use super::module::{Entry, Module};
-use super::slab::{KeptMemory, Slot};
+use super::slab::{KeptMemory, Slot, punch_hole};
 use super::stacks::Stacks;
 use super::ticker::on_tick;
 use crate::snapshot::Span;
@@ -223,13 +223,21 @@ impl Instance {
         answer.map_err(|_| TurnFailure::Abi("describe has no fault".to_owned()))
     }
 
-    /// Gives the pages of the stack that is kept for this instance back to the system; the next turn takes new ones.
-    /// For grains that have been idle for a while.
+    /// Gives the pages of both stacks back to the system: the one that is kept for this instance, and the dead part of the
+    /// one in its memory. The next turn takes new ones. For grains that have been idle for a while.
     pub fn rest(&mut self) {
         assert!(!self.spent, "an instance rests between turns");
         if let Some(stack) = self.stack {
             self.engine.stacks.discard(stack);
         }
+        let dead = self.dead_stack();
+        let (first, end) = (
+            dead.start.div_ceil(PAGE_SIZE),
+            dead.end.min(self.memory_len() as usize) / PAGE_SIZE,
+        );
+        let offset = self.offset + (first * PAGE_SIZE) as u64;
+        // Pages that stay do no harm.
+        let _ = punch_hole(self.engine.memory_file(), offset, end.saturating_sub(first) * PAGE_SIZE);
     }
 
     /// The memory as it is between two turns, for the dirty tracker.

@@ -125,15 +125,7 @@ impl Slab {
         let mut released = Vec::new();
         let mut next = 0;
         for index in kept.iter().map(|(index, _)| *index as usize).chain([slots]) {
-            if next < index {
-                let (offset, len) = ((next * stride) as u64, ((index - next) * stride) as u64);
-                fallocate(
-                    &file,
-                    FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-                    offset,
-                    len,
-                )?;
-            }
+            punch_hole(file.as_fd(), (next * stride) as u64, (index - next) * stride)?;
             if index < slots {
                 released.extend(next..index);
             }
@@ -295,13 +287,7 @@ impl Drop for Slot {
         if self.slab.lock().staying.remove(&self.index) {
             return;
         }
-        let zeroed = self.used == 0
-            || fallocate(
-                &self.slab.file,
-                FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-                self.offset(),
-                self.used as u64,
-            )
+        let zeroed = punch_hole(self.slab.file(), self.offset(), self.used)
             .map_err(|error| tracing::error!(%error, slot = self.index, "a released memory could not be zeroed"))
             .is_ok();
         let mut free = self.slab.lock();
@@ -312,6 +298,19 @@ impl Drop for Slot {
             free.lost += 1
         }
     }
+}
+
+/// Gives `len` bytes of the memory file back to the system. They read as zeros afterwards.
+pub(super) fn punch_hole(file: BorrowedFd<'_>, offset: u64, len: usize) -> io::Result<()> {
+    if len > 0 {
+        fallocate(
+            file,
+            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+            offset,
+            len as u64,
+        )?;
+    }
+    Ok(())
 }
 
 /// Gives the engine memories from the slab.
