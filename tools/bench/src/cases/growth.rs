@@ -3,7 +3,8 @@
 use std::slice;
 use std::time::{Duration, Instant};
 
-use super::throughput::many_keys;
+use super::compared::Compared;
+use super::throughput::timed;
 use super::{Effort, Found};
 use crate::Outcome;
 use crate::cluster::processor_us;
@@ -15,33 +16,30 @@ use crate::table::{Row, thousands};
 const FEW: usize = 2000;
 const MANY: usize = 1_000_000;
 const HOT: usize = 1000;
-/// The share of its rate that the hot set keeps. Each rate is a share of the limit's in the same minute.
+/// The share of its rate that the hot set keeps, against a second host with few grains.
 const BAR: f64 = 0.9;
 
 pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     let many = effort.of(MANY);
-    let server = Server::granary_with(&[], &["--memory-budget", "4GiB"])?;
-    let cold = Call::add("counter", "cold-");
-    load::touch(server.address(), &cold, FEW - HOT)?;
-    let before = many_keys(effort, &server, "counter", 64, HOT)?;
+    let start = || Server::granary_with(&[], &["--memory-budget", "4GiB"]);
+    let (server, small) = (start()?, start()?);
+    let (hot, cold) = (Call::add("counter", "key-"), Call::add("counter", "cold-"));
     let started = Instant::now();
     load::touch(server.address(), &cold, many - HOT)?;
     let created = started.elapsed();
+    load::touch(server.address(), &hot, HOT)?;
     let settled = settle(&server)?;
-    let after = many_keys(effort, &server, "counter", 64, HOT)?;
-    let ratio = after.ratio / before.ratio;
+    load::touch(small.address(), &cold, FEW - HOT)?;
+    load::touch(small.address(), &hot, HOT)?;
+    let run = |server| load::run(&timed(effort, server, &hot, 64, HOT));
+    let compared = Compared::measure(effort, || run(&server), || run(&small))?;
     let row = Row {
         case: format!("growth of grains: {HOT} hot keys of {}", thousands(many as f64)),
-        ours: format!("{} = {}", after.ours.text(), after.percent()),
-        against: format!(
-            "{} = {} of {}",
-            before.ours.text(),
-            before.percent(),
-            thousands(FEW as f64)
-        ),
-        ratio: format!("{:.0} %", ratio * 100.0),
+        ours: compared.ours.text(),
+        against: format!("{} of {}", compared.other.text(), thousands(FEW as f64)),
+        ratio: compared.percent(),
         bar: format!(">= {:.0} %", BAR * 100.0),
-        holds: Some(ratio >= BAR),
+        holds: Some(compared.ratio >= BAR),
     };
     let usage = Usage::of(server.pid())?;
     let note = format!(

@@ -1,5 +1,7 @@
 //! W4: the memory of a resident grain, and whether very many grains slow anything down.
 
+use std::time::Duration;
+
 use super::compared::Compared;
 use super::throughput::timed;
 use super::{Effort, Found};
@@ -78,6 +80,21 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     );
     Ok(Found {
         rows,
-        notes: vec![note],
+        notes: vec![note, at_rest()?],
     })
+}
+
+/// What a grain takes that nobody has called for a while. All rest within half of the idle timeout.
+fn at_rest() -> Outcome<String> {
+    let server = Server::granary_with(&[], &["--idle-timeout", "12s"])?;
+    let call = Call::add("counter", "key-");
+    load::touch(server.address(), &call, 1)?;
+    let empty = Usage::of(server.pid())?;
+    load::touch(server.address(), &call, FEW)?;
+    std::thread::sleep(Duration::from_secs(7));
+    let each = Usage::of(server.pid())?.each(&empty, server.metric("granary_slots_taken")? as usize);
+    Ok(format!(
+        "W4: each of {} grains at rest takes {each:.1} KiB",
+        thousands(FEW as f64)
+    ))
 }

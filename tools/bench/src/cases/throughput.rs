@@ -120,7 +120,7 @@ pub(crate) fn one_connection(effort: Effort) -> Outcome<Found> {
 }
 
 /// Measures adds on so many keys, in turns with the limit. Every key is there before.
-pub(super) fn many_keys(
+fn many_keys(
     effort: Effort,
     ours: &Server,
     grain_type: &'static str,
