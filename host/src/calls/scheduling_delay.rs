@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::activation::cohort;
+
 /// The least time from one probe to the next: several in each window of the admission control.
 const INTERVAL: Duration = Duration::from_millis(5);
 
@@ -39,6 +41,8 @@ impl SchedulingDelay {
             drop(probe);
             let probe = self.0.clone();
             tokio::spawn(async move {
+                // Through the same queues as a turn.
+                cohort::join().await;
                 let mut probe = probe.lock().expect(UNPOISONED);
                 (probe.waited, probe.is_waiting) = (now.elapsed(), false);
             });

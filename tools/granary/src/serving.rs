@@ -49,7 +49,12 @@ pub(crate) fn run(
 /// Starts a host and serves until it's stopped. Takes `before` once the host serves.
 fn start(settings: Settings, before: &mut Option<Arc<Handover>>, when_ready: impl FnOnce(&str)) -> Result<(), Failure> {
     let output = logging::start(settings.log)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    // A worker's own queue overflows into the shared one, which the log's thread uses, too. Taken from less often, that
+    // one holds replies up for tens of milliseconds in an overload.
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .global_queue_interval(2)
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|error| Failure::Refused(format!("threads can't be started: {error}")))?;
     if restart::asked() {
         return runtime.block_on(confirm(&settings.config));
