@@ -11,6 +11,10 @@
 //! wouldn't make them faster. Processors are busy on a host that is used well. While both signs hold, the host takes on
 //! somewhat fewer calls than it answers, else somewhat more. When that refuses no call, all are taken on.
 //!
+//! A rate is set once in a window, and a host that slows down for one window has a long queue by then. So after both
+//! signs a call is also refused by its own wait for a worker thread, at once. That limit falls while the signs hold,
+//! else it rises, and it ends at the target.
+//!
 //! Most limits by latency bound the number in flight; this one bounds a rate. Calls that wait for something else than a
 //! processor, a hot grain's mailbox say, are in flight as well. There may be thousands, and refusing others doesn't
 //! make them fewer.
@@ -61,6 +65,8 @@ pub struct Admission {
     settings: Settings,
     /// The rate of calls taken on; `None` without an overload.
     rate: Option<Rate>,
+    /// Nanoseconds that a call may have waited for a worker thread; `None` some time after an overload.
+    wait_limit: Option<f64>,
     window_began: Time,
     window: Window,
 }
@@ -95,6 +101,7 @@ struct Window {
     came: u32,
     /// Calls that came and had waited long for a worker thread.
     waited: u32,
+    /// Calls that the rate has refused.
     refused: u32,
     answered: u32,
     /// Answered calls whose time says something about this host.
@@ -126,6 +133,8 @@ impl Window {
 const FAR_FEWER: f64 = 0.5;
 const FEWER: f64 = 0.9;
 const MORE: f64 = 1.05;
+/// A call that is taken on waits for a worker thread about so often: to be read, for its turn, and twice for its reply.
+const WAITS: f64 = 4.0;
 /// How many times longer than usual a window may be.
 const LONGEST: u64 = 20;
 
@@ -135,6 +144,7 @@ impl Admission {
         Admission {
             settings,
             rate: None,
+            wait_limit: None,
             window_began: Time::default(),
             window: Window::default(),
         }
@@ -147,14 +157,19 @@ impl Admission {
         let passed = now.nanos_since(self.window_began);
         if self.is_over(passed) {
             self.rate = self.next_rate(now, passed);
+            self.wait_limit = self.next_wait_limit(passed);
             self.window = Window::default();
             self.window_began = now;
         }
         let window = &mut self.window;
         window.came = window.came.saturating_add(1);
         window.waited += u32::from(waited_nanos > self.settings.wait_nanos);
+        let is_few = in_flight < self.settings.always;
+        if !is_few && self.wait_limit.is_some_and(|limit| waited_nanos as f64 > limit) {
+            return false;
+        }
         let Some(rate) = &mut self.rate else { return true };
-        let is_taken = rate.take(now, self.settings.target_nanos, is_crowded) || in_flight < self.settings.always;
+        let is_taken = rate.take(now, self.settings.target_nanos, is_crowded) || is_few;
         window.refused += u32::from(!is_taken);
         is_taken
     }
@@ -183,13 +198,27 @@ impl Admission {
 
     /// Whether calls may be refused at present.
     pub fn is_overloaded(&self) -> bool {
-        self.rate.is_some()
+        self.rate.is_some() || self.wait_limit.is_some()
     }
 
     fn is_over(&self, passed: u64) -> bool {
         let window = self.settings.window_nanos;
         let enough = self.window.answered >= self.settings.least_samples;
         passed >= if enough { window } else { window.saturating_mul(LONGEST) }
+    }
+
+    fn next_wait_limit(&self, passed: u64) -> Option<f64> {
+        let settings = &self.settings;
+        if passed >= settings.window_nanos.saturating_mul(LONGEST) {
+            // Calls have paused, or are too few to go by.
+            return None;
+        }
+        let (share, target) = (self.window.share(settings.least_samples), settings.target_nanos as f64);
+        if share >= 1.0 {
+            return Some(self.wait_limit? * share).filter(|limit| *limit < target);
+        }
+        let before = self.wait_limit.unwrap_or(target).min(target / WAITS);
+        Some((before * share).max(settings.wait_nanos as f64))
     }
 
     fn next_rate(&self, now: Time, passed: u64) -> Option<Rate> {
@@ -391,10 +420,40 @@ mod tests {
             admission.answered(20_000_000);
         }
         assert!(admission.is_overloaded());
-        for number in 1_000..1_200 {
+        for number in 1_000..3_000 {
             admission.admits(Time(number * 1_000_000), 10_000, 20, false);
             admission.answered(1_000_000);
         }
         assert!(!admission.is_overloaded());
+    }
+
+    /// Offers a call each millisecond, with 200 in flight. Returns how many were refused.
+    fn refused(admission: &mut Admission, ms: std::ops::Range<u64>, waited_us: u64, took_ms: u64) -> usize {
+        let is_refused = |ms: &u64| {
+            let is_taken = admission.admits(Time(ms * 1_000_000), waited_us * 1000, 200, false);
+            admission.answered(took_ms * 1_000_000);
+            !is_taken
+        };
+        ms.filter(is_refused).count()
+    }
+
+    #[test]
+    fn a_long_wait_is_refused_at_once_soon_after_an_overload_but_not_in_a_burst() {
+        let mut admission = Admission::new(Settings::of_threads(1));
+        assert_eq!(refused(&mut admission, 0..30, 8000, 30), 0);
+        refused(&mut admission, 30..300, 8000, 30);
+        refused(&mut admission, 300..400, 100, 1);
+        assert_eq!(refused(&mut admission, 400..500, 100, 1), 0);
+        assert_eq!(refused(&mut admission, 500..505, 8000, 30), 5);
+        assert_eq!(refused(&mut admission, 2000..2030, 8000, 30), 0);
+    }
+
+    /// Callers that come again at once keep the queue as long as it is, however many are refused.
+    #[test]
+    fn refusals_by_wait_end_when_calls_are_quick_again_though_the_wait_stays() {
+        let mut admission = Admission::new(Settings::of_threads(1));
+        refused(&mut admission, 0..300, 3000, 30);
+        assert!(refused(&mut admission, 300..2000, 3000, 6) > 0);
+        assert_eq!(refused(&mut admission, 2000..3000, 3000, 6), 0);
     }
 }
