@@ -10,15 +10,18 @@
 //! commits that its activation would be slow starts one, too. So does a pause in commits while many grains are in the
 //! log: the next callers, or the next start, would pay for them. Rounds never touch activations or memories.
 
+mod pace;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_core::id::{GrainName, Lsn};
 use granary_core::reply_table::ReplyTable;
 
+use self::pace::{LogExtent, Pace};
 use super::config::StorageConfig;
 use super::fatal::Fatal;
 use super::grains::{Sources, merged};
@@ -49,6 +52,7 @@ pub(crate) struct Checkpointer {
     pub(crate) fatal: Fatal,
     /// The log's bytes from which on segments are freed.
     free_from_bytes: u64,
+    limit_bytes: u64,
     /// The number of grains in the log from which on segments are freed.
     free_from_grains: u64,
     /// Whether freeing has been asked for.
@@ -101,6 +105,7 @@ impl Checkpointer {
             fatal,
             // The rest is room for what is appended while a checkpoint runs.
             free_from_bytes: config.log_limit_bytes / 3,
+            limit_bytes: config.log_limit_bytes,
             free_from_grains: config.log_grains,
             is_asked: AtomicBool::new(false),
             batch_grains: config.checkpoint_batch_grains,
@@ -148,28 +153,32 @@ impl Checkpointer {
 
     /// Runs rounds as asked for until stopped.
     pub(crate) fn run(&self) {
-        loop {
-            let mut wanted = self.wanted.lock().expect(UNPOISONED);
-            let mut is_idle_work = false;
-            while !wanted.stop && !wanted.log && wanted.grains.is_empty() && !is_idle_work {
-                let (before, waited) = (self.log.durable(), self.changed.wait_timeout(wanted, IDLE));
-                let (guard, wait) = waited.expect(UNPOISONED);
-                let is_idle = wait.timed_out() && self.log.durable() == before;
-                is_idle_work = is_idle && self.index.grains() > self.free_from_grains / IDLE_SHARE;
-                wanted = guard;
-            }
-            if wanted.stop {
-                return;
-            }
-            let grains = std::mem::take(&mut wanted.grains);
-            wanted.log = false;
-            drop(wanted);
+        while let Some((grains, is_idle_work)) = self.next_work() {
             self.is_asked.store(false, Ordering::Relaxed);
             let segments = self.segments_to_free(is_idle_work);
             if !self.round_or_die(&segments, grains) {
                 return;
             }
             self.log_grew();
+        }
+    }
+
+    /// Waits for a round's reason. Returns the grains with long chains, and whether the log is idle; `None` at a stop.
+    fn next_work(&self) -> Option<(Vec<GrainName>, bool)> {
+        let is_nothing = |wanted: &mut Wanted| !wanted.stop && !wanted.log && wanted.grains.is_empty();
+        loop {
+            let (before, wanted) = (self.log.durable(), self.wanted.lock().expect(UNPOISONED));
+            let (mut wanted, wait) = self
+                .changed
+                .wait_timeout_while(wanted, IDLE, is_nothing)
+                .expect(UNPOISONED);
+            if !wait.timed_out() {
+                wanted.log = false;
+                return (!wanted.stop).then(|| (std::mem::take(&mut wanted.grains), false));
+            }
+            if self.log.durable() == before && self.index.grains() > self.free_from_grains / IDLE_SHARE {
+                return Some((Vec::new(), true));
+            }
         }
     }
 
@@ -266,11 +275,13 @@ impl Checkpointer {
         let durable = self.log.durable();
         let mut written = Vec::new();
         let mut chunk = Chunk::default();
+        let mut give_way = self.pacing();
         let mut rest = grains;
         while !rest.is_empty() {
-            let (gathered, count) = self.sources().gather(rest, durable)?;
+            let (gathered, count) = self.sources().gather(rest, durable, &mut give_way)?;
             let (now, later) = rest.split_at(count);
             for grain in now {
+                give_way();
                 match self.write_grain(grain, &gathered, durable, &mut chunk) {
                     Err(StorageError::Corrupt(what)) => {
                         tracing::error!(%grain, what, "a grain can't be checkpointed: `granary repair` says what is damaged");
@@ -287,6 +298,7 @@ impl Checkpointer {
         written.append(&mut self.apply(chunk)?);
         self.heads.flush().map_err(unretryable)?;
         for (grain, upto) in &written {
+            give_way();
             self.index.drop_upto(grain, *upto);
         }
         let first_kept = listed.iter().filter(|(grain, _)| stuck.contains(&grain));
@@ -312,6 +324,22 @@ impl Checkpointer {
         }
         self.rounds.fetch_add(1, Ordering::Relaxed);
         Ok(stuck)
+    }
+
+    /// Returns what a round calls between its steps, with no lock held, to leave the processor to calls.
+    fn pacing(&self) -> impl FnMut() {
+        let extent = || LogExtent {
+            durable: self.log.durable(),
+            bytes: self.log.live_bytes(),
+        };
+        let mut pace = Pace::new(Instant::now(), extent(), self.limit_bytes);
+        move || {
+            if let Some(pause) = pace.pause(Instant::now(), extent())
+                && self.index.grains() <= self.free_from_grains
+            {
+                std::thread::sleep(pause);
+            }
+        }
     }
 
     /// Adds a grain's next image to `chunk`.

@@ -74,8 +74,14 @@ impl Sources<'_> {
         Err(missing_parts(grain))
     }
 
-    /// Reads the commits up to `upto` of the first of `grains`, within `GATHER_BYTES`, and returns of how many.
-    pub(crate) fn gather(&self, grains: &[&GrainName], upto: Lsn) -> Result<(Records, usize), StorageError> {
+    /// Reads the commits up to `upto` of the first of `grains`, within `GATHER_BYTES`, and returns of how many. Calls
+    /// `give_way` now and then.
+    pub(crate) fn gather(
+        &self,
+        grains: &[&GrainName],
+        upto: Lsn,
+        give_way: impl FnMut(),
+    ) -> Result<(Records, usize), StorageError> {
         let (mut positions, mut bytes, mut count) = (Vec::new(), 0, 0);
         for grain in grains {
             if bytes >= GATHER_BYTES {
@@ -90,7 +96,7 @@ impl Sources<'_> {
             count += 1;
         }
         positions.sort_unstable_by_key(|position| position.lsn);
-        match self.log.read(&positions) {
+        match self.log.read_giving_way(&positions, give_way) {
             Ok(records) => Ok((records.unwrap_or_default(), count)),
             // Reading each grain by itself shows which is damaged.
             Err(StorageError::Corrupt(_)) => Ok((Records::default(), count)),

@@ -59,6 +59,15 @@ impl CommitLog {
     /// Reads records in the order of their positions, which rise. `None` when a segment was freed meanwhile: its
     /// grains' images are newer.
     pub(crate) fn read(&self, positions: &[Position]) -> Result<Option<Records>, StorageError> {
+        self.read_giving_way(positions, || {})
+    }
+
+    /// Like [`CommitLog::read`], and calls `give_way` after each system call's worth of records.
+    pub(crate) fn read_giving_way(
+        &self,
+        positions: &[Position],
+        mut give_way: impl FnMut(),
+    ) -> Result<Option<Records>, StorageError> {
         let bytes = positions.iter().map(|position| position.len as usize).sum();
         let mut records = Records {
             bodies: Vec::with_capacity(bytes),
@@ -71,6 +80,7 @@ impl CommitLog {
             if !self.read_run(run, &mut buffer, &mut records)? {
                 return Ok(None);
             }
+            give_way();
             rest = later;
         }
         Ok(Some(records))
