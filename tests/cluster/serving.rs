@@ -147,3 +147,13 @@ fn a_revision_deployed_anywhere_can_be_rolled_back_anywhere() {
         wait::until_equal("all hosts have rolled back", 1.into(), || revision(at));
     }
 }
+
+#[test]
+fn a_long_reply_comes_whole_by_either_host() {
+    let cluster = Cluster::start(2);
+    cluster.deploy("probe");
+    let reply = |host: usize| cluster.hosts[host].client().call("probe/a/big_reply", "[1000000]");
+    let (first, second) = (reply(0), reply(1));
+    assert!(first.expect(200).body.len() >= 1_000_000);
+    assert!(first.body == second.body);
+}

@@ -10,13 +10,21 @@ use super::deadlock::HOPS_MOST;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply};
 use crate::cluster::{Handle, decode, encode};
 
+/// Bytes of a value that the network's thread encodes itself. A longer one would hold up frames and probes.
+const SHORT_REPLY: usize = 16 << 10;
+
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
     pub(crate) async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
         match decode::<GrainRequest<SentEnvelope>>(&asked)? {
             GrainRequest::Invoke(sent) => {
                 let reply = self.invoke_sent(cluster, from, sent).await;
-                Some(encode(&SentReply::new(reply)))
+                let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
+                let encoded = async { encode(&SentReply::new(reply)) };
+                match is_long {
+                    true => tokio::spawn(encoded).await.ok(),
+                    false => Some(encoded.await),
+                }
             }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
