@@ -84,6 +84,11 @@ impl Patches {
         self.bytes.extend_from_slice(&other.bytes);
     }
 
+    /// Gives back the room for more, for patches that are kept for long.
+    pub fn shrink_to_fit(&mut self) {
+        self.bytes.shrink_to_fit();
+    }
+
     /// The stored form.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes

@@ -213,6 +213,11 @@ impl Tracker {
         self.known
             .retain(|known| known.quiet.is_some() || !matches!(known.was, Was::Base));
         self.known.shrink_to_fit();
+        for known in &mut self.known {
+            if let Was::Short(patch) = &mut known.was {
+                patch.shrink_to_fit();
+            }
+        }
         self.found = Vec::new();
         self.arm_pages(span, &cold)
     }

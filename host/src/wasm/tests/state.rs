@@ -46,6 +46,22 @@ fn a_state_passes_through_deltas_into_another_instance() {
 }
 
 #[test]
+fn a_rest_gives_the_dead_stack_back_and_leaves_all_else() {
+    let engine = engine();
+    let fill = "(memory.fill (i32.const 0) (i32.const 7) (i32.const 65540)) (call $ok (i32.const 0) (i32.const 0))";
+    let mut instances = [(); 2].map(|()| Guest::calling(fill).start(&engine));
+    for instance in &mut instances {
+        call(instance, b"").unwrap();
+    }
+    let taken = || rustix::fs::fstat(engine.memory_file()).unwrap().st_blocks * 512;
+    let ([other, resting], before) = (&mut instances, taken());
+    resting.rest();
+    assert_eq!(before - taken(), 65536);
+    assert!(resting.span().bytes[65536..] == other.span().bytes[65536..]);
+    assert!(other.span().bytes[..65540].iter().all(|byte| *byte == 7));
+}
+
+#[test]
 fn an_instance_goes_on_with_the_memory_that_another_one_has_left() {
     let engine = engine();
     let module = Guest::default().compile(&engine);
