@@ -7,7 +7,7 @@ mod compared;
 mod crash;
 mod growth;
 mod overload;
-mod presence;
+pub(crate) mod presence;
 mod resident;
 mod state;
 mod three_hosts;

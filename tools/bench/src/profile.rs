@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use crate::Outcome;
+use crate::cases::presence;
 use crate::cluster::{self, processor_us};
 use crate::host::Server;
 use crate::load::{self, Call, Load, Until};
@@ -58,15 +59,18 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         time: Duration::from_secs(time),
     };
     let one = [Server::granary(&["counter", "probe-volatile"])?];
+    let (sessions, heartbeat) = presence::start()?;
+    let add = |prefix| Call::add("counter", prefix);
     let columns = [
-        sample("committed", &one, "counter", (64, 1000), timed)?,
-        sample("volatile", &one, "probe-volatile", (64, 1000), timed)?,
-        sample("hot key", &one, "counter", (16, 1), timed)?,
-        sample("first touch", &one, "counter", (64, new_keys), Until::EachKey)?,
+        sample("committed", &one, add("key-"), (64, 1000), timed)?,
+        sample("volatile", &one, Call::add("probe-volatile", "key-"), (64, 1000), timed)?,
+        sample("hot key", &one, add("hot-"), (16, 1), timed)?,
+        sample("first touch", &one, add("new-"), (64, new_keys), Until::EachKey)?,
+        sample("Presence", &[sessions], heartbeat, (64, presence::SESSIONS), timed)?,
         sample(
             "three hosts",
             &cluster::cluster(3)?,
-            "counter",
+            add("key-"),
             (32, cluster::KEYS),
             timed,
         )?,
@@ -90,11 +94,10 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
 fn sample(
     name: &str,
     hosts: &[Server],
-    grain_type: &'static str,
+    call: Call,
     (connections, keys): (usize, usize),
     until: Until,
 ) -> Outcome<Bars> {
-    let call = Call::add(grain_type, &name.replace(' ', "-"));
     let load = Load {
         to: hosts[0].address(),
         call,

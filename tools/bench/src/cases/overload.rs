@@ -1,5 +1,7 @@
 //! More calls than a host can do: do those that it accepts keep their latency, and what does a refusal cost?
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use super::{Effort, Found};
@@ -45,16 +47,20 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     })
 }
 
-/// Floods a host that takes one call at a time, and the limit. That one call is counted among the refusals.
+/// Floods a host that takes one call at a time, and the limit. That one call's body never ends.
 fn refusal(time: Duration) -> Outcome<Row> {
     /// More than a generator sends, so that the server never sleeps between two.
     const FLOOD: f64 = 100_000.0;
     let cost_us = |server: Server| -> Outcome<f64> {
         let (to, servers) = (vec![server.address()], [server]);
+        let (call, mut request) = (Call::add("counter", "key-"), Vec::new());
+        call.render(to[0], 0, 0, &mut request);
+        let mut endless = TcpStream::connect(to[0])?;
+        endless.write_all(&request[..request.len() - 1])?;
         let before = processor_us(&servers)?;
         let answered = open::run(&Offer {
             to,
-            call: Call::add("counter", "key-"),
+            call,
             keys: Keys::Even(1),
             rate: FLOOD,
             connections: 500,
@@ -64,7 +70,10 @@ fn refusal(time: Duration) -> Outcome<Row> {
         Ok((processor_us(&servers)? - before) / (answered.accepted_us.len() + answered.refused_us.len()) as f64)
     };
     let (ours, limit) = (
-        cost_us(Server::granary_with(&[], &["--http-calls", "1"])?)?,
+        cost_us(Server::granary_with(
+            &[],
+            &["--http-calls", "1", "--http-body-timeout", "1m"],
+        )?)?,
         cost_us(Server::reference()?)?,
     );
     Ok(Row {

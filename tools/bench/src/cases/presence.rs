@@ -9,27 +9,13 @@ use crate::host::Server;
 use crate::load::{self, Call};
 use crate::table::{Row, thousands};
 
-const SESSIONS: usize = 1000;
+pub(crate) const SESSIONS: usize = 1000;
 const PLAYERS_EACH: usize = 8;
 /// The least heartbeats a second, on two cores that the generator shares.
 const BAR: f64 = 16_000.0;
 
 pub(super) fn measure(effort: Effort) -> Outcome<Found> {
-    let server = Server::granary(&["presence-player", "presence-session"])?;
-    let call = Call {
-        grain_type: "presence-session",
-        method: "heartbeat",
-        prefix: "session-".into(),
-        body: |session, number| {
-            // One call in so many is for the same session, so the player has to depend on the whole number.
-            let player = session * PLAYERS_EACH + number.wrapping_mul(0x9e37_79b9) / 1024 % PLAYERS_EACH;
-            format!("[\"player-{player}\",{}]", number % 1000).into()
-        },
-    };
-    // Every session, and most players, are touched before the measurement.
-    for _ in 0..PLAYERS_EACH {
-        load::touch(server.address(), &call, SESSIONS)?;
-    }
+    let (server, call) = start()?;
     let (limit, add) = (Server::reference()?, Call::add("counter", "key-"));
     let run = |server, call| load::run(&timed(effort, server, call, 64, SESSIONS));
     let compared = Compared::measure(effort, || run(&server, &call), || run(&limit, &add))?;
@@ -45,4 +31,24 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
         rows: vec![row],
         notes: Vec::new(),
     })
+}
+
+/// Starts a host whose sessions exist, and returns it with a heartbeat.
+pub(crate) fn start() -> Outcome<(Server, Call)> {
+    let server = Server::granary(&["presence-player", "presence-session"])?;
+    let call = Call {
+        grain_type: "presence-session",
+        method: "heartbeat",
+        prefix: "session-".into(),
+        body: |session, number| {
+            // One call in so many is for the same session, so the player has to depend on the whole number.
+            let player = session * PLAYERS_EACH + number.wrapping_mul(0x9e37_79b9) / 1024 % PLAYERS_EACH;
+            format!("[\"player-{player}\",{}]", number % 1000).into()
+        },
+    };
+    // Every session, and most players, are touched before the measurement.
+    for _ in 0..PLAYERS_EACH {
+        load::touch(server.address(), &call, SESSIONS)?;
+    }
+    Ok((server, call))
 }
