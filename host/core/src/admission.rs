@@ -67,6 +67,8 @@ pub struct Admission {
     rate: Option<Rate>,
     /// Nanoseconds that a call may have waited for a worker thread; `None` some time after an overload.
     wait_limit: Option<f64>,
+    /// Whether most calls of the last window were for crowded grains. Then the limit is for those alone.
+    is_flooded: bool,
     window_began: Time,
     window: Window,
 }
@@ -99,6 +101,8 @@ impl Rate {
 #[derive(Clone, Copy, Debug, Default)]
 struct Window {
     came: u32,
+    /// Calls that came for crowded grains.
+    crowded: u32,
     /// Calls that came and had waited long for a worker thread.
     waited: u32,
     /// Calls that the rate has refused.
@@ -145,6 +149,7 @@ impl Admission {
             settings,
             rate: None,
             wait_limit: None,
+            is_flooded: false,
             window_began: Time::default(),
             window: Window::default(),
         }
@@ -158,14 +163,17 @@ impl Admission {
         if self.is_over(passed) {
             self.rate = self.next_rate(now, passed);
             self.wait_limit = self.next_wait_limit(passed);
+            self.is_flooded = self.window.crowded > self.window.came / 2;
             self.window = Window::default();
             self.window_began = now;
         }
         let window = &mut self.window;
         window.came = window.came.saturating_add(1);
+        window.crowded += u32::from(is_crowded);
         window.waited += u32::from(waited_nanos > self.settings.wait_nanos);
         let is_few = in_flight < self.settings.always;
-        if !is_few && self.wait_limit.is_some_and(|limit| waited_nanos as f64 > limit) {
+        let is_spared = is_few || (self.is_flooded && !is_crowded);
+        if !is_spared && self.wait_limit.is_some_and(|limit| waited_nanos as f64 > limit) {
             return false;
         }
         let Some(rate) = &mut self.rate else { return true };
@@ -256,7 +264,7 @@ mod tests {
         /// A call that came at this microsecond.
         Take { came: u64, is_crowded: bool },
         /// A call that was taken on.
-        Finish { came: u64, taken: u64, is_crowded: bool },
+        Finish { came: u64, is_crowded: bool },
     }
 
     #[derive(Debug, Default)]
@@ -299,12 +307,7 @@ mod tests {
                     if admission.admits(Time(now * 1000), (now - came) * 1000, ahead, is_crowded) {
                         in_flight += 1;
                         single += usize::from(!is_crowded);
-                        let taken = now;
-                        tasks.push_back(Task::Finish {
-                            came,
-                            taken,
-                            is_crowded,
-                        });
+                        tasks.push_back(Task::Finish { came, is_crowded });
                         now += TAKE;
                     } else {
                         seen.refused += 1;
@@ -312,16 +315,13 @@ mod tests {
                         now += REFUSE;
                     }
                 }
-                Some(Task::Finish {
-                    came,
-                    taken,
-                    is_crowded,
-                }) => {
+                Some(Task::Finish { came, is_crowded }) => {
                     now += FINISH;
                     in_flight -= 1;
                     single -= usize::from(!is_crowded);
                     seen.answered += 1;
-                    admission.answered((now - taken) * 1000);
+                    // With its first wait, as a host counts it.
+                    admission.answered((now - came) * 1000);
                     if now > END / 2 {
                         seen.latencies.push(now - came);
                     }
@@ -343,7 +343,7 @@ mod tests {
     fn a_surplus_is_refused_and_the_others_are_answered_soon() {
         for percent in [120, 150, 200, 300] {
             let seen = offered(percent, 0, false);
-            assert!(seen.p99() < 3 * TARGET, "{percent} %: {} us", seen.p99());
+            assert!(seen.p99() < TARGET * 3 / 2, "{percent} %: {} us", seen.p99());
             // All that the refusals leave of the processor goes into answers: a + r = offered, 50 a + 10 r = all.
             let all = 4_000_000.0;
             let calls = all / 50.0 * percent as f64 / 100.0;
