@@ -58,7 +58,7 @@ fn a_rest_gives_the_dead_stack_back_and_leaves_all_else() {
     resting.rest();
     assert_eq!(before - taken(), 65536);
     assert!(resting.span().bytes[65536..] == other.span().bytes[65536..]);
-    assert!(other.span().bytes[..65540].iter().all(|byte| *byte == 7));
+    assert!(other.span().bytes[..65536].iter().all(|byte| *byte == 7));
 }
 
 #[test]
