@@ -77,7 +77,8 @@ impl Cluster {
             call: Call::compute(),
             keys: self.keys.clone(),
             rate,
-            connections: 1000,
+            // Few enough that a slow machine which takes all on answers within a call's deadline.
+            connections: 400,
             warm_up: Duration::from_secs(1),
             time,
         })

@@ -46,9 +46,14 @@ pub(crate) fn start() -> Outcome<(Server, Call)> {
             format!("[\"player-{player}\",{}]", number % 1000).into()
         },
     };
-    // Every session, and most players, are touched before the measurement.
-    for _ in 0..PLAYERS_EACH {
-        load::touch(server.address(), &call, SESSIONS)?;
-    }
+    // All players and sessions are in memory before the measurement.
+    let players = Call {
+        grain_type: "presence-player",
+        method: "presence",
+        prefix: "player-".into(),
+        body: |_, _| "[]".into(),
+    };
+    load::touch(server.address(), &players, SESSIONS * PLAYERS_EACH)?;
+    load::touch(server.address(), &call, SESSIONS)?;
     Ok((server, call))
 }
