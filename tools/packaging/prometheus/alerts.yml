@@ -1,40 +1,40 @@
-# Alerts for hosts of Granary, scraped as the job `granary`. docs/metrics.md explains the metrics and how to scrape them.
+# Alerting rules for Granary hosts scraped as the job `granary`. See docs/reference/metrics.md for the metrics and scrape configuration.
 #
-# `critical` wants somebody now, `warning` within a day. Thresholds are starting points: set that of GranarySlow to what your callers need.
-# Free disk space and the state of the processors come from the machine's exporter, readiness from a probe of /readyz.
+# `critical` needs immediate attention, `warning` within a day. Thresholds are starting points; set GranarySlow to your latency target.
+# Monitor disk space and CPU with a node exporter, and readiness by probing /readyz.
 #
 #   promtool test rules alerts_test.yml
 groups:
   - name: granary
     rules:
-      # Is it serving?
+      # Requests and errors
       - alert: GranaryHostDown
         expr: up{job="granary"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} doesn't answer"
+          summary: "{{ $labels.instance }} is down"
           description: >-
-            The host's metrics can't be scraped. See whether the process runs. If it has ended, the last record of its log says why: start
-            it again after exit code 70. If it runs, look at its log and at /readyz, and check the scrape's token.
+            The host cannot be scraped. If the process exited, its last log record gives the cause; restart it after exit code 70. If it is
+            running, check its log, /readyz and the scrape token.
 
       - alert: GranaryNotScraped
         expr: absent(up{job="granary"})
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: Prometheus has no host of Granary to scrape
+          summary: "Prometheus has no Granary targets"
           description: >-
-            No target has the job `granary`, so the other alerts are silent. Check the scrape configuration and the service discovery.
+            The job `granary` has no targets, so no other alert can fire. Check the scrape configuration and service discovery.
 
       - alert: GranaryRestartsOften
         expr: resets(granary_http_requests_total{code="ok"}[1h]) > 2
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has started {{ $value }} times within an hour"
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last hour"
           description: >-
-            Unless somebody restarts it on purpose, the host ends again and again. The last record before each start says why, for example a
-            disk that fails. Also see whether the kernel or the container's limit has killed it for lack of memory.
+            Unless the restarts were planned, the host is in a crash loop. Check the last log record before each start for causes such as
+            disk errors, and check for out-of-memory kills.
 
       - alert: GranaryCallsRefused
         expr: >-
@@ -43,39 +43,38 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanizePercentage }} of its requests"
+          summary: "{{ $labels.instance }} is rejecting {{ $value | humanizePercentage }} of requests"
           description: >-
-            Callers get `overloaded` or `mailbox_full`. The metrics whose names end in `_refused_total` or `_refusals_total` tell which
-            limit was reached. Add a host or memory if all grains are busy. If few are, divide their work among more keys.
+            Calls are failing with `overloaded` or `mailbox_full`. Metrics ending in `_refused_total` or `_refusals_total` identify the
+            limit. Add a host or memory if the load is even. If a few grains are hot, spread their work over more keys.
 
       - alert: GranaryInternalErrors
         expr: increase(granary_http_requests_total{code="internal"}[5m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers with internal errors"
+          summary: "{{ $labels.instance }} is returning internal errors"
           description: >-
-            A fault of the host, not of a grain or a caller. Look for records of the level ERROR in its log and report them.
+            These errors originate in the host, not in a grain or client. Check the log for ERROR records and report them.
 
       - alert: GranaryTurnsFail
         expr: rate(granary_failed_turns_total[10m]) / rate(granary_turns_total[10m]) > 0.01
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the turns on {{ $labels.instance }} fail"
+          summary: "{{ $value | humanizePercentage }} of turns on {{ $labels.instance }} are failing"
           description: >-
-            Guests trap or exceed a limit; their grains stay as they were. The host's log names grains, methods and reasons. If it began
-            with a deploy, go back with `granary rollback TYPE`.
+            Guests are trapping or exceeding limits, and their turns are rolled back. The log names the grains, methods and causes. If this
+            started with a deploy, run `granary rollback TYPE`.
 
-      # Why is it slow?
+      # Latency
       - alert: GranarySlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(granary_http_request_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "1 % of the requests to {{ $labels.instance }} take more than {{ $value | humanizeDuration }}"
+          summary: "p99 latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: >-
-            See "Why is it slow?" in docs/metrics.md. Often it's a slow disk, grains that many callers want at a time, or guests that
-            compute for long.
+            Common causes are a slow disk, hot grains and long turns. See "Latency" in docs/reference/metrics.md.
 
       - alert: GranaryCallsTimeOut
         expr: >-
@@ -84,33 +83,32 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} end at their deadline"
+          summary: "{{ $value | humanizePercentage }} of requests to {{ $labels.instance }} are timing out"
           description: >-
-            Grains are busy for longer than callers wait, or other hosts don't answer. See whether `granary status` shows all hosts and
-            slots, then "Why is it slow?" in docs/metrics.md. Without a majority of copies, callers that wait less than 4 s get `deadline`
-            instead of `no_quorum`.
+            Grains are too busy or peers are not responding. Check `granary status`, then see "Latency" in docs/reference/metrics.md.
+            Without a quorum, calls with a deadline under 4 s fail with `deadline` instead of `no_quorum`.
 
-      # Is data safe?
+      # Storage
       - alert: GranaryDiskFull
         expr: increase(granary_http_requests_total{code="disk_reserve"}[5m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "Calls at {{ $labels.instance }} are refused for lack of disk space"
+          summary: "Calls to {{ $labels.instance }} are failing for lack of disk space"
           description: >-
-            Less than the reserve (5 %, at least 256 MiB) is free on the disk of this host, or of the host that has the called grain. Reads
-            go on, changes don't. Free space or enlarge the disk: the host goes on by itself. Delete nothing in its data folder.
+            Free space is below the reserve (5 %, at least 256 MiB) on this host or on the grain's host. Writes fail and reads continue.
+            Free some space or enlarge the disk, and the host recovers automatically. Do not delete files from the data directory.
 
       - alert: GranaryLogStalls
         expr: rate(granary_log_stalls_total[5m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Turns on {{ $labels.instance }} wait for room in the commit log"
+          summary: "Turns on {{ $labels.instance }} are waiting for commit log space"
           description: >-
-            Changes come faster than the disk takes them. Look at the disk's latency and at who else uses it. A faster disk or one more host
-            helps, and so do grains that change less memory in each turn.
+            The disk cannot keep up with writes. Check its latency and any competing I/O. Use a faster disk, add a host, or modify less
+            memory per turn.
 
-      # Is memory short?
+      # Memory
       - alert: GranaryMemoryFull
         expr: >-
           (granary_memory_private_bytes + granary_memory_grain_bytes + granary_memory_table_bytes + granary_memory_charged_bytes)
@@ -118,60 +116,59 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its memory budget"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory budget"
           description: >-
-            Idle grains have left already, and what remains is in use. Calls to grains that aren't in memory are refused soon. Raise
-            --memory-budget if the machine has more memory, add a host, or find the grains that grow.
+            Evicting idle grains is not freeing enough memory, so calls to non-resident grains may soon be rejected. Raise --memory-budget
+            if memory is available, add a host, or look for growing grains.
 
-      # Did an upgrade go well?
+      # Upgrades
       - alert: GranaryUpgradesStuck
         expr: granary_upgrade_stuck_grains > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} grains on {{ $labels.instance }} can't be upgraded"
+          summary: "{{ $value }} grains on {{ $labels.instance }} failed to upgrade"
           description: >-
-            They serve by another revision of their type than the current one. GET /v1/modules/TYPE/upgrade names them with the reasons.
-            Correct the code and deploy it, or go back with `granary rollback TYPE`.
+            These grains are still serving on a revision that is not current. GET /v1/modules/TYPE/upgrade lists the reasons. Deploy a fix
+            or run `granary rollback TYPE`.
 
-      # Is the cluster whole?
+      # Cluster
       - alert: GranaryNoQuorum
         expr: increase(granary_http_requests_total{code="no_quorum"}[2m]) > 0
         for: 3m
         labels: { severity: critical }
         annotations:
-          summary: "Calls at {{ $labels.instance }} fail because too few copies can be reached"
+          summary: "Calls to {{ $labels.instance }} are failing without a quorum"
           description: >-
-            Too many of the hosts that keep some grains are gone, or the network divides the cluster. `granary status` shows which hosts are
-            down: start them again with their data folders. Don't wipe a folder: it may have the only copy of a change.
+            Too many replicas are down, or the network is partitioned. Find the missing hosts with `granary status` and restart them. Do not
+            wipe a data directory, as it may hold the only remaining replica of a commit.
 
       - alert: GranaryHostLost
         expr: granary_cluster_other_hosts < max_over_time(granary_cluster_other_hosts[1h])
         for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} reaches fewer hosts than before: {{ $value }} others"
+          summary: "{{ $labels.instance }} lost a peer and now sees {{ $value }}"
           description: >-
-            A host is down or cut off. The cluster serves, but may not survive the next loss. `granary status` names the host: start it
-            again, or look at the network (UDP between the hosts). If the host was taken away on purpose, this ends by itself within an
-            hour.
+            A host is down or partitioned, and the cluster may not survive another failure. Find it with `granary status`, then restart it
+            or check UDP connectivity. If it was removed on purpose, this alert resolves within an hour.
 
       - alert: GranaryCopiesMissing
         expr: max by (job, cluster) (granary_cluster_degraded_slots) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} slots of the cluster have fewer copies than they should"
+          summary: "{{ $value }} slots are under-replicated"
           description: >-
-            A host is gone and not replaced, or copies take long to arrive. `granary status` shows which hosts are down. Start them again,
-            or add a host: the others then copy the slots by themselves.
+            A host is down and has not been replaced, or replication is slow. Check `granary status`, then restart the missing hosts or add
+            a new one. Slots are re-replicated automatically.
 
       - alert: GranaryHostBehind
         expr: granary_cluster_configuration < on (job, cluster) group_left () max by (job, cluster) (granary_cluster_configuration)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} doesn't follow its cluster's configuration"
+          summary: "{{ $labels.instance }} has an outdated cluster configuration"
           description: >-
-            The host is cut off from the others, or isn't part of their cluster any more. Compare `granary status` on both sides, and look
-            at the host's log. Hosts of several clusters in one job need a label `cluster`.
+            The host is partitioned or is no longer a member. Compare `granary status` on this host and its peers, and check its log. If the
+            job covers several clusters, add a `cluster` label to the targets.

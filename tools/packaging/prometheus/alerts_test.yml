@@ -1,9 +1,9 @@
-# Tests of alerts.yml: `promtool test rules alerts_test.yml`. Each alert fires for its fault, and none on a host that is well.
+# Tests of alerts.yml: `promtool test rules alerts_test.yml`. Each alert fires for its fault, and none on a healthy host.
 rule_files: [alerts.yml]
 evaluation_interval: 30s
 
 tests:
-  - name: two hosts that are well
+  - name: two healthy hosts
     interval: 30s
     input_series:
       - { series: 'up{job="granary", instance="a"}', values: "1x240" }
@@ -45,10 +45,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: granary, instance: a }
             exp_annotations:
-              summary: a doesn't answer
+              summary: a is down
               description: >-
-                The host's metrics can't be scraped. See whether the process runs. If it has ended, the last record of its log says why:
-                start it again after exit code 70. If it runs, look at its log and at /readyz, and check the scrape's token.
+                The host cannot be scraped. If the process exited, its last log record gives the cause; restart it after exit code 70. If it
+                is running, check its log, /readyz and the scrape token.
 
   - name: no host is scraped
     interval: 30s
@@ -61,7 +61,7 @@ tests:
           - labels: 'ALERTS{alertname="GranaryNotScraped", alertstate="firing", job="granary", severity="critical"}'
             value: 1
 
-  - name: a host ends again and again
+  - name: a host is in a crash loop
     interval: 30s
     input_series:
       - { series: 'up{job="granary", instance="a"}', values: "1x40" }
@@ -137,7 +137,7 @@ tests:
           - labels: 'ALERTS{alertname="GranaryUpgradesStuck", alertstate="firing", job="granary", instance="a", severity="warning"}'
             value: 1
 
-  - name: a cluster loses hosts, and another cluster is well
+  - name: a cluster loses hosts, and another cluster is healthy
     interval: 30s
     input_series:
       - { series: 'up{job="granary", instance="a", cluster="one"}', values: "1x60" }
