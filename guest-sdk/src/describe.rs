@@ -1,4 +1,4 @@
-//! A grain type's description: one JSON document, asked for once at upload (`docs/describe.md`).
+//! A grain type's description: one JSON document, asked for once at upload (`docs/reference/describe.md`).
 //!
 //! `describe` runs with all imports trapping: a clock, random numbers and any other. So no `HashMap` with its random
 //! seed may be used here.

@@ -76,7 +76,7 @@ impl SavedState {
         &self.key
     }
 
-    /// The state as it was saved: UTF-8 JSON, or the SDK's own form (docs/states.md), which begins with the byte 255.
+    /// The state as it was saved: UTF-8 JSON, or the SDK's own form (docs/reference/states.md), which begins with the byte 255.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }

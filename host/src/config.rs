@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use granary_core::activation::Limits;
 
-pub use crate::cluster::{ClusterConfig, WireVersion};
-use crate::http::HttpConfig;
-use crate::snapshot::SnapshotConfig;
-use crate::storage::StorageConfig;
-use crate::wasm::WasmConfig;
+pub use granary_cluster::{ClusterConfig, WireVersion};
+use granary_http::HttpConfig;
+use granary_storage::StorageConfig;
+use granary_wasm::WasmConfig;
+use granary_wasm::snapshot::SnapshotConfig;
 
 /// A host's settings.
 #[derive(Clone, Debug)]

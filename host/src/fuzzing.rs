@@ -3,6 +3,6 @@
 //!
 //! **Not here:** anything that a host uses.
 
-pub use crate::http::fuzzing::http_arguments;
-pub use crate::storage::fuzzing::{head_value, image_file, log_replay};
-pub use crate::wasm::fuzzing::module;
+pub use granary_http::fuzzing::http_arguments;
+pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
+pub use granary_wasm::fuzzing::module;

@@ -36,27 +36,28 @@ use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
 use self::running::Running;
-pub use crate::activation::machine_memory;
-use crate::activation::{
+use granary_base::audit::{self, Audit};
+use granary_base::clock::Clock;
+use granary_base::outlet;
+use granary_base::spans::Spans;
+use granary_base::telemetry::Metrics;
+use granary_base::threads::{self, Background};
+use granary_cluster::{ClusterMember, Handle, MemberError, channel_to_task};
+use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
+pub use granary_runtime::activation::machine_memory;
+use granary_runtime::activation::{
     Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, Growing, MemoryMonitor, Meter, Parts, Records, Release,
     Stall, default_budget,
 };
-use crate::audit::{self, Audit};
-use crate::calls::Calls;
-use crate::clock::Clock;
-use crate::cluster::{ClusterMember, Handle, MemberError, channel_to_task};
+use granary_runtime::calls::Calls;
+use granary_runtime::modules::Modules;
+use granary_runtime::operations::{Operations, Program};
+use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
+use granary_storage::{GAVE_UP, SledStorage, Storage, StorageError};
+use granary_wasm::snapshot::{Method, Tracking};
+use granary_wasm::{CheckedModule, Engine};
+
 use crate::config::{BUDGET_LEAST, HostConfig};
-use crate::http::{self, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
-use crate::modules::Modules;
-use crate::operations::{Operations, Program};
-use crate::outlet;
-use crate::restart::{self, Handover, Manifest, Restarter, Restarts};
-use crate::snapshot::{Method, Tracking};
-use crate::spans::Spans;
-use crate::storage::{GAVE_UP, SledStorage, Storage, StorageError};
-use crate::telemetry::Metrics;
-use crate::threads::{self, Background};
-use crate::wasm::{CheckedModule, Engine};
 
 /// How long the token holds that a host prints when it starts.
 const INVITATION: Duration = Duration::from_secs(60 * 60);
@@ -307,7 +308,7 @@ impl Host {
 
 /// Returns whether a data folder is of a host that is in a cluster.
 pub fn is_member(data: &Path) -> bool {
-    crate::cluster::was_in_one(data)
+    granary_cluster::was_in_one(data)
 }
 
 /// Refuses settings with which no host may start here. Returns the bytes of the memory budget.
@@ -507,7 +508,7 @@ async fn open_storage(
             }
         })?;
         // In a cluster a deletion is forgotten when all replicas know of it.
-        if !crate::cluster::was_in_one(&data) {
+        if !granary_cluster::was_in_one(&data) {
             storage.forget_deleted()?;
         }
         Ok((storage as Arc<dyn Storage>, checked))

@@ -15,29 +15,16 @@
 //! Decisions on the way (who runs next, which reply waits for what, what a repeated call gets) are in `granary_core`,
 //! without I/O. [`host`] builds the parts and starts and stops them.
 
-mod activation;
-pub mod audit;
-pub mod calls;
-mod cgroup;
-mod child;
-#[doc(hidden)]
-pub mod clock;
-mod cluster;
 pub mod config;
-pub mod description;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod host;
-pub mod http;
-pub mod modules;
-pub mod operations;
-pub mod outlet;
-pub mod restart;
-pub mod snapshot;
-pub mod spans;
-pub mod storage;
-pub mod telemetry;
+
+pub use granary_base::{audit, outlet, spans, telemetry};
 #[doc(hidden)]
-pub mod threads;
-mod timeout;
-pub mod wasm;
+pub use granary_base::{clock, threads};
+pub use granary_http as http;
+pub use granary_runtime::{calls, description, modules, operations, restart};
+pub use granary_storage as storage;
+pub use granary_wasm as wasm;
+pub use granary_wasm::snapshot;

@@ -1,5 +1,4 @@
 //! A repeated request under the same `idempotency-key` has one effect, in every grain that it reaches.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};

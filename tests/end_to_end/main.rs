@@ -1,5 +1,9 @@
 //! The main job on one host, by HTTP and by the command line: every status, header and error code that one host has.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "tests fail by panicking and print what they measured"
+)]
 
 mod admin;
 mod arguments;
@@ -12,6 +16,7 @@ mod deploys;
 mod doctor;
 mod errors;
 mod grains;
+mod idempotency;
 mod logs;
 mod metrics;
 mod own_crate;
@@ -19,9 +24,14 @@ mod own_log;
 mod pipes;
 mod private;
 mod queries;
+mod repeats;
+mod residency;
+mod restart;
 mod rights;
+mod security;
 mod signals;
 mod starts;
 mod testkit;
+mod turns;
 mod upgrades;
 mod values;

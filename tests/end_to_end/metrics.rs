@@ -1,4 +1,4 @@
-//! docs/metrics.md lists what `/metrics` shows, and the alerts and the dashboard use nothing else.
+//! docs/reference/metrics.md lists what `/metrics` shows, and the alerts and the dashboard use nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ fn the_documentation_lists_every_metric() {
     let unknown: Vec<_> = documented.iter().filter(|metric| !shown.contains(metric)).collect();
     assert!(
         missing.is_empty() && unknown.is_empty(),
-        "docs/metrics.md lacks {missing:#?} and has {unknown:#?}, which no host shows"
+        "docs/reference/metrics.md lacks {missing:#?} and has {unknown:#?}, which no host shows"
     );
 }
 
@@ -44,7 +44,7 @@ fn alerts_and_dashboard_use_documented_metrics() {
             let is_series = histogram.is_some_and(|name| kinds.get(name).is_some_and(|kind| kind == "histogram"));
             assert!(
                 is_series || kinds.get(name).is_some_and(|kind| kind != "histogram"),
-                "{path} uses {name}, which docs/metrics.md doesn't list"
+                "{path} uses {name}, which docs/reference/metrics.md doesn't list"
             );
         }
     }
@@ -52,7 +52,7 @@ fn alerts_and_dashboard_use_documented_metrics() {
 
 /// The metrics of the documentation: each one's name, with its label in braces if it has one, and its kind.
 fn documented() -> Vec<(String, String)> {
-    let text = read("docs/metrics.md");
+    let text = read("docs/reference/metrics.md");
     let rows = text.lines().filter_map(|line| line.strip_prefix("| `granary_"));
     let metrics = rows.map(|row| {
         let (name, rest) = row.split_once("` | ").expect("a row begins with one name");
@@ -61,7 +61,11 @@ fn documented() -> Vec<(String, String)> {
     });
     let metrics: Vec<_> = metrics.collect();
     let once: BTreeSet<_> = metrics.iter().collect();
-    assert_eq!(once.len(), metrics.len(), "docs/metrics.md lists a metric twice");
+    assert_eq!(
+        once.len(),
+        metrics.len(),
+        "docs/reference/metrics.md lists a metric twice"
+    );
     metrics
 }
 

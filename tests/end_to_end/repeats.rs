@@ -11,7 +11,6 @@
 //! Each request is a call that returns a value, ends in the guest's own error or passes a failure on, or a deletion.
 //! Hosts are killed alone and in a cluster of three. There the killed host has the grain, has a copy of it, or talks to
 //! the client. The steps are system calls of the host, which a tracer answers with SIGKILL before they are made.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};

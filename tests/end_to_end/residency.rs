@@ -1,5 +1,4 @@
 //! Grains leave memory and come back with all that their durability keeps.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use granary_tests::{Client, Host, Request, wait};
 use serde_json::{Value, json};

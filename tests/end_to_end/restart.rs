@@ -1,9 +1,4 @@
 //! Planned restarts: another program takes the host over, and neither grains nor callers notice more than a pause.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicBool, Ordering};

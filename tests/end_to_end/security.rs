@@ -1,5 +1,4 @@
 //! The security of day one: no web page may call a host on this machine, and no network may without a token.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use granary_tests::{Client, Host, Reply, Request};
 

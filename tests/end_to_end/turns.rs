@@ -1,9 +1,4 @@
 //! One turn at a time: traps among pipelined turns, circles of waits, callers that go away.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};

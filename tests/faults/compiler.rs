@@ -1,16 +1,13 @@
 //! Compiling takes place in a process of its own. Calls go on meanwhile, the process ends with its limits and with its
 //! host, and the machine code is used again.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
-
-#[allow(dead_code, reason = "the guests of another test, of which this needs some")]
-#[path = "hostile_guests/raw.rs"]
-mod raw;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use granary_tests::wait::{until, until_equal};
 use granary_tests::{Host, Request};
+
+use crate::hostile_guests::raw;
 
 use raw::{Raw, compile_bomb};
 

@@ -3,11 +3,6 @@
 //!
 //! Each key's value after a restart lies between its acknowledged and its sent adds. A kill counts only when it hit:
 //! enough calls were acknowledged since the last one, and enough were in flight at that moment.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;

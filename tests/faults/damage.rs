@@ -1,5 +1,4 @@
 //! A host refuses a damaged data folder, says why, and starts again after `granary repair`.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -3,11 +3,6 @@
 //!
 //! For each call, the request is read first, then the log is written, then a sync of the log begins and returns. The
 //! reply is written last. Under load one sync serves many replies.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use std::fs;
 

@@ -1,11 +1,6 @@
 //! The memory budget holds after every history of grains, not only after a quiet one. Many grains are created, deleted,
 //! asked for and never written, grown, evicted, or upgraded. Afterwards, and after a crash, the host
 //! serves, and the rest takes little memory.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use granary_tests::{Client, Host, Reply, Request, built, soak, wait};
 

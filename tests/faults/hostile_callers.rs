@@ -1,10 +1,5 @@
 //! Callers that send forbidden requests, too many, too slowly, or all at once. Each gets an answer that names the right
 //! way, nothing is half done, and everybody else is served.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails, and a flood says what it came to"
-)]
 
 mod arguments;
 mod flood;

@@ -1,15 +1,10 @@
 //! Guests that mean harm, one each. An attacking turn or upload gets its error, and the attacked grain goes on with its
 //! last good value. A neighbour that is called throughout gets right values, in good time as soak measures it.
 //! Afterwards the host has given back all that the attack took.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 mod footprint;
 mod neighbour;
-mod raw;
+pub(crate) mod raw;
 
 use std::time::Duration;
 

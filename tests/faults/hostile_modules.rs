@@ -1,5 +1,4 @@
 //! Uploads that can't be hosted are refused with a 4xx that names the construct, and nothing is half-registered.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use granary_tests::{Host, Request, built};
 

@@ -1,5 +1,4 @@
 //! The host's memory budget: calls beyond it wait or are refused, and nothing is lost.
-#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;

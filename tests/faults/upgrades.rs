@@ -1,10 +1,5 @@
 //! Grains are upgraded while they are called and while the host is killed. Grains that can't be upgraded stay and
 //! serve, and a rollback brings every state back.
-#![allow(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a panic is how a test fails; what it prints is shown then"
-)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

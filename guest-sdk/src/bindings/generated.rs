@@ -784,7 +784,7 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// The whole state in the form of docs/states.md. A state that would be another when it's read back is refused: its grain stays
+                    /// The whole state in the form of docs/reference/states.md. A state that would be another when it's read back is refused: its grain stays
                     /// where it is.
                     #[allow(async_fn_in_trait)]
                     fn save() -> ::core::result::Result<_rt::Vec<u8>, Fault>;
@@ -1603,7 +1603,7 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// The grain type's description: a UTF-8 JSON document with names, docs and JSON Schemas (docs/describe.md).
+                    /// The grain type's description: a UTF-8 JSON document with names, docs and JSON Schemas (docs/reference/describe.md).
                     /// Called at upload; calls to other grains trap.
                     #[allow(async_fn_in_trait)]
                     fn describe() -> _rt::Vec<u8>;

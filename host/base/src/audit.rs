@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::clock::wall_millis;
 
 /// The name of the log's file in the data folder. The file before it has `.1` behind the name.
-pub(crate) const NAME: &str = "audit.log";
+pub const NAME: &str = "audit.log";
 const BEFORE: &str = "audit.log.1";
 /// The size at which the file is turned over, in bytes: stops acts from filling the disk.
 const BYTES_MOST: u64 = 8 << 20;
@@ -40,20 +40,20 @@ struct Open {
 
 /// One line of the audit log.
 #[derive(Debug, Serialize)]
-pub(crate) struct Entry<'a> {
+pub struct Entry<'a> {
     /// The request's id, or nothing for an act without an HTTP request: a host that joins, a signal.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) request_id: Option<String>,
+    pub request_id: Option<String>,
     /// The caller: `owner`, `token NAME`, `anybody`, or a host.
-    pub(crate) by: String,
+    pub by: String,
     /// The address that the act came from, or `the owner's socket`, or `a signal`.
-    pub(crate) from: String,
+    pub from: String,
     /// The act: a request's verb and path, or `join` or `reload`.
-    pub(crate) act: &'a str,
+    pub act: &'a str,
     /// The subject of the act.
-    pub(crate) about: Value,
+    pub about: Value,
     /// `begun`, `done`, or the code of an error.
-    pub(crate) outcome: &'a str,
+    pub outcome: &'a str,
 }
 
 #[derive(Serialize)]
@@ -65,7 +65,7 @@ struct Line<'a> {
 
 impl Audit {
     /// Goes on with the log in a data folder.
-    pub(crate) fn open(folder: &Path) -> io::Result<Audit> {
+    pub fn open(folder: &Path) -> io::Result<Audit> {
         Ok(Audit {
             folder: folder.to_owned(),
             file: Mutex::new(open(folder)?),
@@ -73,7 +73,7 @@ impl Audit {
     }
 
     /// Writes a line, so that it's there after a crash of the process; waits for the system's cache, not for the disk.
-    pub(crate) fn write(&self, entry: &Entry<'_>) -> io::Result<()> {
+    pub fn write(&self, entry: &Entry<'_>) -> io::Result<()> {
         let at_ms = wall_millis();
         let mut line = serde_json::to_vec(&Line { at_ms, entry })?;
         line.push(b'\n');

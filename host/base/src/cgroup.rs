@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// Reads a limit of this process' cgroup and of those above it: all of them hold. `controller` is the limit's group of
 /// files in version 1, `read` gets a cgroup's folder. `root` is the file system's.
-pub(crate) fn limits<T>(root: &Path, controller: &str, read: impl Fn(&Path) -> Option<T>) -> Vec<T> {
+pub fn limits<T>(root: &Path, controller: &str, read: impl Fn(&Path) -> Option<T>) -> Vec<T> {
     let groups = std::fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
     let mut found = Vec::new();
     for line in groups.lines() {

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 const LOOK: Duration = Duration::from_millis(1);
 
 /// A child that is killed when this value is dropped.
-pub(crate) struct OwnedChild(pub(crate) Child);
+pub struct OwnedChild(pub Child);
 
 impl OwnedChild {
     /// Waits for the child's end until `limit`, or until `is_over` says so. `None` if the child still runs then.
-    pub(crate) fn wait(&mut self, limit: Instant, is_over: impl Fn() -> bool) -> io::Result<Option<ExitStatus>> {
+    pub fn wait(&mut self, limit: Instant, is_over: impl Fn() -> bool) -> io::Result<Option<ExitStatus>> {
         loop {
             let ended = self.0.try_wait()?;
             if ended.is_some() || Instant::now() >= limit || is_over() {
@@ -23,7 +23,7 @@ impl OwnedChild {
     }
 
     /// Ends the child now and takes its status, so that it's no zombie. Does nothing to a child that is gone already.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -36,7 +36,7 @@ impl Drop for OwnedChild {
 }
 
 /// Reads to the end and keeps the first `limit` bytes.
-pub(crate) fn read(mut from: impl Read, limit: u64) -> Vec<u8> {
+pub fn read(mut from: impl Read, limit: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     // A pipe that breaks ends the input. Bytes beyond the limit are read, too: a child that can't write hangs.
     let _ = from.by_ref().take(limit).read_to_end(&mut bytes);

@@ -2,7 +2,7 @@
 //!
 //! Deadlines, ages and waits go by the clock that nobody sets. The clock on the wall is for people to read and for
 //! guests that ask. Certificates and join tokens use it, too, since they have to hold beyond one process.
-//! `docs/time.md` lists all uses.
+//! `docs/reference/time.md` lists all uses.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -13,7 +13,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The clock of a host, which counts from the host's start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     started: u64,
     /// The clock's time at `started`.
     from: u64,
@@ -21,7 +21,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// A clock that starts now.
-    pub(crate) fn start() -> Clock {
+    pub fn start() -> Clock {
         Clock {
             started: steady_nanos(),
             from: 0,
@@ -29,8 +29,7 @@ impl Clock {
     }
 
     /// The clock of a host that has been up for so long.
-    #[cfg(test)]
-    pub(crate) fn started_before(up: Duration) -> Clock {
+    pub fn started_before(up: Duration) -> Clock {
         Clock {
             from: up.as_nanos() as u64,
             ..Clock::start()
@@ -39,7 +38,7 @@ impl Clock {
 
     /// The time now. Nobody sets this clock, and it goes on while the machine sleeps: a promise until a moment isn't
     /// kept beyond it.
-    pub(crate) fn time(&self) -> Time {
+    pub fn time(&self) -> Time {
         Time(self.from + steady_nanos().saturating_sub(self.started))
     }
 }
@@ -51,7 +50,7 @@ fn steady_nanos() -> u64 {
 }
 
 /// Now, on the wall clock.
-pub(crate) fn wall() -> SystemTime {
+pub fn wall() -> SystemTime {
     match BENT.get() {
         None => SystemTime::now(),
         Some(file) => bent(SystemTime::now(), file),
@@ -59,12 +58,12 @@ pub(crate) fn wall() -> SystemTime {
 }
 
 /// The time since 1970 on the wall clock; zero when that is set to before 1970.
-pub(crate) fn since_1970() -> Duration {
+pub fn since_1970() -> Duration {
     wall().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Milliseconds since 1970 on the wall clock.
-pub(crate) fn wall_millis() -> u64 {
+pub fn wall_millis() -> u64 {
     since_1970().as_millis() as u64
 }
 

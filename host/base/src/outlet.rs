@@ -123,7 +123,7 @@ pub fn keep_log(outlet: Outlet) {
 }
 
 /// Records of this process' log that were dropped so far.
-pub(crate) fn dropped() -> u64 {
+pub fn dropped() -> u64 {
     LOG.get().map_or(0, Outlet::dropped)
 }
 

@@ -81,12 +81,12 @@ pub enum Attribute {
 
 /// What a caller says of the trace that its request is a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TraceParent {
-    pub(crate) trace: RequestId,
+pub struct TraceParent {
+    pub trace: RequestId,
     /// The caller's own span.
-    pub(crate) span: SpanId,
+    pub span: SpanId,
     /// Whether the caller records the trace.
-    pub(crate) is_sampled: bool,
+    pub is_sampled: bool,
 }
 
 /// This host's finished spans, until somebody takes them.
@@ -113,7 +113,7 @@ struct Waiting {
 impl Spans {
     /// Begins without spans. `share`: the part of the requests to trace when their callers say nothing, from 0 to 1;
     /// `None` records no spans at all.
-    pub(crate) fn new(share: Option<f64>, metrics: &Metrics) -> Arc<Spans> {
+    pub fn new(share: Option<f64>, metrics: &Metrics) -> Arc<Spans> {
         let mut seed = [0; 8];
         getrandom::fill(&mut seed).expect("the kernel's random numbers are there once the system has started");
         Arc::new(Spans {
@@ -128,14 +128,13 @@ impl Spans {
     }
 
     /// Records nothing.
-    #[cfg(test)]
-    pub(crate) fn none() -> Arc<Spans> {
+    pub fn none() -> Arc<Spans> {
         Spans::new(None, &Metrics::new())
     }
 
     /// Begins the span of a request from outside. Also returns what the request's own spans are parts of, if it's
     /// traced.
-    pub(crate) fn begin_request(
+    pub fn begin_request(
         self: &Arc<Spans>,
         id: RequestId,
         caller: Option<TraceParent>,
@@ -155,7 +154,7 @@ impl Spans {
 
     /// Begins a part of what `parent` names, which names this part from now on. Nothing happens when the request isn't
     /// traced, or nobody takes this host's spans.
-    pub(crate) fn begin(
+    pub fn begin(
         self: &Arc<Spans>,
         trace: RequestId,
         parent: &mut Option<SpanId>,
@@ -169,7 +168,7 @@ impl Spans {
     }
 
     /// Begins the span of a message to another host, which knows its id by [`of_message`].
-    pub(crate) fn begin_message(
+    pub fn begin_message(
         self: &Arc<Spans>,
         trace: RequestId,
         parent: Option<SpanId>,
@@ -255,7 +254,7 @@ impl Spans {
 }
 
 /// The id of the span of a host's message with this number, as both ends of its way know it.
-pub(crate) fn of_message(from: HostId, number: u64) -> SpanId {
+pub fn of_message(from: HostId, number: u64) -> SpanId {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&from.0).update(&number.to_le_bytes());
     let mut id = [0; 8];
@@ -267,7 +266,7 @@ pub(crate) fn of_message(from: HostId, number: u64) -> SpanId {
 
 /// A part of a traced request that isn't over. It ends when dropped.
 #[derive(Debug)]
-pub(crate) struct OpenSpan {
+pub struct OpenSpan {
     spans: Arc<Spans>,
     started: Instant,
     span: Box<Span>,
@@ -279,12 +278,12 @@ impl OpenSpan {
     }
 
     /// Notes a fact.
-    pub(crate) fn note(&mut self, name: &'static str, value: impl Into<Attribute>) {
+    pub fn note(&mut self, name: &'static str, value: impl Into<Attribute>) {
         self.span.attributes.push((name, value.into()));
     }
 
     /// Says with which failure it ends, if any.
-    pub(crate) fn fail_with(&mut self, code: Option<Code>) {
+    pub fn fail_with(&mut self, code: Option<Code>) {
         self.span.error = code.map(Code::as_str);
     }
 }

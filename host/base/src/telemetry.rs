@@ -17,7 +17,7 @@ macro_rules! metrics {
         #[derive(Debug)]
         pub struct Metrics {
             registry: Registry,
-            $($(#[doc = $doc])* pub(crate) $field: $type,)*
+            $($(#[doc = $doc])* pub $field: $type,)*
         }
 
         impl Metrics {
@@ -91,9 +91,9 @@ macro_rules! labeled {
     ($($(#[doc = $doc:literal])* $name:ident by $label:literal { $($(#[doc = $about:literal])* $field:ident: $value:literal,)* })*) => {$(
         $(#[doc = $doc])*
         #[derive(Clone, Debug)]
-        pub(crate) struct $name {
+        pub struct $name {
             all: IntCounterVec,
-            $($(#[doc = $about])* pub(crate) $field: IntCounter,)*
+            $($(#[doc = $about])* pub $field: IntCounter,)*
         }
 
         impl $name {
@@ -154,7 +154,7 @@ labeled! {
 
 impl Arrivals {
     /// Counts a call that was passed on `hops` times; three times is the most.
-    pub(crate) fn count(&self, hops: u8) {
+    pub fn count(&self, hops: u8) {
         let counter = match hops {
             0 => &self.never,
             1 => &self.once,
@@ -172,7 +172,7 @@ impl Metrics {
     }
 
     /// Shows figures that another part counts, read whenever somebody looks.
-    pub(crate) fn watch<T: 'static>(&self, figures: &[Figure<T>], look: impl Fn() -> T + Send + Sync + 'static) {
+    pub fn watch<T: 'static>(&self, figures: &[Figure<T>], look: impl Fn() -> T + Send + Sync + 'static) {
         let shown = figures.iter().map(|(name, help, read)| (Shown::new(name, help), *read));
         let watch = Watch {
             look: Box::new(look),
@@ -185,7 +185,7 @@ impl Metrics {
     }
 
     /// Like [`Metrics::watch`] for several parts of one kind: gauges, with each part's number as the value of `label`.
-    pub(crate) fn watch_each<T: 'static>(&self, label: &str, figures: &[Figure<T>], look: fn() -> Vec<(usize, T)>) {
+    pub fn watch_each<T: 'static>(&self, label: &str, figures: &[Figure<T>], look: fn() -> Vec<(usize, T)>) {
         let gauges = figures.iter().map(|(name, help, read)| {
             let gauges = IntGaugeVec::new(Opts::new(*name, *help), &[label]);
             (gauges.expect("a metric's name is valid"), *read)
@@ -201,7 +201,7 @@ impl Metrics {
 }
 
 /// A figure of a part's counts: its name, its help text, and the function that reads its value.
-pub(crate) type Figure<T> = (&'static str, &'static str, Look<T>);
+pub type Figure<T> = (&'static str, &'static str, Look<T>);
 
 /// Reads a figure's value from a part's counts.
 type Look<T> = fn(&T) -> u64;

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-pub(crate) use self::background::{Background, until_wanted};
+pub use self::background::{Background, until_wanted};
 use crate::outlet;
 
 /// The exit code of a host that a fault of its own, or of its disk, ends. In sysexits.h the code is "internal software
@@ -35,19 +35,19 @@ impl Drop for FailStop {
 }
 
 /// Ends the process at once because of a fault, once its log has the reason or had a moment to take it.
-pub(crate) fn end_process() -> ! {
+pub fn end_process() -> ! {
     outlet::last_words();
     std::process::exit(EXIT_CODE);
 }
 
 /// Ends the process like [`end_process`], where not even the code that usually runs at a process' end may run any more.
-pub(crate) fn abort() -> ! {
+pub fn abort() -> ! {
     outlet::last_words();
     std::process::abort();
 }
 
 /// Starts one of the host's own threads.
-pub(crate) fn start(name: &'static str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+pub fn start(name: &'static str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     let thread = std::thread::Builder::new().name(name.to_owned());
     let started = thread.spawn(move || {
         let _fail_stop = FailStop(name);
@@ -66,7 +66,7 @@ pub(crate) fn start(name: &'static str, run: impl FnOnce() + Send + 'static) -> 
 }
 
 /// Runs one of the host's own tasks.
-pub(crate) async fn task<T>(name: &'static str, work: impl Future<Output = T>) -> T {
+pub async fn task<T>(name: &'static str, work: impl Future<Output = T>) -> T {
     let _fail_stop = FailStop(name);
     match doom_of(name) {
         None => work.await,

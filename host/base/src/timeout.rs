@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::error::Elapsed;
 
 /// Like [`tokio::time::timeout`], but asks for the `limit` and makes a timer only if `work` isn't done at once.
-pub(crate) async fn lazy<T>(limit: impl FnOnce() -> Duration, work: impl Future<Output = T>) -> Result<T, Elapsed> {
+pub async fn lazy<T>(limit: impl FnOnce() -> Duration, work: impl Future<Output = T>) -> Result<T, Elapsed> {
     let mut work = pin!(work);
     match poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
         Poll::Ready(done) => Ok(done),

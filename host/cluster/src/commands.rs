@@ -5,38 +5,38 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
 
 use granary_core::cluster::Input;
-pub(crate) use granary_core::cluster::{ActivationEvent, Edited};
+pub use granary_core::cluster::{ActivationEvent, Edited};
 use granary_core::configuration::config::Config;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
 use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use granary_storage::Stored;
 use tokio::sync::oneshot;
 
 use super::transport::quic::Held;
-use crate::storage::Stored;
 
 /// Hears the events of an activation. Called on the cluster task: must be quick.
-pub(crate) trait ActivationListener: Send + Sync {
+pub trait ActivationListener: Send + Sync {
     /// Takes an event of the activation.
     fn on_event(self: Arc<Self>, event: ActivationEvent);
 }
 
 /// The state with which an activation begins.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub struct Opened {
     /// The activation's ballot.
-    pub(crate) ballot: Ballot,
+    pub ballot: Ballot,
     /// The grain's last commit.
-    pub(crate) head: Option<Accepted>,
+    pub head: Option<Accepted>,
     /// The state after `head`, when this host's storage doesn't have it.
-    pub(crate) state: Option<Stored>,
+    pub state: Option<Stored>,
 }
 
 /// Why an activation doesn't open on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     /// Another host has the grain.
     Held(HostId),
     /// The grain's state can't be read.
@@ -47,7 +47,7 @@ pub(crate) enum OpenError {
 
 /// Where routing sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
+pub enum Route {
     /// The request is for this host.
     Here,
     /// The request is for another host.

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
+use granary_storage::{Storage, StorageError};
 
 use super::config::ClusterConfig;
 use super::error::MemberError;
@@ -14,7 +15,6 @@ use super::handle::FOLDER;
 use super::membership_thread::read_book;
 use super::persistence::journal;
 use super::transport::quic::{Authority, AuthorityError, Identity, JoinToken, NoToken, Origin, join};
-use crate::storage::{Storage, StorageError};
 
 /// Returns this host's identity, after joining or founding a cluster if it has none. The identity is on the disk by
 /// then.
@@ -89,7 +89,7 @@ fn has_state(storage: &dyn Storage) -> Result<bool, StorageError> {
 }
 
 /// Returns whether a data folder is of a host that has taken part in a cluster.
-pub(crate) fn was_in_one(data: &Path) -> bool {
+pub fn was_in_one(data: &Path) -> bool {
     let folder = data.join(FOLDER);
     folder.join(journal::NAME).exists() || !read_book(&folder).is_empty()
 }
@@ -97,7 +97,7 @@ pub(crate) fn was_in_one(data: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::membership_thread::keep_book;
+    use crate::membership_thread::keep_book;
 
     const ME: HostId = HostId([1; 16]);
 

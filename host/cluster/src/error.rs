@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use granary_base::threads;
+use granary_storage::StorageError;
+
 use super::transport::quic::{AuthorityError, BindError, JoinError};
-use crate::storage::StorageError;
-use crate::threads;
 
 /// Why a host doesn't take part in its cluster.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MemberError {
+pub enum MemberError {
     #[error(transparent)]
     Authority(#[from] AuthorityError),
     #[error(transparent)]

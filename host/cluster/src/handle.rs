@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::clock::Clock;
+use granary_base::threads;
 use granary_core::cluster::recovery::Recovery;
 use granary_core::cluster::{ClusterRecord, Input, Settings};
 use granary_core::configuration::config::{ClusterId, Config, Member};
@@ -17,6 +19,7 @@ use granary_core::message::Token;
 use granary_core::placement::{LoadReport, Policy};
 use granary_core::replication::messages::{CommitHash, Proposal};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use granary_storage::{DurableSink, Storage, StorageError};
 use tokio::runtime;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
@@ -33,9 +36,6 @@ use super::task::ClusterTask;
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
 use super::wire;
-use crate::clock::Clock;
-use crate::storage::{DurableSink, Storage, StorageError};
-use crate::threads;
 
 /// How many frames from peers may wait for the cluster task. Further ones are dropped, and a sender that wants an
 /// answer sends again.
@@ -62,11 +62,11 @@ pub(crate) struct Start<'a> {
 }
 
 /// The commands on their way to a cluster task that isn't open yet.
-pub(crate) struct Inbox(UnboundedReceiver<ClusterCommand>);
+pub struct Inbox(UnboundedReceiver<ClusterCommand>);
 
 /// Sends commands to the cluster task. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Handle {
+pub struct Handle {
     commands: UnboundedSender<ClusterCommand>,
     /// The driver, for a look into its routes between two rounds.
     driver: Arc<OnceLock<Weak<Mutex<ClusterTask>>>>,
@@ -79,7 +79,7 @@ pub(crate) struct Handle {
 }
 
 /// Returns a handle whose commands wait until the cluster task is opened.
-pub(crate) fn channel_to_task() -> (Handle, Inbox) {
+pub fn channel_to_task() -> (Handle, Inbox) {
     let (commands, inbox) = unbounded_channel();
     let handle = Handle {
         commands,
@@ -210,7 +210,7 @@ impl Handle {
     }
 
     /// Returns other hosts that seem to be there.
-    pub(crate) fn others(&self) -> Arc<BTreeSet<HostId>> {
+    pub fn others(&self) -> Arc<BTreeSet<HostId>> {
         self.others.lock().expect("no panic under this lock").clone()
     }
 
@@ -220,11 +220,7 @@ impl Handle {
     }
 
     /// Opens an activation of the grain on this host.
-    pub(crate) async fn open(
-        &self,
-        name: &GrainName,
-        listener: Arc<dyn ActivationListener>,
-    ) -> Result<Opened, OpenError> {
+    pub async fn open(&self, name: &GrainName, listener: Arc<dyn ActivationListener>) -> Result<Opened, OpenError> {
         let (reply, answer) = oneshot::channel();
         let name = name.clone();
         self.send(ClusterCommand::Open { name, listener, reply });
@@ -232,12 +228,12 @@ impl Handle {
     }
 
     /// Proposes a commit of an activation here.
-    pub(crate) fn propose(&self, grain: GrainId, proposal: Proposal) {
+    pub fn propose(&self, grain: GrainId, proposal: Proposal) {
         self.tell(Input::Propose { grain, proposal });
     }
 
     /// Returns whether local storage holds `grain` with `last` as its newest commit, counting proposals in flight.
-    pub(crate) async fn has(&self, grain: GrainId, last: CommitHash) -> bool {
+    pub async fn has(&self, grain: GrainId, last: CommitHash) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Reload { grain, last, reply });
         answer.await.unwrap_or(false)
@@ -245,19 +241,19 @@ impl Handle {
 
     /// Waits until a quorum has said that there is no commit after `sees`. Returns false when the activation that has
     /// served the read, under the ballot `by`, is over.
-    pub(crate) async fn read(&self, grain: GrainId, by: Ballot, sees: Seq) -> bool {
+    pub async fn read(&self, grain: GrainId, by: Ballot, sees: Seq) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Read { grain, by, sees, reply });
         answer.await.unwrap_or(false)
     }
 
     /// Ends an activation of this host. If `to` names a host, that one takes the grain over.
-    pub(crate) fn close(&self, grain: GrainId, to: Option<HostId>) {
+    pub fn close(&self, grain: GrainId, to: Option<HostId>) {
         self.tell(Input::Close { grain, to });
     }
 
     /// Returns where a request goes; dropping the future withdraws the question.
-    pub(crate) async fn route(
+    pub async fn route(
         &self,
         grain: GrainId,
         policy: Policy,
@@ -291,30 +287,30 @@ impl Handle {
     }
 
     /// Tells routing under which ballot a grain has answered.
-    pub(crate) fn learned(&self, grain: GrainId, ballot: Ballot) {
+    pub fn learned(&self, grain: GrainId, ballot: Ballot) {
         self.tell(Input::Route(routing::Input::Learned { grain, ballot }));
     }
 
     /// Tells routing that a grain of this host is now active elsewhere. Requests that still come here go there, and
     /// their senders are told.
-    pub(crate) fn handed(&self, grain: GrainId, to: Ballot) {
+    pub fn handed(&self, grain: GrainId, to: Ballot) {
         self.tell(Input::Route(routing::Input::Handed { grain, to }));
     }
 
     /// Changes a table by agreement of its replicas. On [`Edited::Again`] the caller asks again.
-    pub(crate) async fn edit(&self, table: GrainId, edit: Edit) -> Edited {
+    pub async fn edit(&self, table: GrainId, edit: Edit) -> Edited {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Edit { table, edit, reply });
         answer.await.unwrap_or(Edited::Again)
     }
 
     /// Sends a request that must not run twice to another host, once.
-    pub(crate) async fn call(&self, to: HostId, request: Bytes, patience: Duration) -> Result<Bytes, CallError> {
+    pub async fn call(&self, to: HostId, request: Bytes, patience: Duration) -> Result<Bytes, CallError> {
         self.transport()?.call(to, request, patience).await
     }
 
     /// Asks another host a question that may be answered twice.
-    pub(crate) async fn ask(&self, to: HostId, question: Bytes, patience: Duration) -> Result<Bytes, CallError> {
+    pub async fn ask(&self, to: HostId, question: Bytes, patience: Duration) -> Result<Bytes, CallError> {
         transport::ask(self.transport()?, to, question, patience).await
     }
 
@@ -324,12 +320,12 @@ impl Handle {
     }
 
     /// Returns the configuration that is in force here.
-    pub(crate) fn config(&self) -> Option<Arc<Config>> {
+    pub fn config(&self) -> Option<Arc<Config>> {
         self.config.lock().expect("no panic under this lock").clone()
     }
 
     /// Returns whether the cluster task takes a command within `patience`.
-    pub(crate) async fn answers(&self, patience: Duration) -> bool {
+    pub async fn answers(&self, patience: Duration) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Ping(reply));
         tokio::time::timeout(patience, answer)
@@ -345,7 +341,7 @@ impl Handle {
     }
 
     /// Returns the members' fresh load reports; none when the cluster task doesn't answer in time.
-    pub(crate) async fn load_reports(&self, patience: Duration) -> Vec<(HostId, LoadReport)> {
+    pub async fn load_reports(&self, patience: Duration) -> Vec<(HostId, LoadReport)> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Loads(reply));
         let answer = tokio::time::timeout(patience, answer).await;

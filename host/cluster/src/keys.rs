@@ -290,11 +290,14 @@ fn failed(error: impl Display) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::wire::forms::Form;
     use super::*;
+    use granary_wire_schema::WireSchema;
 
     #[test]
     fn forms_of_questions_about_keys_are_those_that_other_hosts_know() {
-        Form::new().with::<KeyRequest>().with::<KeyResponse>().check("keys");
+        WireSchema::default()
+            .with::<KeyRequest>()
+            .with::<KeyResponse>()
+            .check("keys");
     }
 }

@@ -25,16 +25,14 @@ mod tests;
 mod transport;
 mod wire;
 
-pub(crate) use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Route};
+pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opened, Route};
 pub use config::ClusterConfig;
-pub(crate) use entry::was_in_one;
-pub(crate) use error::MemberError;
-pub(crate) use handle::{Handle, Inbox, channel_to_task};
-pub(crate) use member::{ClusterMember, MemberCounts, MemberSettings};
+pub use entry::was_in_one;
+pub use error::MemberError;
+pub use handle::{Handle, Inbox, channel_to_task};
+pub use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
-pub(crate) use transport::quic::{Answered, Answering, Joining};
-pub(crate) use transport::{CallError, RpcHandler};
+pub use transport::quic::{Answered, Answering, AuthorityError, BindError, JoinError, Joining};
+pub use transport::{CallError, RpcHandler};
 pub use wire::WireVersion;
-#[cfg(test)]
-pub(crate) use wire::forms::Form;
-pub(crate) use wire::{Topic, decode, encode, question, topic_of};
+pub use wire::{Topic, decode, encode, question, topic_of};

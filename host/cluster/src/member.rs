@@ -14,12 +14,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use granary_base::clock::Clock;
+use granary_base::threads;
 use granary_core::configuration::config::{ClusterId, Config, Member, SlotReplicas};
 use granary_core::configuration::event::Share;
 use granary_core::id::HostId;
 use granary_core::membership::{self, MemberStatus};
 use granary_core::placement::LoadReport;
 use granary_core::slot::SLOTS;
+use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -33,9 +36,6 @@ use super::keys::Keys;
 use super::membership_thread::{self, MembershipHandle, keep_book, read_book};
 use super::transport::RpcHandler;
 use super::transport::quic::{Authority, Origin, Quic, QuicSettings, TrafficBytes};
-use crate::clock::Clock;
-use crate::storage::{Storage, StorageError};
-use crate::threads;
 
 /// How long a starting host waits to be in a configuration before it takes calls all the same.
 const READY_PATIENCE: Duration = Duration::from_secs(15);
@@ -43,19 +43,19 @@ const READY_PATIENCE: Duration = Duration::from_secs(15);
 const VIEW_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Settings of a host's part in its cluster.
-pub(crate) struct MemberSettings {
-    pub(crate) data: PathBuf,
-    pub(crate) config: ClusterConfig,
-    pub(crate) storage: Arc<dyn Storage>,
-    pub(crate) clock: Clock,
+pub struct MemberSettings {
+    pub data: PathBuf,
+    pub config: ClusterConfig,
+    pub storage: Arc<dyn Storage>,
+    pub clock: Clock,
     /// How many bytes of others' frames may be held; the same for questions and for answers.
-    pub(crate) memory: u64,
+    pub memory: u64,
     /// Measures this host's load.
-    pub(crate) load_report: Box<dyn Fn() -> LoadReport + Send>,
+    pub load_report: Box<dyn Fn() -> LoadReport + Send>,
 }
 
 /// This host's part in its cluster: starts, shows and stops the network and the threads for it.
-pub(crate) struct ClusterMember {
+pub struct ClusterMember {
     me: HostId,
     cluster: ClusterId,
     quic: Arc<Quic>,
@@ -83,19 +83,19 @@ struct Rest {
 
 /// Counters of a host's part in its cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MemberCounts {
-    pub(crate) sent: u64,
-    pub(crate) received: u64,
-    pub(crate) refused: u64,
-    pub(crate) half_open: u64,
-    pub(crate) held_bytes: u64,
-    pub(crate) waiting_bytes: u64,
-    pub(crate) dropped_frames: u64,
-    pub(crate) journal_bytes: u64,
-    pub(crate) busy: u64,
-    pub(crate) others: u64,
-    pub(crate) configuration: u64,
-    pub(crate) degraded: u64,
+pub struct MemberCounts {
+    pub sent: u64,
+    pub received: u64,
+    pub refused: u64,
+    pub half_open: u64,
+    pub held_bytes: u64,
+    pub waiting_bytes: u64,
+    pub dropped_frames: u64,
+    pub journal_bytes: u64,
+    pub busy: u64,
+    pub others: u64,
+    pub configuration: u64,
+    pub degraded: u64,
 }
 
 /// One host of the cluster, as this host sees it.
@@ -150,11 +150,7 @@ pub struct ClusterView {
 impl ClusterMember {
     /// Gets the identity for a cluster (the one that a token names, the host's own, or a new one) and the network's
     /// address. The host takes part in nothing yet.
-    pub(crate) async fn open(
-        settings: MemberSettings,
-        handle: Handle,
-        inbox: Inbox,
-    ) -> Result<ClusterMember, MemberError> {
+    pub async fn open(settings: MemberSettings, handle: Handle, inbox: Inbox) -> Result<ClusterMember, MemberError> {
         let MemberSettings {
             data,
             config,
@@ -209,7 +205,7 @@ impl ClusterMember {
     }
 
     /// Answers other hosts from now on.
-    pub(crate) fn serve(&self, answerer: Arc<dyn RpcHandler>) {
+    pub fn serve(&self, answerer: Arc<dyn RpcHandler>) {
         let dispatch = Dispatch {
             me: self.me,
             quic: Arc::downgrade(&self.quic),
@@ -222,12 +218,12 @@ impl ClusterMember {
     }
 
     /// Returns whether no host has ever joined, so that this host may be alone until one does.
-    pub(crate) fn is_unknown(&self) -> bool {
+    pub fn is_unknown(&self) -> bool {
         self.is_unknown
     }
 
     /// Takes part in the cluster from now on, with the state in storage; once.
-    pub(crate) fn take_part(&self) -> Result<(), MemberError> {
+    pub fn take_part(&self) -> Result<(), MemberError> {
         let rest = self.rest.lock().expect("no panic under this lock").take();
         let Some(Rest { settings, inbox }) = rest else {
             return Ok(());
@@ -278,7 +274,7 @@ impl ClusterMember {
     }
 
     /// Waits until this host is in a configuration, or has waited too long for one.
-    pub(crate) async fn ready(&self) {
+    pub async fn ready(&self) {
         let limit = Instant::now() + READY_PATIENCE;
         let mut said = Instant::now();
         while Instant::now() < limit {
@@ -299,17 +295,17 @@ impl ClusterMember {
     }
 
     /// Returns the address that others dial.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.quic.advertised()
     }
 
     /// Returns a token with which one host may join for the time `holds`.
-    pub(crate) async fn token(&self, holds: Duration) -> Result<String, String> {
+    pub async fn token(&self, holds: Duration) -> Result<String, String> {
         self.keys().token(holds).await
     }
 
     /// Moves the cluster to a new authority, to the end, also when the caller has gone. Returns how many hosts have it.
-    pub(crate) async fn rotate(&self) -> Result<usize, String> {
+    pub async fn rotate(&self) -> Result<usize, String> {
         let one = self.rotation.clone().try_lock_owned();
         let one = one.map_err(|_| "the cluster goes over to a new authority already".to_owned())?;
         let (keys, me) = (self.keys(), self.me);
@@ -323,12 +319,12 @@ impl ClusterMember {
     }
 
     /// Answers another host's question about the cluster's authority; `None` when it can't be read.
-    pub(crate) fn answer_keys(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
+    pub fn answer_keys(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
         self.keys().answer(from, asked)
     }
 
     /// Runs a task until it ends or the host stops. A task that panics ends the host.
-    pub(crate) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = self.tasks.lock().expect("no panic under this lock");
         while tasks.try_join_next().is_some() {}
         tasks.spawn(threads::task(name, task));
@@ -342,7 +338,7 @@ impl ClusterMember {
     }
 
     /// Asks the other hosts to go on without this one.
-    pub(crate) fn leave(&self) {
+    pub fn leave(&self) {
         if let Some(members) = self.members.get() {
             members.leave();
         }
@@ -358,16 +354,16 @@ impl ClusterMember {
         self.members.get().map(MembershipHandle::view).unwrap_or_default()
     }
 
-    pub(crate) fn config(&self) -> Option<Arc<Config>> {
+    pub fn config(&self) -> Option<Arc<Config>> {
         self.handle.config()
     }
 
-    pub(crate) fn me(&self) -> HostId {
+    pub fn me(&self) -> HostId {
         self.me
     }
 
     /// Returns the counters that `/metrics` shows.
-    pub(crate) fn counts(&self) -> MemberCounts {
+    pub fn counts(&self) -> MemberCounts {
         let TrafficBytes { sent, received } = self.quic.bytes();
         let (held_bytes, waiting_bytes, dropped) = self.quic.memory();
         let cluster_task = self.handle.counts();
@@ -394,7 +390,7 @@ impl ClusterMember {
     }
 
     /// Returns the cluster as this host sees it, unless the cluster task is silent.
-    pub(crate) async fn view(&self) -> Option<ClusterView> {
+    pub async fn view(&self) -> Option<ClusterView> {
         if self.members.get().is_none() {
             return Some(self.describe_alone());
         }
@@ -466,7 +462,7 @@ impl ClusterMember {
 
     /// Closes the network and ends the threads, after everything that writes. `is_answered`: all questions that this
     /// host took on have answers.
-    pub(crate) fn stop(&self, is_answered: bool) {
+    pub fn stop(&self, is_answered: bool) {
         self.tasks.lock().expect("no panic under this lock").abort_all();
         if let Some(members) = self.members.get() {
             members.stop();

@@ -24,11 +24,12 @@ use granary_core::time::Time;
 
 use self::book::Book;
 pub(super) use self::book::{keep_book, read_book};
+use granary_base::clock::Clock;
+use granary_base::threads;
+
 use super::error::disowned;
 use super::handle::{FOLDER, Handle};
 use super::transport::Transport;
-use crate::clock::Clock;
-use crate::threads;
 
 /// Time between two load reports.
 const BEAT: Duration = Duration::from_millis(500);
@@ -270,8 +271,8 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::cluster::handle::channel_to_task;
-    use crate::cluster::transport::{CallError, RpcFuture};
+    use crate::handle::channel_to_task;
+    use crate::transport::{CallError, RpcFuture};
 
     const PATIENCE: Duration = Duration::from_secs(30);
 

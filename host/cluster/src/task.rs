@@ -12,6 +12,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_base::clock::Clock;
+use granary_base::threads;
 use granary_core::cluster::{self as machine, ActivationEvent, Cluster, Edited, Input, Output, PeerMessage};
 use granary_core::configuration::config::Config;
 use granary_core::id::{GrainId, GrainName, HostId};
@@ -31,8 +33,6 @@ use super::persistence::files::Files;
 use super::persistence::reader::Reader;
 use super::transport::Transport;
 use super::wire;
-use crate::clock::Clock;
-use crate::threads;
 
 /// How many commands are taken before their messages are sent, so that messages share frames.
 const BATCH: usize = 256;

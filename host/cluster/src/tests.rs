@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use granary_base::clock::Clock;
 use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::configuration::config::{ClusterId, Member};
 use granary_core::id::{Ballot, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
 use granary_core::membership::{MemberChange as Sight, MemberStatus, Seen};
 use granary_core::replication::messages::{Payload, Proposal};
+use granary_storage::{SledStorage, Storage, StorageConfig};
 use tokio::sync::Notify;
 
 use super::commands::{Edit, Opened};
@@ -17,8 +19,6 @@ use super::handle::{Start, open};
 use super::transport::quic::Held;
 use super::transport::{RpcFuture, Transport};
 use super::*;
-use crate::clock::Clock;
-use crate::storage::{SledStorage, Storage, StorageConfig};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -54,7 +54,7 @@ pub(crate) type RpcFuture = std::pin::Pin<Box<dyn Future<Output = Result<Bytes, 
 
 /// Why a call to another host got no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CallError {
+pub enum CallError {
     /// The request can't have reached the peer.
     NotSent(String),
     /// The request may have reached the peer.
@@ -62,7 +62,7 @@ pub(crate) enum CallError {
 }
 
 /// Answers the questions of peers.
-pub(crate) trait RpcHandler: Send + Sync {
+pub trait RpcHandler: Send + Sync {
     /// Answers a question of another host.
     fn answer(&self, from: HostId, question: Bytes) -> Answering;
     /// Prepares for a host that is about to join. Ends when this host takes part in the cluster, or can't.

@@ -4,8 +4,6 @@
 //! What changes from release to release has a [`WireVersion`]. A frame that can't be read all the same is logged and
 //! dropped.
 
-#[cfg(test)]
-pub(crate) mod forms;
 mod older;
 mod version;
 
@@ -21,13 +19,13 @@ pub use self::version::WireVersion;
 const SHORT: usize = 512;
 
 /// Encodes a value in postcard's form.
-pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
+pub fn encode<T: Serialize>(value: &T) -> Bytes {
     // Encoding fails only for lack of memory.
     postcard::to_extend(value, Vec::with_capacity(SHORT)).map_or_else(|_| Bytes::new(), Bytes::from)
 }
 
 /// Decodes a value that takes all of the bytes.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     rest.is_empty().then_some(value)
 }
@@ -35,7 +33,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 /// Topic of a question, sent as its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Topic {
+pub enum Topic {
     /// Calls to grains.
     Grains = 1,
     /// The types' revisions and modules.
@@ -47,12 +45,12 @@ pub(crate) enum Topic {
 }
 
 /// Encodes a question on a topic.
-pub(crate) fn question<T: Serialize>(topic: Topic, value: &T) -> Bytes {
+pub fn question<T: Serialize>(topic: Topic, value: &T) -> Bytes {
     encode(&(topic as u8, value))
 }
 
 /// Splits a question into its topic and the rest; `None` when there's no such topic.
-pub(crate) fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
+pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
     let topic = match question.first()? {
         1 => Topic::Grains,
         2 => Topic::Revisions,
@@ -85,8 +83,8 @@ mod tests {
     use granary_core::release::ReleaseNumber;
     use granary_core::replication::messages as replication;
 
-    use super::forms::Form;
     use super::*;
+    use granary_wire_schema::WireSchema;
 
     pub(super) fn one_of_each_kind() -> Vec<PeerMessage> {
         let grain = GrainId([4; 16]);
@@ -154,8 +152,11 @@ mod tests {
 
     #[test]
     fn forms_of_messages_are_those_that_other_hosts_know() {
-        Form::new().example(&config()).with::<Message>().check("chain");
-        Form::new()
+        WireSchema::default()
+            .example(&config())
+            .with::<Message>()
+            .check("chain");
+        WireSchema::default()
             .with::<replication::Message>()
             .with::<replication::ReplicaRequest>()
             .with::<replication::ReplicaResponse>()
@@ -163,10 +164,13 @@ mod tests {
             .with::<replication::NackReason>()
             .with::<replication::Handover>()
             .check("replication");
-        Form::new()
+        WireSchema::default()
             .with::<DirectoryMessage>()
             .with::<Policy>()
             .check("directory");
-        Form::new().with::<LoadReport>().with::<Share>().check("hosts");
+        WireSchema::default()
+            .with::<LoadReport>()
+            .with::<Share>()
+            .check("hosts");
     }
 }

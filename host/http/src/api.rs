@@ -5,8 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use axum::body::Bytes;
 use axum::http::HeaderValue;
+use granary_base::audit::Audit;
+use granary_base::spans::Spans;
 use granary_core::api::Code;
 use granary_core::id::{RequestId, SpanId};
+use granary_runtime::calls::{AdmissionControl, CallTimes};
 use http_body_util::Either;
 use tokio::sync::Semaphore;
 
@@ -19,9 +22,6 @@ use super::facts::HostFacts;
 use super::headers::Client;
 use super::memory::Memory;
 use super::metrics::Metrics;
-use crate::audit::Audit;
-use crate::calls::{AdmissionControl, CallTimes};
-use crate::spans::Spans;
 
 /// The state that all requests of a listener share.
 pub(super) struct Api<H> {

@@ -12,10 +12,9 @@ pub(super) mod query;
 use std::fmt;
 
 use granary_core::api::{CallFailure, Code};
+use granary_runtime::description::{Method, Param};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
-
-use crate::description::{Method, Param};
 
 /// Unknown arguments that an error names; the rest are only counted, since a body may hold a million of them.
 const NAMED_LIMIT: usize = 8;
@@ -262,8 +261,9 @@ impl Visitor<'_> for Name<'_> {
 
 #[cfg(test)]
 mod tests {
+    use granary_runtime::description::MethodKind;
+
     use super::*;
-    use crate::description::MethodKind;
 
     fn method(params: &[(&str, bool)]) -> Method {
         let params = params

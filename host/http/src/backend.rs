@@ -7,15 +7,14 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::message::Reply;
-
-use crate::calls::{Calls, Deletion, Invocation};
-use crate::description::Contract;
-use crate::modules::{Deployment, Modules, RevisionSummary};
-use crate::operations::{
+use granary_runtime::calls::{Calls, Deletion, Invocation};
+use granary_runtime::description::Contract;
+use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
+use granary_runtime::operations::{
     Activity, ActivityFilter, ClusterView, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage, MemoryStatus,
     MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult, TurnRecord, UpgradeStatus,
 };
-use crate::restart::Checked;
+use granary_runtime::restart::Checked;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
 #[derive(Clone, Debug)]

@@ -67,7 +67,7 @@ pub struct HttpConfig {
 
 impl HttpConfig {
     /// When calls are refused as surplus, on so many worker threads.
-    pub(crate) fn admission(&self, threads: usize) -> Settings {
+    pub fn admission(&self, threads: usize) -> Settings {
         Settings {
             target_nanos: u64::try_from(self.latency_target.as_nanos()).unwrap_or(u64::MAX),
             ..Settings::of_threads(threads)

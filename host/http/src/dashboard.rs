@@ -1,4 +1,4 @@
-//! The dashboard's files, as they are in `host/dashboard`: plain modules that a browser runs as they stand.
+//! The dashboard's files, as they are in `host/http/dashboard`: plain modules that a browser runs as they stand.
 //!
 //! They are the same on every host, so a caller needs no token for them. All that they show comes by the paths that
 //! other callers use, with the rights of the token that the browser's user gives.
@@ -26,7 +26,7 @@ pub(super) struct File {
 
 macro_rules! files {
     ($($name:literal)*) => {
-        [$(File { name: $name, text: include_str!(concat!("../../dashboard/", $name)) }),*]
+        [$(File { name: $name, text: include_str!(concat!("../dashboard/", $name)) }),*]
     };
 }
 

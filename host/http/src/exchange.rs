@@ -6,6 +6,7 @@ use std::time::Instant;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, header};
+use granary_base::spans::{OpenSpan, TraceParent};
 use granary_core::api::Code;
 use granary_core::id::{RequestId, SpanId};
 use http_body_util::Either;
@@ -23,7 +24,6 @@ use super::headers::{self, Client};
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
 use super::{ReplyBody, Response, full};
-use crate::spans::{OpenSpan, TraceParent};
 
 /// Counts a request as long as it's worked on, also when its client goes away.
 struct InFlight<'a>(&'a Metrics);

@@ -2,6 +2,7 @@
 //!
 //! For fuzz targets, and for this folder's own tests, which feed it seeded nonsense.
 
+use granary_runtime::description::{Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
 use super::arguments;
@@ -9,7 +10,6 @@ use super::arguments::path;
 use super::arguments::path::Target;
 use super::arguments::{depth, query};
 use super::config::HttpConfig;
-use crate::description::{Method, MethodKind, Param};
 
 /// Descriptions longer than this are as good as shorter ones.
 const DESCRIPTION_LIMIT: usize = 4096;

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use granary_base::spans::TraceParent;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::RequestId;
 use granary_core::message::Reply;
+use granary_runtime::calls::{Freshness, IdempotencyKey};
 
 use super::config::HttpConfig;
-use crate::calls::{Freshness, IdempotencyKey};
-use crate::spans::TraceParent;
 
 /// Names a request that may be sent again.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");

@@ -53,14 +53,14 @@ pub use access::{OwnerSocket, SecurityError, TokenFileError};
 pub use config::HttpConfig;
 pub use connection::Ending;
 pub use facts::HostFacts;
-pub(crate) use reload::reloader;
+pub use reload::reloader;
 pub use reload::{Reloader, Reloads};
 pub use server::{ServeError, Server, Sockets};
 
-use crate::audit::Audit;
-use crate::calls::Calls;
-use crate::modules::Modules;
-use crate::operations::Operations;
+use granary_base::audit::Audit;
+use granary_runtime::calls::Calls;
+use granary_runtime::modules::Modules;
+use granary_runtime::operations::Operations;
 
 /// The parts of a host that the HTTP side works with.
 pub struct HttpParts {

@@ -16,16 +16,16 @@ use prometheus::{IntCounter, IntGauge};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::http::error::HttpError;
+use crate::error::HttpError;
 
 /// Up to this size bodies and replies aren't counted.
-pub(in crate::http) const SMALL: usize = 16 << 10;
+pub(crate) const SMALL: usize = 16 << 10;
 /// The unit of counting: a semaphore's permits don't reach to gigabytes of bytes.
 const UNIT: usize = 1 << 10;
 
 /// Room for large bodies and replies; cheap to clone.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Memory {
+pub(crate) struct Memory {
     room: Arc<Semaphore>,
     units: usize,
     wait: Duration,
@@ -35,14 +35,14 @@ pub(in crate::http) struct Memory {
 
 /// A share of the memory, given back when dropped.
 #[derive(Debug)]
-pub(in crate::http) struct Share {
+pub(crate) struct Share {
     memory: Memory,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Memory {
     /// Room for `limit` bytes. A request that finds none waits for `wait` at most.
-    pub(in crate::http) fn new(limit: usize, wait: Duration, used_bytes: IntGauge, refused: IntCounter) -> Memory {
+    pub(crate) fn new(limit: usize, wait: Duration, used_bytes: IntGauge, refused: IntCounter) -> Memory {
         let units = (limit / UNIT).min(Semaphore::MAX_PERMITS);
         Memory {
             room: Arc::new(Semaphore::new(units)),
@@ -53,7 +53,7 @@ impl Memory {
         }
     }
 
-    pub(in crate::http) fn share(&self) -> Share {
+    pub(crate) fn share(&self) -> Share {
         Share {
             memory: self.clone(),
             permit: None,
@@ -61,7 +61,7 @@ impl Memory {
     }
 
     /// A reply's bytes, counted until they are dropped. `None` when there is no room for them.
-    pub(in crate::http) async fn keep(&self, reply: Vec<u8>) -> Option<Bytes> {
+    pub(crate) async fn keep(&self, reply: Vec<u8>) -> Option<Bytes> {
         if reply.len() <= SMALL {
             return Some(reply.into());
         }
@@ -74,19 +74,19 @@ impl Memory {
     }
 
     #[cfg(test)]
-    pub(in crate::http) fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         (self.units - self.room.available_permits()) * UNIT
     }
 }
 
 impl Share {
     /// Bytes that the share covers.
-    pub(in crate::http) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.permit.as_ref().map_or(0, |permit| permit.num_permits() * UNIT)
     }
 
     /// Makes the share cover `bytes`, for a request that did nothing so far.
-    pub(in crate::http) async fn grow(&mut self, bytes: usize) -> Result<(), HttpError> {
+    pub(crate) async fn grow(&mut self, bytes: usize) -> Result<(), HttpError> {
         if self.find_room(bytes).await {
             Ok(())
         } else {
@@ -144,7 +144,7 @@ impl AsRef<[u8]> for Kept {
 }
 
 #[cfg(test)]
-pub(in crate::http) fn of(limit: usize) -> Memory {
+pub(crate) fn of(limit: usize) -> Memory {
     let gauge = IntGauge::new("used", "used").unwrap();
     let counter = IntCounter::new("refused", "refused").unwrap();
     Memory::new(limit, Duration::from_millis(20), gauge, counter)

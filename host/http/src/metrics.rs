@@ -8,20 +8,20 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, 
 
 /// The HTTP side's metrics, and the registry that `/metrics` shows.
 #[derive(Debug)]
-pub(in crate::http) struct Metrics {
-    pub(in crate::http) registry: Registry,
+pub(crate) struct Metrics {
+    pub(crate) registry: Registry,
     ok: IntCounter,
     by_code: Vec<IntCounter>,
     seconds: Histogram,
-    pub(in crate::http) in_flight: IntGauge,
-    pub(in crate::http) connections: IntGauge,
-    pub(in crate::http) connections_refused: IntCounter,
-    pub(in crate::http) accept_errors: IntCounter,
-    pub(in crate::http) slow_readers: IntCounter,
-    pub(in crate::http) calls_refused: IntCounter,
-    pub(in crate::http) surplus_refused: IntCounter,
-    pub(in crate::http) memory_bytes: IntGauge,
-    pub(in crate::http) memory_refused: IntCounter,
+    pub(crate) in_flight: IntGauge,
+    pub(crate) connections: IntGauge,
+    pub(crate) connections_refused: IntCounter,
+    pub(crate) accept_errors: IntCounter,
+    pub(crate) slow_readers: IntCounter,
+    pub(crate) calls_refused: IntCounter,
+    pub(crate) surplus_refused: IntCounter,
+    pub(crate) memory_bytes: IntGauge,
+    pub(crate) memory_refused: IntCounter,
 }
 
 /// Bounds of the buckets for times: 50 us to 60 s.
@@ -32,7 +32,7 @@ const SECONDS: &[f64] = &[
 
 impl Metrics {
     /// Registers the metrics. Fails when the registry has metrics of these names already.
-    pub(in crate::http) fn new(registry: Registry) -> Result<Metrics, prometheus::Error> {
+    pub(crate) fn new(registry: Registry) -> Result<Metrics, prometheus::Error> {
         let requests = IntCounterVec::new(
             Opts::new(
                 "granary_http_requests_total",
@@ -100,19 +100,19 @@ impl Metrics {
     }
 
     /// Counts a refusal of bytes that never became a request.
-    pub(in crate::http) fn refused(&self, code: Code) {
+    pub(crate) fn refused(&self, code: Code) {
         self.by_code[code as usize].inc();
     }
 
     /// Counts a request that was answered.
-    pub(in crate::http) fn answered(&self, code: Option<Code>, took: Duration) {
+    pub(crate) fn answered(&self, code: Option<Code>, took: Duration) {
         // `Code::ALL` is in the order of declaration.
         code.map_or(&self.ok, |code| &self.by_code[code as usize]).inc();
         self.seconds.observe(took.as_secs_f64());
     }
 
     /// All metrics of the registry, in Prometheus' text form.
-    pub(in crate::http) fn text(&self) -> Result<String, prometheus::Error> {
+    pub(crate) fn text(&self) -> Result<String, prometheus::Error> {
         prometheus::TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }

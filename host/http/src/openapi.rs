@@ -1,16 +1,16 @@
 //! The OpenAPI 3.1 document of grains, made from the schemas that their types describe themselves by.
 //!
 //! Each type has its own paths, `/v1/grains/counter/{key}/add`, so that generated clients are typed. Paths for operators
-//! are in `docs/http.md` only.
+//! are in `docs/reference/http.md` only.
 
 mod components;
 mod schema;
 
+use granary_runtime::description::{Method, MethodKind};
 use serde_json::{Map, Value, json};
 
 use self::schema::Schemas;
 use super::backend::Deployed;
-use crate::description::{Method, MethodKind};
 
 /// Makes the document of these types. `with_tokens`: callers need a token.
 pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {

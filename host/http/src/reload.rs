@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
+use granary_base::audit::{Audit, Entry};
 use granary_core::api::Code;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::api::Api;
-use crate::audit::{Audit, Entry};
 
 /// Tells a host to read again what it was given in files.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct Reloader(mpsc::Sender<()>);
 pub struct Reloads(mpsc::Receiver<()>);
 
 /// Makes a [`Reloader`] and the host's end of it.
-pub(crate) fn reloader() -> (Reloader, Reloads) {
+pub fn reloader() -> (Reloader, Reloads) {
     let (told, hears) = mpsc::channel(1);
     (Reloader(told), Reloads(hears))
 }

@@ -45,12 +45,12 @@ use granary_core::time::Time;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;
 
-pub(crate) use self::admission::{AdmissionControl, AdmittedCall};
+pub use self::admission::{AdmissionControl, AdmittedCall};
 pub use self::call_times::CallCounts;
-pub(crate) use self::call_times::CallTimes;
+pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
 pub(crate) use self::forward::Tried;
-pub(crate) use self::migrating::Migrations;
+pub use self::migrating::Migrations;
 use self::read_cache::Lookup;
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 pub use self::waits::Wait;
@@ -59,12 +59,12 @@ use crate::activation::{CallRouter, Catalog, Parts, Replies};
 /// Takes calls to grains.
 #[derive(Debug)]
 pub struct Calls {
-    pub(crate) catalog: Arc<Catalog>,
+    pub catalog: Arc<Catalog>,
     /// Bounds the calls from outside to what this host can do.
-    pub(crate) admission_control: Arc<AdmissionControl>,
-    pub(crate) call_times: Arc<CallTimes>,
+    pub admission_control: Arc<AdmissionControl>,
+    pub call_times: Arc<CallTimes>,
     /// Grains that are on their way to other hosts.
-    pub(crate) migrations: Migrations,
+    pub migrations: Migrations,
     /// Calls between this host and others that are waited for.
     remote_calls: RemoteCalls,
     /// Which grains call each other.
@@ -78,7 +78,7 @@ pub struct Calls {
 
 impl Calls {
     /// Takes calls to the grains of `catalog`. From now on calls of their turns come here, too.
-    pub(crate) fn new(catalog: Arc<Catalog>, admission: Settings) -> Arc<Calls> {
+    pub fn new(catalog: Arc<Catalog>, admission: Settings) -> Arc<Calls> {
         let graph = Mutex::new(CallGraph::new(catalog.parts.clock.time()));
         let calls = Arc::new(Calls {
             catalog,
@@ -122,7 +122,7 @@ impl Calls {
     }
 
     /// Waits until no request is being handed to a grain as on a host alone, and holds further ones up.
-    pub(crate) async fn hold_up(&self) -> RwLockWriteGuard<'_, ()> {
+    pub async fn hold_up(&self) -> RwLockWriteGuard<'_, ()> {
         self.alone.write().await
     }
 

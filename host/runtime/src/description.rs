@@ -1,6 +1,6 @@
 //! A module's own description: methods, docs, JSON Schemas. Read once at upload, then used to check every call.
 //!
-//! The document's form is in `docs/describe.md`.
+//! The document's form is in `docs/reference/describe.md`.
 
 mod bounds;
 mod form;

@@ -16,19 +16,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 
+use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_storage::{ModuleRecord, Storage, StorageError};
+use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::Mutex;
 
-use crate::clock;
 use crate::description::Contract;
-use crate::storage::{ModuleRecord, Storage, StorageError};
-use crate::wasm::{Engine, Module, ModuleError, Prepared};
 
 pub use self::failed_upgrades::{UpgradeFailure, UpgradeStatus};
 use self::following::Following;
-pub(crate) use self::revisions::{Target, TypeRevisions};
-pub(crate) use self::table::{Agree, Agreed, Agreeing, Table, TableEdit};
+pub(crate) use self::revisions::Target;
+pub use self::revisions::TypeRevisions;
+pub use self::table::{Agree, Agreed, Agreeing, Table, TableEdit};
 
 /// A deployed revision of a type.
 #[derive(Clone)]
@@ -120,7 +121,7 @@ impl Broken {
 impl Modules {
     /// Opens all types that storage knows, their modules compiled or taken from the cache. A type whose module can't be
     /// loaded answers with an error that says so.
-    pub(crate) async fn open(engine: Arc<Engine>, storage: Arc<dyn Storage>) -> Result<Modules, StorageError> {
+    pub async fn open(engine: Arc<Engine>, storage: Arc<dyn Storage>) -> Result<Modules, StorageError> {
         let shared = Shared {
             engine,
             storage,
@@ -236,7 +237,7 @@ impl Modules {
     }
 
     /// Grains that are known to be stuck on an older revision than their type's current one.
-    pub(crate) fn failed_upgrades(&self) -> u64 {
+    pub fn failed_upgrades(&self) -> u64 {
         let by_type = self.shared.by_type.read().expect("no panic under this lock");
         by_type
             .values()
@@ -250,7 +251,7 @@ impl Modules {
     }
 
     /// The modules of all types' current revisions.
-    pub(crate) fn in_use(&self) -> Vec<String> {
+    pub fn in_use(&self) -> Vec<String> {
         self.all()
             .iter()
             .map(|deployment| deployment.module.to_string())

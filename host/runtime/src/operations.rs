@@ -40,19 +40,20 @@ use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};
-pub(crate) use self::restart::Program;
+pub use self::restart::Program;
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
 };
-pub(crate) use crate::activation::LEVELS;
+pub use crate::activation::LEVELS;
 use crate::activation::{Catalog, Parts};
 pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
+use granary_cluster::{ClusterMember, Handle};
+
 use crate::calls::Calls;
-use crate::cluster::{ClusterMember, Handle};
-pub use crate::cluster::{ClusterView, HostView};
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
-use crate::threads::Background;
+use granary_base::threads::Background;
+pub use granary_cluster::{ClusterView, HostView};
 
 /// Shows, lists, migrates and upgrades grains for operators, on all hosts.
 #[derive(Debug)]
@@ -70,7 +71,7 @@ pub struct Operations {
 }
 
 impl Operations {
-    pub(crate) fn new(
+    pub fn new(
         calls: Arc<Calls>,
         member: Option<Arc<ClusterMember>>,
         program: Program,
@@ -111,16 +112,16 @@ impl Operations {
     }
 
     /// Returns the part that takes calls.
-    pub(crate) fn calls(&self) -> &Arc<Calls> {
+    pub fn calls(&self) -> &Arc<Calls> {
         &self.calls
     }
 
     /// Returns the grains that are in memory here.
-    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
+    pub fn catalog(&self) -> &Arc<Catalog> {
         &self.calls.catalog
     }
 
-    pub(crate) fn parts(&self) -> &Arc<Parts> {
+    pub fn parts(&self) -> &Arc<Parts> {
         &self.calls.catalog.parts
     }
 

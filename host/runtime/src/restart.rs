@@ -38,7 +38,7 @@ use rustix::fs::{MemfdFlags, ftruncate, memfd_create};
 
 pub use self::check::{Checked, asked, confirm, modules};
 pub use self::manifest::{Manifest, ManifestError};
-pub use self::order::{Restarter, Restarts, restarter};
+pub use self::order::{Accepted, Restarter, Restarts, restarter};
 
 /// The variable that tells a program why it's started. Without it it's an ordinary start.
 const VARIABLE: &str = "GRANARY_RESTART";

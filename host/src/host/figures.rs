@@ -1,8 +1,8 @@
 //! Figures in `/metrics` of parts that count for themselves.
 
-use crate::cluster::MemberCounts;
-use crate::storage::StorageStats;
-use crate::telemetry::Figure;
+use granary_base::telemetry::Figure;
+use granary_cluster::MemberCounts;
+use granary_storage::StorageStats;
 
 /// Figures in `/metrics` of this process' own log.
 pub(super) const LOG_FIGURES: [Figure<u64>; 1] = [(

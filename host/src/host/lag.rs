@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use granary_base::threads;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-
-use crate::threads;
 
 /// How often the wait is measured: often enough that a second's mean says something, seldom enough to cost nothing.
 const INTERVAL: Duration = Duration::from_millis(50);

@@ -6,11 +6,11 @@ use std::time::Instant;
 
 use granary_core::placement::LoadReport;
 use granary_core::release::ReleaseNumber;
+use granary_runtime::activation::Parts;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::lag::Lag;
 use super::processors::processors;
-use crate::activation::Parts;
 
 /// Measures this host's load between one report and the next.
 pub(super) struct Load {

@@ -8,7 +8,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
+use granary_base::audit::{Audit, Entry};
+use granary_cluster::{
+    Answered, Answering, ClusterConfig, ClusterMember, Handle, Inbox, Joining, MemberError, MemberSettings, RpcHandler,
+    Topic, topic_of,
+};
 use granary_core::id::{HostId, Lsn};
+use granary_runtime::activation::{Parts, Release};
+use granary_runtime::operations::Operations;
+use granary_storage::DurableSink;
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -16,15 +24,7 @@ use tokio::task::JoinSet;
 use super::figures::CLUSTER_FIGURES;
 use super::load::Load;
 use super::revisions::Follower;
-use crate::activation::{Parts, Release};
-use crate::audit::{Audit, Entry};
-use crate::cluster::{
-    Answered, Answering, ClusterConfig, ClusterMember, Handle, Inbox, Joining, MemberError, MemberSettings, RpcHandler,
-    Topic, topic_of,
-};
 use crate::config::HostConfig;
-use crate::operations::Operations;
-use crate::storage::DurableSink;
 
 /// Passes on up to where the log is durable: to the replies of a host alone, and to the cluster task, once there is
 /// one.

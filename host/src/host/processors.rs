@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
+use granary_base::cgroup;
 use rustix::thread::sched_getaffinity;
-
-use crate::cgroup;
 
 /// The processors that this process may use. A part of one is a limit that a cgroup sets.
 pub(super) fn processors() -> f64 {

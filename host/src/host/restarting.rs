@@ -14,15 +14,15 @@ use std::{fmt, io};
 use granary_core::id::{GrainId, HostId, ModuleHash};
 use granary_core::resident::EncodedGrain;
 use granary_core::time::Time;
+use granary_http::{OwnerSocket, Sockets};
+use granary_runtime::activation::{Catalog, Driver, HandedOver, Recorded};
+use granary_runtime::restart::{Checked, Handover, Manifest};
+use granary_storage::read_module;
+use granary_wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Ended, StartError, check};
-use crate::activation::{Catalog, Driver, HandedOver, Recorded};
 use crate::config::HostConfig;
-use crate::http::{OwnerSocket, Sockets};
-use crate::restart::{Checked, Handover, Manifest};
-use crate::storage::read_module;
-use crate::wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 
 /// How long turns may go on once all requests have ended. What isn't done then is lost, unacknowledged, as in a crash.
 const SETTLING: Duration = Duration::from_secs(5);

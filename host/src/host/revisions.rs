@@ -12,14 +12,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_cluster::{Edited, Handle, Topic, decode, encode, question};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_core::rng::Rng;
+use granary_runtime::modules::{Agree, Agreed, Agreeing, Modules, Table, TableEdit};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
-
-use crate::cluster::{Edited, Handle, Topic, decode, encode, question};
-use crate::modules::{Agree, Agreed, Agreeing, Modules, Table, TableEdit};
 
 /// How long an agreement may take.
 const AGREE_PATIENCE: Duration = Duration::from_secs(10);
@@ -338,8 +337,9 @@ fn table_id() -> GrainId {
 
 #[cfg(test)]
 mod tests {
+    use granary_wire_schema::WireSchema;
+
     use super::*;
-    use crate::cluster::Form;
 
     /// A deploy of a type that the table doesn't have.
     fn deploy() -> TableEdit {
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn forms_of_questions_about_revisions_are_those_that_other_hosts_know() {
-        Form::new()
+        WireSchema::default()
             .with::<RevisionRequest>()
             .with::<RevisionResponse>()
             .check("revisions");

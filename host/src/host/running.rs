@@ -5,18 +5,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use granary_cluster::ClusterMember;
 use granary_core::resident::EncodedGrain;
 use granary_core::stopping::ShutdownStatus;
+use granary_http::Sockets;
+use granary_runtime::activation::MemoryMonitor;
+use granary_runtime::operations::Operations;
+use granary_storage::Storage;
 use tokio::task::JoinSet;
 
 use super::membership::Membership;
 use super::restarting::{self, EarlierRecords};
 use super::stopping::Leaver;
-use crate::activation::MemoryMonitor;
-use crate::cluster::ClusterMember;
-use crate::http::Sockets;
-use crate::operations::Operations;
-use crate::storage::Storage;
 
 /// The parts of a host that run besides HTTP.
 pub(super) struct Running {

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use granary_cluster::ClusterMember;
 use granary_core::id::{GrainId, HostId};
 use granary_core::slot::Slot;
 use granary_core::stopping::{self, Company, Output, Report, ShutdownStatus, Stopping};
+use granary_runtime::activation::{Catalog, Driver};
+use granary_runtime::operations::Operations;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use crate::activation::{Catalog, Driver};
-use crate::cluster::ClusterMember;
-use crate::operations::Operations;
 
 /// How long a stopping host takes, at most. The limit keeps a runaway guest from holding up a restart; uncommitted
 /// changes of such a turn were never acknowledged. Below the half minute after which supervisors kill.

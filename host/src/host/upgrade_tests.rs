@@ -8,9 +8,9 @@ use granary_core::id::Revision;
 use granary_core::reply_table::TableTime;
 use granary_core::reply_table::absent::AbsentTables;
 use granary_core::time::Time;
+use granary_storage::Storage;
 
 use self::world::*;
-use crate::storage::Storage;
 
 #[test]
 fn a_grain_is_upgraded_at_its_next_call_with_its_state_in_memory_or_not() {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::threads;
+use granary_base::threads;
 
 /// Ends the process, saying why. In tests it returns; then the caller stops without reporting anything as done.
 pub(crate) type Fatal = Arc<dyn Fn(&str) + Send + Sync>;

@@ -32,9 +32,9 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, 
 use granary_core::reply_table::ReplyTable;
 
 pub use self::config::StorageConfig;
-pub(crate) use self::folder::modules::read_module;
+pub use self::folder::modules::read_module;
 pub use self::memory::MemoryStorage;
-pub(crate) use self::repair::GAVE_UP;
+pub use self::repair::GAVE_UP;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::store::SledStorage;
 
@@ -59,12 +59,12 @@ pub struct Stored {
 
 impl Stored {
     /// Whether the grain has state: neither deleted nor vacant.
-    pub(crate) fn exists(&self) -> bool {
+    pub fn exists(&self) -> bool {
         !self.deleted && !self.is_vacant()
     }
 
     /// Whether the grain has no state, only replies for repeated calls.
-    pub(crate) fn is_vacant(&self) -> bool {
+    pub fn is_vacant(&self) -> bool {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
     }
 

@@ -42,12 +42,13 @@ pub(crate) use self::read::Records;
 use self::register::Register;
 pub(crate) use self::replay::Replayed;
 pub(crate) use self::segment::Hold;
+use granary_base::threads;
+
 use self::segment::{Nonces, Segment};
-use crate::storage::config::StorageConfig;
-use crate::storage::fatal::Fatal;
-use crate::storage::files::Files;
-use crate::storage::{DurableSink, StorageError};
-use crate::threads;
+use crate::config::StorageConfig;
+use crate::fatal::Fatal;
+use crate::files::Files;
+use crate::{DurableSink, StorageError};
 
 /// The folder of the log.
 pub(crate) const LOG_DIR: &str = "log";

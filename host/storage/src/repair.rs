@@ -35,7 +35,7 @@ use super::store::SledStorage;
 use super::{Storage, StorageError};
 
 /// A file in a cluster member's folder after a repair has given something up. The host mustn't vote again.
-pub(crate) const GAVE_UP: &str = "gave-up";
+pub const GAVE_UP: &str = "gave-up";
 
 /// Whose folder is repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
+use granary_base::threads;
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 
@@ -53,7 +54,6 @@ use super::repair::reserve_file::ReserveFile;
 use super::{
     Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
 };
-use crate::threads;
 
 /// A buffer that grew beyond this for one commit is given back.
 const BUFFER_LIMIT: usize = 1 << 20;
@@ -94,7 +94,7 @@ impl SledStorage {
     }
 
     /// [`SledStorage::open`], which shows `visit` the types' current modules on another thread while the log is read.
-    pub(crate) fn open_showing_modules(
+    pub fn open_showing_modules(
         dir: &Path,
         config: StorageConfig,
         visit: VisitModule<'_>,

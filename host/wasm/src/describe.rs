@@ -1,6 +1,6 @@
 //! Asks a module for its description of itself: bytes that should be JSON. Calls to other grains end it.
 //!
-//! **Not here:** what the description says (`crate::description`).
+//! **Not here:** what the description says (`granary_runtime::description`).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -127,7 +127,7 @@ impl Engine {
     }
 
     /// Takes modules that were checked under this engine's limits, so that [`Engine::prepare`] needn't.
-    pub(crate) fn set_checked(&self, checked: HashMap<ModuleHash, CheckedModule>) {
+    pub fn set_checked(&self, checked: HashMap<ModuleHash, CheckedModule>) {
         *self.checked.lock().expect("no panic under this lock") = checked;
     }
 

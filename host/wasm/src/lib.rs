@@ -18,6 +18,7 @@ mod imports;
 mod instance;
 mod module;
 mod slab;
+pub mod snapshot;
 mod stacks;
 #[cfg(test)]
 mod tests;

@@ -55,7 +55,7 @@ pub(super) struct Facts {
 
 impl CheckedModule {
     /// Checks and rewrites a module as it was uploaded.
-    pub(crate) fn new(bytes: &[u8], config: &WasmConfig) -> Result<CheckedModule, ModuleError> {
+    pub fn new(bytes: &[u8], config: &WasmConfig) -> Result<CheckedModule, ModuleError> {
         if !bytes.starts_with(b"\0asm") {
             return Err(ModuleError::NotWasm);
         }

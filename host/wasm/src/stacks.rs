@@ -15,9 +15,8 @@ use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use granary_base::threads;
 use wasmtime::{StackCreator, StackMemory};
-
-use crate::threads;
 
 /// Bytes below a stack's usable part: the guard, or headroom with the canary at its lowest end.
 const GUARD: usize = 64 << 10;

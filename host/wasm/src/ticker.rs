@@ -16,12 +16,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{JoinHandle, Thread};
 use std::time::Duration;
 
+use granary_base::threads;
 use rustix::time::{ClockId, clock_gettime};
 use wasmtime::{StoreContextMut, UpdateDeadline};
 
 use super::failure::{TurnFailure, raise};
 use super::imports::GuestState;
-use crate::threads;
 
 /// Sleeps after this many ticks without a turn.
 const IDLE_TICKS: u64 = 250;

@@ -2,7 +2,7 @@
 
 use granary_tests::Request;
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 /// Bodies for `add(n: i64)`, each with a word that the refusal has to have.
 const ADD: &[(&str, &str)] = &[

@@ -11,7 +11,7 @@ use granary_tests::occupied::{occupy, queued};
 use granary_tests::{Host, procfs, soak, wait};
 use serde_json::Value;
 
-use crate::probe_with;
+use super::probe_with;
 
 const CALLS: usize = 10_000;
 /// The most calls that wait for a grain.

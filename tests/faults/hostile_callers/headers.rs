@@ -2,7 +2,7 @@
 
 use granary_tests::{Client, Reply, Request};
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 fn add(client: &mut Client, name: &str, value: &str) -> Reply {
     client.send(

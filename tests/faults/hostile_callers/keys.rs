@@ -2,7 +2,7 @@
 
 use granary_tests::Request;
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 #[test]
 fn each_legal_key_is_a_grain_of_its_own() {

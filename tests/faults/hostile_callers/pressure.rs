@@ -6,7 +6,7 @@ use std::time::Instant;
 use granary_tests::occupied::{occupy, queued};
 use granary_tests::{Client, Host, Request, procfs, soak, wait};
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 fn resident_bytes(host: &Host) -> u64 {
     procfs::bytes(host.pid(), "VmRSS:")

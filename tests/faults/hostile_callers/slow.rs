@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use granary_tests::{Request, wait};
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 const HASTY: &[&str] = &[
     "--http-header-timeout",

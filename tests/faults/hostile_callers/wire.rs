@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use granary_tests::occupied::occupy;
 use granary_tests::{Client, Host, Reply, Request, wait};
 
-use crate::{probe_with, refused, unchanged};
+use super::{probe_with, refused, unchanged};
 
 /// Sends bytes on a connection of their own and reads the reply.
 fn ask(host: &Host, bytes: &[u8]) -> (Client, Reply) {

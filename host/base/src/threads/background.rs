@@ -20,11 +20,11 @@ thread_local! {
 
 /// Runs tasks on threads of low priority.
 #[derive(Debug)]
-pub(crate) struct Background(Option<Runtime>);
+pub struct Background(Option<Runtime>);
 
 impl Background {
     /// Starts the threads, one for each processor.
-    pub(crate) fn start() -> io::Result<Background> {
+    pub fn start() -> io::Result<Background> {
         let runtime = Builder::new_multi_thread()
             .thread_name("background")
             .on_thread_start(|| {
@@ -38,12 +38,12 @@ impl Background {
     }
 
     /// Whether this thread is one of these.
-    pub(crate) fn is_here() -> bool {
+    pub fn is_here() -> bool {
         IS_BACKGROUND.get()
     }
 
     /// Does some work, and returns its result; `None` if it panics. The work ends when nobody waits any more.
-    pub(crate) async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
+    pub async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> Option<T> {
         let mut task = JoinSet::new();
         task.spawn_on(work, self.0.as_ref()?.handle());
         task.join_next().await?.ok()
@@ -52,7 +52,7 @@ impl Background {
 
 /// Does some work here until `is_wanted`, and the rest on the threads of `runtime`: nobody may wait for work that gets a
 /// processor last. This is asked whenever the work waits or yields.
-pub(crate) async fn until_wanted(
+pub async fn until_wanted(
     work: impl Future<Output = ()> + Send + 'static,
     is_wanted: impl Fn() -> bool,
     runtime: Handle,

@@ -13,7 +13,7 @@ use super::{ClusterMember, MembershipHandle, VIEW_PATIENCE};
 
 impl ClusterMember {
     /// Tells a stopping host whether others are there.
-    pub(crate) fn company(&self) -> Company {
+    pub fn company(&self) -> Company {
         if self.members.get().is_none() {
             return Company::Alone;
         }
@@ -31,37 +31,37 @@ impl ClusterMember {
     }
 
     /// Sends this host's load report to the other hosts at once.
-    pub(crate) fn report_load(&self) {
+    pub fn report_load(&self) {
         self.members.get().inspect(|members| members.report_load());
     }
 
     /// Tells the other hosts that this process ends.
-    pub(crate) fn part(&self) {
+    pub fn part(&self) {
         self.members.get().inspect(|members| members.part());
     }
 
     /// Returns whether the other hosts know that this process ends.
-    pub(crate) fn has_parted(&self) -> bool {
+    pub fn has_parted(&self) -> bool {
         self.members.get().is_none_or(MembershipHandle::has_parted)
     }
 
     /// Refuses questions of other hosts from now on: they ask elsewhere.
-    pub(crate) fn refuse(&self) {
+    pub fn refuse(&self) {
         self.quic.refuse();
     }
 
     /// Counts this host's activations. A closed one counts until its last commits are accepted.
-    pub(crate) fn activations(&self) -> usize {
+    pub fn activations(&self) -> usize {
         self.handle.activations()
     }
 
     /// Counts the questions of other hosts that this one works on.
-    pub(crate) fn questions(&self) -> usize {
+    pub fn questions(&self) -> usize {
         self.quic.questions()
     }
 
     /// Returns the other hosts whose load reports say that they are draining.
-    pub(crate) async fn draining(&self) -> BTreeSet<HostId> {
+    pub async fn draining(&self) -> BTreeSet<HostId> {
         let view = self.handle.view(VIEW_PATIENCE).await.unwrap_or_default();
         let draining = view
             .load_reports
@@ -71,7 +71,7 @@ impl ClusterMember {
     }
 
     /// Returns the host that gets a grain of `slot` from this one.
-    pub(crate) fn migration_target(&self, slot: Slot, draining: &BTreeSet<HostId>) -> Option<HostId> {
+    pub fn migration_target(&self, slot: Slot, draining: &BTreeSet<HostId>) -> Option<HostId> {
         let config = self.config()?;
         let seen = self.seen();
         let stays = |host: HostId| seen.is_active(host) && !draining.contains(&host);

@@ -8,11 +8,10 @@ use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{GrainName, Lsn, Seq};
 use granary_core::replication::body::Body;
 use granary_core::replication::messages::GrainState;
-
-use crate::storage::Stored;
+use granary_storage::Stored;
 
 /// Turns a stored grain into a state to send.
-pub(in crate::cluster) fn state_of(grain: &GrainName, stored: &Stored) -> GrainState {
+pub(crate) fn state_of(grain: &GrainName, stored: &Stored) -> GrainState {
     let head = &stored.head;
     let body = if stored.deleted {
         Body::default()
@@ -45,7 +44,7 @@ pub(in crate::cluster) fn state_of(grain: &GrainName, stored: &Stored) -> GrainS
 }
 
 /// Decodes the commit in a body; fails unless the commit's number is `seq`.
-pub(in crate::cluster) fn commit_in(body: &Body, seq: Seq) -> Result<Commit, DecodeError> {
+pub(crate) fn commit_in(body: &Body, seq: Seq) -> Result<Commit, DecodeError> {
     let commit = Commit::decode(body.as_bytes())?;
     if commit.seq != seq {
         return Err(DecodeError {
@@ -57,7 +56,7 @@ pub(in crate::cluster) fn commit_in(body: &Body, seq: Seq) -> Result<Commit, Dec
 }
 
 /// Turns a received state into a stored grain.
-pub(in crate::cluster) fn stored_of(state: &GrainState) -> Result<Stored, DecodeError> {
+pub(crate) fn stored_of(state: &GrainState) -> Result<Stored, DecodeError> {
     let copy = commit_in(&state.body, state.seq)?;
     let head = copy.head(state.hash);
     let mut replies = granary_core::reply_table::ReplyTable::new();

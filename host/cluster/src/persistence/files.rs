@@ -8,15 +8,15 @@ use granary_core::cluster::{ClusterRecord, persistence};
 use granary_core::commit::Commit;
 use granary_core::id::Lsn;
 use granary_core::replication::messages::{Accepted, CommitHash};
+use granary_storage::{Storage, StoredHead};
 
 use super::journal::Journal;
-use crate::cluster::wire;
-use crate::storage::{Storage, StoredHead};
+use crate::wire;
 
 /// The commit log and the journal, written in the order that the cluster's machine gives.
-pub(in crate::cluster) struct Files {
-    pub(in crate::cluster) storage: Arc<dyn Storage>,
-    pub(in crate::cluster) journal: Journal,
+pub(crate) struct Files {
+    pub(crate) storage: Arc<dyn Storage>,
+    pub(crate) journal: Journal,
 }
 
 impl persistence::Files for Files {
@@ -39,7 +39,7 @@ impl persistence::Files for Files {
 }
 
 /// Returns the accepted commit of a stored head.
-pub(in crate::cluster) fn accepted(stored: &StoredHead) -> Accepted {
+pub(crate) fn accepted(stored: &StoredHead) -> Accepted {
     let head = &stored.head;
     Accepted {
         ballot: head.ballot,

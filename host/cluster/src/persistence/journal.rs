@@ -27,11 +27,11 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::storage::StorageError;
-use crate::threads;
+use granary_base::threads;
+use granary_storage::StorageError;
 
 /// Name of the journal's file in the cluster's folder.
-pub(in crate::cluster) const NAME: &str = "journal";
+pub(crate) const NAME: &str = "journal";
 const FIRST_LINE: &[u8] = b"granary cluster journal 2\n";
 /// First line of files in which each record has a sum of its own.
 const FIRST_LINE_OF_1: &[u8] = b"granary cluster journal 1\n";
@@ -55,7 +55,7 @@ enum Order {
 }
 
 /// The journal of one data folder; dropping it waits for ordered records.
-pub(in crate::cluster) struct Journal {
+pub(crate) struct Journal {
     orders: Option<mpsc::Sender<Order>>,
     thread: Option<JoinHandle<()>>,
     /// Bytes in the file, ordered ones included.
@@ -69,7 +69,7 @@ pub(in crate::cluster) struct Journal {
 impl Journal {
     /// Opens the journal, hands each record to `visit`, and starts the thread, which tells `durable` of marks. An error
     /// of the disk goes to `fatal`, which doesn't return outside of tests.
-    pub(in crate::cluster) fn open(
+    pub(crate) fn open(
         dir: &Path,
         visit: &mut dyn FnMut(&[u8]) -> Result<(), StorageError>,
         durable: impl Fn(&[u64]) + Send + 'static,
@@ -122,7 +122,7 @@ impl Journal {
     }
 
     /// Orders a record to be written; its mark is told when all up to it is durable.
-    pub(in crate::cluster) fn append(&mut self, mark: u64, record: &[u8]) {
+    pub(crate) fn append(&mut self, mark: u64, record: &[u8]) {
         let record = record.to_vec();
         let length = (record.len() + LENGTH) as u64;
         self.bytes += length;
@@ -131,12 +131,12 @@ impl Journal {
     }
 
     /// Returns whether the records should be written anew.
-    pub(in crate::cluster) fn is_long(&self) -> bool {
+    pub(crate) fn is_long(&self) -> bool {
         self.bytes > REWRITE_LEAST && self.bytes > 4 * self.base
     }
 
     /// Replaces all records that were appended so far with `records`.
-    pub(in crate::cluster) fn rewrite(&mut self, records: impl Iterator<Item = Vec<u8>>) {
+    pub(crate) fn rewrite(&mut self, records: impl Iterator<Item = Vec<u8>>) {
         let records: Vec<Vec<u8>> = records.collect();
         let length = records.iter().map(|record| (record.len() + LENGTH) as u64).sum();
         (self.bytes, self.base) = (length, length);
@@ -145,7 +145,7 @@ impl Journal {
     }
 
     /// Counts the bytes of records that were ordered and aren't durable yet.
-    pub(in crate::cluster) fn waiting(&self) -> u64 {
+    pub(crate) fn waiting(&self) -> u64 {
         self.waiting.load(Ordering::Relaxed)
     }
 

@@ -7,26 +7,23 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel, sync_channel};
 
+use granary_base::threads;
 use granary_core::id::GrainName;
 use granary_core::replication::messages::GrainState;
+use granary_storage::Storage;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::copies::state_of;
-use crate::cluster::commands::ClusterCommand;
-use crate::storage::Storage;
-use crate::threads;
+use crate::commands::ClusterCommand;
 
 /// Reads grains' whole states for other hosts on a thread of its own, which ends when the reader is dropped.
-pub(in crate::cluster) struct Reader {
+pub(crate) struct Reader {
     wanted: Sender<GrainName>,
 }
 
 impl Reader {
     /// Starts the thread, which sends each state that it has read as [`ClusterCommand::Loaded`].
-    pub(in crate::cluster) fn start(
-        storage: Arc<dyn Storage>,
-        told: UnboundedSender<ClusterCommand>,
-    ) -> io::Result<Reader> {
+    pub(crate) fn start(storage: Arc<dyn Storage>, told: UnboundedSender<ClusterCommand>) -> io::Result<Reader> {
         let (wanted, names) = channel::<GrainName>();
         threads::start("cluster-reads", move || {
             for name in names {
@@ -43,7 +40,7 @@ impl Reader {
     }
 
     /// Orders a grain's state to be read.
-    pub(in crate::cluster) fn read(&self, name: GrainName) {
+    pub(crate) fn read(&self, name: GrainName) {
         // The thread ends only after the reader.
         let _ = self.wanted.send(name);
     }

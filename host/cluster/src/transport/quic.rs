@@ -65,18 +65,19 @@ use self::strangers::Strangers;
 use self::token_book::TokenBook;
 use self::traffic::Traffic;
 
-use crate::cluster::wire::WireVersion;
+use crate::wire::WireVersion;
 
-pub(in crate::cluster) use allowance::Held;
-pub(in crate::cluster) use authority::Authority;
-pub(crate) use authority::AuthorityError;
-pub(crate) use endpoint::BindError;
-pub(in crate::cluster) use endpoint::QuicSettings;
-pub(crate) use events::{Answered, Answering, Events, Joining, Telling};
-pub(in crate::cluster) use identity::{Identity, Origin};
-pub(crate) use join::JoinError;
-pub(in crate::cluster) use join::join;
-pub(in crate::cluster) use token::{JoinToken, NoToken};
+pub(crate) use allowance::Held;
+pub(crate) use authority::Authority;
+pub use authority::AuthorityError;
+pub use endpoint::BindError;
+pub(crate) use endpoint::QuicSettings;
+pub use events::{Answered, Answering, Joining};
+pub(crate) use events::{Events, Telling};
+pub(crate) use identity::{Identity, Origin};
+pub use join::JoinError;
+pub(crate) use join::join;
+pub(crate) use token::{JoinToken, NoToken};
 pub(crate) use traffic::Bytes as TrafficBytes;
 
 /// This host's place on the network. Its methods are spread over the files of this folder.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{WireVersion, decode, encode};
 
 /// Returns a frame as a host that speaks `version` reads it.
-pub(in crate::cluster) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
+pub(crate) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
         WireVersion::V5 => frame,
         WireVersion::V4 => translated(frame, OldMessage),
@@ -21,7 +21,7 @@ pub(in crate::cluster) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
 }
 
 /// Returns the frame of a host that speaks `version` as this release reads it.
-pub(in crate::cluster) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
+pub(crate) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
         WireVersion::V5 => frame,
         WireVersion::V4 => translated(frame, |OldMessage(message)| message),

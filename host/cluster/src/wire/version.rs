@@ -28,13 +28,13 @@ impl WireVersion {
     }
 
     /// The protocols that a host offers whose newest version is this one, the best first.
-    pub(in crate::cluster) fn protocols(self) -> impl Iterator<Item = Vec<u8>> {
+    pub(crate) fn protocols(self) -> impl Iterator<Item = Vec<u8>> {
         let known = WireVersion::ALL.into_iter().filter(move |version| *version <= self);
         known.map(|version| version.protocol().to_vec())
     }
 
     /// The version of an agreed protocol; `None` if the protocol isn't one between hosts of a cluster.
-    pub(in crate::cluster) fn agreed(protocol: &[u8]) -> Option<WireVersion> {
+    pub(crate) fn agreed(protocol: &[u8]) -> Option<WireVersion> {
         WireVersion::ALL
             .into_iter()
             .find(|version| version.protocol() == protocol)

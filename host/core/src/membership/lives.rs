@@ -17,7 +17,7 @@
 //! Hence all acknowledgements that one host counts for another come from one disk (**invariant 7** of
 //! [`crate::replication`]).
 //!
-//! **Not here:** connections and certificates. The known lives last as long as this process: docs/cluster.md says what
+//! **Not here:** connections and certificates. The known lives last as long as this process: docs/operations/cluster.md says what
 //! that leaves open.
 
 use std::collections::BTreeMap;

@@ -7,12 +7,12 @@ use axum::http::Method;
 use granary_core::id::GrainType;
 
 use super::rights::Act;
-use crate::http::arguments::percent;
-use crate::http::dashboard;
+use crate::arguments::percent;
+use crate::dashboard;
 
 /// The right that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Need {
+pub(crate) enum Need {
     /// No right that a caller may lack, or one that only the request's handler can tell.
     Nothing,
     /// The right to see the host.
@@ -27,7 +27,7 @@ pub(in crate::http) enum Need {
 
 impl Need {
     /// The need of a request whose path isn't a grain's.
-    pub(in crate::http) fn of(verb: &Method, path: &str) -> Need {
+    pub(crate) fn of(verb: &Method, path: &str) -> Need {
         let sees = matches!(*verb, Method::GET | Method::HEAD);
         match path {
             "/healthz" | "/readyz" | "/" | "/v1/openapi.json" => return Need::Nothing,
@@ -49,7 +49,7 @@ impl Need {
     }
 
     /// The act that a caller has to have a right to.
-    pub(in crate::http) fn act(&self) -> Option<Act<'_>> {
+    pub(crate) fn act(&self) -> Option<Act<'_>> {
         match self {
             Need::Nothing => None,
             Need::Watch => Some(Act::Watch),
@@ -60,7 +60,7 @@ impl Need {
     }
 
     /// Whether the audit log has a line about the request.
-    pub(in crate::http) fn is_audited(&self) -> bool {
+    pub(crate) fn is_audited(&self) -> bool {
         matches!(self, Need::Deploy(_) | Need::Administer)
     }
 }

@@ -23,7 +23,7 @@ pub struct OwnerSocket {
 
 impl OwnerSocket {
     /// The socket's name in the data folder.
-    pub(crate) const NAME: &str = "admin.sock";
+    pub const NAME: &str = "admin.sock";
 
     /// Listens in a data folder. A socket that an earlier process has left there is replaced: the folder is this
     /// process' alone.
@@ -51,12 +51,12 @@ impl OwnerSocket {
     }
 
     /// The path of the socket.
-    pub(in crate::http) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The next connection. Dropping the future loses none.
-    pub(in crate::http) async fn accept(&self) -> io::Result<UnixStream> {
+    pub(crate) async fn accept(&self) -> io::Result<UnixStream> {
         self.listener.accept().await.map(|(stream, _)| stream)
     }
 }

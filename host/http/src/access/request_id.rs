@@ -3,9 +3,8 @@
 
 use std::cell::RefCell;
 
+use granary_base::spans::TraceParent;
 use granary_core::id::RequestId;
-
-use crate::spans::TraceParent;
 
 const BATCH: usize = 256;
 
@@ -20,12 +19,12 @@ thread_local! {
 }
 
 /// The id of a request that came with this word about its trace.
-pub(in crate::http) fn of(caller: Option<TraceParent>) -> RequestId {
+pub(crate) fn of(caller: Option<TraceParent>) -> RequestId {
     caller.map_or_else(fresh, |caller| caller.trace)
 }
 
 /// A fresh id.
-pub(in crate::http) fn fresh() -> RequestId {
+pub(crate) fn fresh() -> RequestId {
     POOL.with_borrow_mut(|pool| {
         if pool.used == BATCH {
             getrandom::fill(&mut pool.bytes)

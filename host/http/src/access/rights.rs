@@ -18,7 +18,7 @@ use granary_core::id::GrainType;
 
 /// A kind of acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Scope {
+pub(crate) enum Scope {
     Call,
     Read,
     Deploy,
@@ -27,7 +27,7 @@ pub(in crate::http) enum Scope {
 
 /// The act that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Act<'a> {
+pub(crate) enum Act<'a> {
     /// May change a grain of the type.
     Call(&'a GrainType),
     /// Sees state of the type's grains.
@@ -47,7 +47,7 @@ pub(in crate::http) enum Act<'a> {
 
 /// The rights of a caller. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Rights {
+pub(crate) enum Rights {
     /// Everything: the owner of the data folder, and `admin` tokens.
     All,
     /// Everything but administration: anybody, where no tokens are asked for, and tokens whose line names no scope.
@@ -58,7 +58,7 @@ pub(in crate::http) enum Rights {
 
 /// A scope on the types that begin with a prefix, which is empty for all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) struct Right {
+pub(crate) struct Right {
     scope: Scope,
     prefix: String,
 }
@@ -86,7 +86,7 @@ impl Rights {
     }
 
     /// Whether these rights cover an act.
-    pub(in crate::http) fn allow(&self, act: Act<'_>) -> bool {
+    pub(crate) fn allow(&self, act: Act<'_>) -> bool {
         match self {
             Rights::All => true,
             Rights::Callers => act != Act::Administer,

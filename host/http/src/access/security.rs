@@ -17,9 +17,9 @@ use granary_core::api::Code;
 
 use super::rights::Rights;
 use super::tokens::{Bearer, Changes, TokenFile, TokenFileError};
-use crate::http::config::HttpConfig;
-use crate::http::connection::arrival::{Ends, Entrance};
-use crate::http::error::HttpError;
+use crate::config::HttpConfig;
+use crate::connection::arrival::{Ends, Entrance};
+use crate::error::HttpError;
 
 /// Why a listener doesn't start.
 #[derive(Debug, thiserror::Error)]
@@ -39,7 +39,7 @@ pub enum SecurityError {
 
 /// The checks of one listener.
 #[derive(Debug)]
-pub(in crate::http) struct Security {
+pub(crate) struct Security {
     hosts: Vec<String>,
     origins: Vec<String>,
     tokens: Option<TokenFile>,
@@ -47,7 +47,7 @@ pub(in crate::http) struct Security {
 
 /// The purpose of a request, where that decides who may send it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Purpose {
+pub(crate) enum Purpose {
     /// Asks whether the host is there, in this version of HTTP. Balancers do so, and call the host whatever they like;
     /// they learn no more than that it answers.
     Probe(Version),
@@ -61,16 +61,16 @@ pub(in crate::http) enum Purpose {
 
 /// A request that passed.
 #[derive(Debug)]
-pub(in crate::http) struct Pass {
-    pub(in crate::http) by: Principal,
-    pub(in crate::http) rights: Rights,
+pub(crate) struct Pass {
+    pub(crate) by: Principal,
+    pub(crate) rights: Rights,
     /// The allowed foreign origin of the page that asks; its browser wants to hear so in the reply.
-    pub(in crate::http) origin: Option<HeaderValue>,
+    pub(crate) origin: Option<HeaderValue>,
 }
 
 /// The caller of a request, as far as it's known.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Principal {
+pub(crate) enum Principal {
     /// The owner of the data folder, by its socket.
     Owner,
     /// A caller that shows the token of this name.
@@ -91,7 +91,7 @@ impl fmt::Display for Principal {
 
 impl Security {
     /// The checks for a listener at `address`.
-    pub(in crate::http) fn open(config: &HttpConfig, address: SocketAddr) -> Result<Security, SecurityError> {
+    pub(crate) fn open(config: &HttpConfig, address: SocketAddr) -> Result<Security, SecurityError> {
         let tokens = config
             .token_file
             .as_deref()
@@ -112,24 +112,24 @@ impl Security {
     }
 
     /// Whether callers need a token.
-    pub(in crate::http) fn has_tokens(&self) -> bool {
+    pub(crate) fn has_tokens(&self) -> bool {
         self.tokens.is_some()
     }
 
     /// Says in the log what is open at `address`.
-    pub(in crate::http) fn warn(&self, address: SocketAddr) {
+    pub(crate) fn warn(&self, address: SocketAddr) {
         if !address.ip().to_canonical().is_loopback() && self.tokens.is_none() {
             tracing::warn!(%address, "insecure: anybody who can reach this address can deploy, call and delete");
         }
     }
 
     /// Reads the token file again, if there is one. A file that is wrong leaves the tokens as they were.
-    pub(in crate::http) fn read_again(&self) -> Option<Result<Changes, TokenFileError>> {
+    pub(crate) fn read_again(&self) -> Option<Result<Changes, TokenFileError>> {
         self.tokens.as_ref().map(TokenFile::read_again)
     }
 
     /// Checks a request. Probes and a browser's question whether it may ask need no token.
-    pub(in crate::http) fn check(
+    pub(crate) fn check(
         &self,
         uri: &Uri,
         headers: &HeaderMap,

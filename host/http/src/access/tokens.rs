@@ -21,7 +21,7 @@ pub(super) struct TokenFile {
 
 /// Names whose tokens or rights are others than before.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
-pub(in crate::http) struct Changes {
+pub(crate) struct Changes {
     added: Vec<Arc<str>>,
     changed: Vec<Arc<str>>,
     removed: Vec<Arc<str>>,
@@ -33,9 +33,9 @@ struct Tokens(Vec<(blake3::Hash, Bearer)>);
 
 /// The name and the rights of a token.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct Bearer {
-    pub(in crate::http) name: Arc<str>,
-    pub(in crate::http) rights: Rights,
+pub(crate) struct Bearer {
+    pub(crate) name: Arc<str>,
+    pub(crate) rights: Rights,
 }
 
 /// Why a token file can't be used. A host doesn't start with such a file; one that runs goes on with the tokens that it

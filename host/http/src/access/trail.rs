@@ -4,20 +4,20 @@ use std::io;
 use std::sync::Arc;
 
 use axum::http::{Extensions, Method};
+use granary_base::audit::{Audit, Entry};
 use granary_core::api::Code;
 use serde_json::Value;
 
 use super::security::Principal;
-use crate::audit::{Audit, Entry};
-use crate::http::api::Caller;
-use crate::http::error::HttpError;
+use crate::api::Caller;
+use crate::error::HttpError;
 
 /// The subject of an act, which its handler adds to its response.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct About(pub(in crate::http) Value);
+pub(crate) struct About(pub(crate) Value);
 
 /// An act that has begun.
-pub(in crate::http) struct Trail {
+pub(crate) struct Trail {
     audit: Arc<Audit>,
     caller: Caller,
     act: String,
@@ -25,7 +25,7 @@ pub(in crate::http) struct Trail {
 
 impl Trail {
     /// Writes down that an act begins. An act that can't be written down doesn't.
-    pub(in crate::http) async fn begin(
+    pub(crate) async fn begin(
         audit: &Arc<Audit>,
         caller: &Caller,
         verb: &Method,
@@ -47,7 +47,7 @@ impl Trail {
     }
 
     /// Writes down the act's outcome.
-    pub(in crate::http) async fn end(self, code: Option<Code>, told: &Extensions) {
+    pub(crate) async fn end(self, code: Option<Code>, told: &Extensions) {
         let about = told.get::<About>().map_or(Value::Null, |About(about)| about.clone());
         if let Err(error) = self.write(code.map_or("done", Code::as_str), about).await {
             tracing::error!(%error, act = self.act, audit = %self.audit, "the end of an administrative act isn't written down");

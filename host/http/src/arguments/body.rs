@@ -4,37 +4,37 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::HeaderMap;
+use granary_base::timeout;
 use granary_core::api::Code;
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use tokio::time::Instant;
 
-use crate::http::error::HttpError;
-use crate::http::headers::expects_continue;
-use crate::http::memory::{Memory, SMALL, Share};
-use crate::timeout;
+use crate::error::HttpError;
+use crate::headers::expects_continue;
+use crate::memory::{Memory, SMALL, Share};
 
 /// Slower clients than this, in bytes a second, run out of time, sending or reading.
-pub(in crate::http) const SLOWEST: usize = 32 << 10;
+pub(crate) const SLOWEST: usize = 32 << 10;
 /// How much of a body that is refused is still read, so that the client gets to see the refusal.
 const DISCARD_LIMIT: usize = 32 << 20;
 
 /// A body's bytes, with its share of the memory.
 #[derive(Debug, Default)]
-pub(in crate::http) struct Read {
-    pub(in crate::http) bytes: Bytes,
-    pub(in crate::http) share: Option<Share>,
+pub(crate) struct Read {
+    pub(crate) bytes: Bytes,
+    pub(crate) share: Option<Share>,
 }
 
 /// The limits of a request body.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::http) struct Limits {
-    pub(in crate::http) bytes: usize,
-    pub(in crate::http) time: Duration,
+pub(crate) struct Limits {
+    pub(crate) bytes: usize,
+    pub(crate) time: Duration,
     /// The name of the body in an error's text.
-    pub(in crate::http) what: &'static str,
+    pub(crate) what: &'static str,
     /// The end of the error's text for a body that is too large: what can be done about it.
-    pub(in crate::http) remedy: &'static str,
+    pub(crate) remedy: &'static str,
 }
 
 impl Limits {
@@ -50,7 +50,7 @@ impl Limits {
 }
 
 /// Reads a whole body. A body in one piece, as small ones are, is not copied.
-pub(in crate::http) async fn read<B>(body: &mut B, limits: Limits, memory: &Memory) -> Result<Read, HttpError>
+pub(crate) async fn read<B>(body: &mut B, limits: Limits, memory: &Memory) -> Result<Read, HttpError>
 where
     B: Body<Data = Bytes> + Unpin,
 {
@@ -130,7 +130,7 @@ async fn piece<B: Body<Data = Bytes> + Unpin>(body: &mut B, deadline: Instant) -
 /// Reads the rest of a refused request's body and forgets it. A client that is still sending wouldn't see the reply
 /// when the connection closed under it. A client that waits to be asked for its body (`expect: 100-continue`) isn't
 /// asked.
-pub(in crate::http) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B, headers: &HeaderMap, time: Duration) {
+pub(crate) async fn discard<B: Body<Data = Bytes> + Unpin>(body: &mut B, headers: &HeaderMap, time: Duration) {
     if expects_continue(headers) {
         return;
     }
@@ -154,7 +154,7 @@ mod tests {
     use hyper::body::Frame;
 
     use super::*;
-    use crate::http::memory;
+    use crate::memory;
 
     const LIMITS: Limits = Limits {
         bytes: 100_000,

@@ -6,12 +6,12 @@
 //! **Not here:** whether it is JSON at all.
 
 use granary_core::api::CallFailure;
+use granary_runtime::description::Method;
 
 use super::bad;
-use crate::description::Method;
 
 /// Refuses text with more than `limit` levels of arrays and objects.
-pub(in crate::http) fn check(method: &Method, text: &str, limit: usize) -> Result<(), CallFailure> {
+pub(crate) fn check(method: &Method, text: &str, limit: usize) -> Result<(), CallFailure> {
     // So many brackets are wanted for that many levels: most texts end here.
     if text.len() <= limit || of(text.as_bytes()) <= limit {
         return Ok(());
@@ -21,7 +21,7 @@ pub(in crate::http) fn check(method: &Method, text: &str, limit: usize) -> Resul
 }
 
 /// The most levels that are open at any place; exact for JSON, a bound on what a reader opens for anything else.
-pub(in crate::http) fn of(text: &[u8]) -> usize {
+pub(crate) fn of(text: &[u8]) -> usize {
     let (mut open, mut most) = (0_usize, 0);
     let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {

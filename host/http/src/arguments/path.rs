@@ -9,11 +9,11 @@ use granary_core::id::{GrainKey, GrainName, GrainType, NameError};
 use super::percent;
 
 /// The beginning of every path of a grain.
-pub(in crate::http) const PREFIX: &str = "/v1/grains/";
+pub(crate) const PREFIX: &str = "/v1/grains/";
 
 /// The type, grain or method that a path names.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::http) enum Target<'a> {
+pub(crate) enum Target<'a> {
     /// All grains of a type.
     Type(GrainType),
     /// One grain.
@@ -23,7 +23,7 @@ pub(in crate::http) enum Target<'a> {
 }
 
 /// Reads what follows [`PREFIX`].
-pub(in crate::http) fn parse(rest: &str) -> Result<Target<'_>, CallFailure> {
+pub(crate) fn parse(rest: &str) -> Result<Target<'_>, CallFailure> {
     let mut segments = rest.split('/');
     let kind = segments.next().unwrap_or_default();
     let (key, method, more) = (segments.next(), segments.next(), segments.next());
@@ -62,7 +62,7 @@ fn not_found(detail: &str) -> CallFailure {
 }
 
 /// A type's name as it is in a path, decoded.
-pub(in crate::http) fn grain_type(name: &str) -> Result<GrainType, CallFailure> {
+pub(crate) fn grain_type(name: &str) -> Result<GrainType, CallFailure> {
     GrainType::new(name).map_err(|error| CallFailure::before(Code::BadArguments, error.to_string()))
 }
 

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 
 /// The error in a percent-encoded text, in words that complete a sentence about the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Wrong {
+pub(crate) enum Wrong {
     /// A `%` isn't followed by two hex digits.
     Digits,
     /// The bytes aren't UTF-8.
@@ -27,7 +27,7 @@ impl fmt::Display for Wrong {
 }
 
 /// Decodes a text.
-pub(in crate::http) fn decode(text: &str) -> Result<Cow<'_, str>, Wrong> {
+pub(crate) fn decode(text: &str) -> Result<Cow<'_, str>, Wrong> {
     let escapes = text.split('%').skip(1);
     let are_whole = escapes
         .map(str::as_bytes)

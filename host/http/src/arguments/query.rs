@@ -7,12 +7,12 @@ use std::borrow::Cow;
 
 use axum::http::Uri;
 use granary_core::api::{CallFailure, Code};
+use granary_runtime::description::Method;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{Surplus, bad, gather};
 use super::{depth, percent};
-use crate::description::Method;
 
 /// How deep references between schemas are followed: a schema may refer to itself.
 const REFERENCE_LIMIT: usize = 8;
@@ -20,7 +20,7 @@ const REFERENCE_LIMIT: usize = 8;
 const STEP_LIMIT: usize = 1_000;
 
 /// The decoded `name=value` pairs of a query. A name without `=` has an empty value.
-pub(in crate::http) fn pairs(query: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, Cow<'_, str>), CallFailure>> {
+pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, Cow<'_, str>), CallFailure>> {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         Ok((decode(name)?, decode(value)?))
@@ -37,13 +37,13 @@ fn decode(text: &str) -> Result<Cow<'_, str>, CallFailure> {
 }
 
 /// The refusal of an option that there isn't. `taken` is a sentence that names those that there are.
-pub(in crate::http) fn unknown(name: &str, taken: &str) -> CallFailure {
+pub(crate) fn unknown(name: &str, taken: &str) -> CallFailure {
     let name: String = name.chars().take(64).collect();
     CallFailure::before(Code::BadArguments, format!("unknown: `{name}`. {taken}"))
 }
 
 /// Refuses options where there are none: a misspelt one is better refused than ignored.
-pub(in crate::http) fn none(uri: &Uri) -> Result<(), CallFailure> {
+pub(crate) fn none(uri: &Uri) -> Result<(), CallFailure> {
     match pairs(uri.query().unwrap_or_default()).next() {
         None => Ok(()),
         Some(pair) => Err(unknown(&pair?.0, "This path takes no query")),
@@ -51,11 +51,7 @@ pub(in crate::http) fn none(uri: &Uri) -> Result<(), CallFailure> {
 }
 
 /// The options, each true or false, that `path` takes in its query. A misspelt option is better refused than ignored.
-pub(in crate::http) fn flags<const N: usize>(
-    query: &str,
-    options: [&str; N],
-    path: &str,
-) -> Result<[bool; N], CallFailure> {
+pub(crate) fn flags<const N: usize>(query: &str, options: [&str; N], path: &str) -> Result<[bool; N], CallFailure> {
     let bad = |detail: String| CallFailure::before(Code::BadArguments, detail);
     let mut given = [None; N];
     for pair in pairs(query) {
@@ -74,7 +70,7 @@ pub(in crate::http) fn flags<const N: usize>(
 }
 
 /// Reads a call's arguments; the result is a JSON array by position, at most `depth_limit` levels deep.
-pub(in crate::http) fn from_query(method: &Method, query: &str, depth_limit: usize) -> Result<Vec<u8>, CallFailure> {
+pub(crate) fn from_query(method: &Method, query: &str, depth_limit: usize) -> Result<Vec<u8>, CallFailure> {
     let mut values: Vec<Option<Cow<'static, str>>> = vec![None; method.params.len()];
     let mut lists: Vec<Option<String>> = vec![None; method.params.len()];
     let mut surplus = Surplus::default();
@@ -207,10 +203,10 @@ impl Kinds {
 
 #[cfg(test)]
 mod tests {
+    use granary_runtime::description::{MethodKind, Param};
     use serde_json::json;
 
     use super::*;
-    use crate::description::{MethodKind, Param};
 
     fn method(params: &[(&str, Value)]) -> Method {
         let params = params

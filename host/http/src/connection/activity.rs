@@ -18,7 +18,7 @@ use super::queue_delay::QueueDelay;
 
 /// The phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Phase {
+pub(crate) enum Phase {
     /// Between requests. Also while a reply is being sent.
     Resting,
     /// Some bytes of a request have come, not yet all of its headers.
@@ -29,7 +29,7 @@ pub(in crate::http) enum Phase {
 
 /// A connection's phase, and the number of phases so far. The same pair twice means that nothing has changed between.
 #[derive(Clone, Debug, Default)]
-pub(in crate::http) struct ActivityTracker(Arc<Activity>);
+pub(crate) struct ActivityTracker(Arc<Activity>);
 
 #[derive(Debug, Default)]
 struct Activity {
@@ -51,7 +51,7 @@ const PHASES: u64 = 4;
 
 impl ActivityTracker {
     /// The phase, with a number that is different in each.
-    pub(in crate::http) fn phase_and_turn(&self) -> (Phase, u64) {
+    pub(crate) fn phase_and_turn(&self) -> (Phase, u64) {
         let beat = self.0.phase.load(Ordering::Relaxed);
         let phase = match beat % PHASES {
             0 => Phase::Resting,
@@ -62,38 +62,38 @@ impl ActivityTracker {
     }
 
     /// Notes that the next reply goes on until its client leaves.
-    pub(in crate::http) fn begin_endless(&self) {
+    pub(crate) fn begin_endless(&self) {
         self.0.is_endless.store(true, Ordering::Relaxed);
     }
 
     /// Whether a reply is being sent that goes on until its client leaves.
-    pub(in crate::http) fn is_endless(&self) -> bool {
+    pub(crate) fn is_endless(&self) -> bool {
         self.0.is_endless.load(Ordering::Relaxed)
     }
 
     /// Whether no request is being answered and no reply is on its way.
-    pub(in crate::http) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         self.phase_and_turn().0 != Phase::Busy && self.stuck().is_none() && !self.is_endless()
     }
 
     /// Notes that a request's headers are complete.
-    pub(in crate::http) fn busy(&self) {
+    pub(crate) fn busy(&self) {
         self.0.is_endless.store(false, Ordering::Relaxed);
         self.0.phase.store(self.turn() + 2, Ordering::Relaxed);
     }
 
     /// Notes that a request is answered.
-    pub(in crate::http) fn rest(&self) {
+    pub(crate) fn rest(&self) {
         self.0.phase.store(self.turn() + PHASES, Ordering::Relaxed);
     }
 
     /// How long the request which came last waited for its turn; 0 when it came along with the one before.
-    pub(in crate::http) fn waited(&self) -> Duration {
+    pub(crate) fn waited(&self) -> Duration {
         Duration::from_nanos(self.0.waited.swap(0, Ordering::Relaxed))
     }
 
     /// Bytes sent so far, while there are more that the client doesn't take.
-    pub(in crate::http) fn stuck(&self) -> Option<u64> {
+    pub(crate) fn stuck(&self) -> Option<u64> {
         let is_stuck = self.0.is_stuck.load(Ordering::Relaxed);
         is_stuck.then(|| self.0.sent.load(Ordering::Relaxed))
     }
@@ -101,7 +101,7 @@ impl ActivityTracker {
     /// Has the connection looked at when it's polled next. A broken connection ends then, and so does one whose client
     /// has ended its half during an endless reply. Nothing else tells while a request is being answered, since nothing
     /// is read then.
-    pub(in crate::http) fn look(&self) {
+    pub(crate) fn look(&self) {
         self.0.is_asked.store(true, Ordering::Relaxed);
     }
 
@@ -136,19 +136,19 @@ impl ActivityTracker {
 /// The stream also keeps back the HTTP library's own reply to bytes that aren't HTTP, a bare status. Their sender gets
 /// a document that says what would have been right.
 #[derive(Debug)]
-pub(in crate::http) struct TrackedStream<S> {
-    pub(in crate::http) stream: S,
-    pub(in crate::http) activity: ActivityTracker,
+pub(crate) struct TrackedStream<S> {
+    pub(crate) stream: S,
+    pub(crate) activity: ActivityTracker,
     queue_delay: QueueDelay,
     /// Bytes that were read before the connection asked for them: by the process before, or while the stream looked
     /// whether its client has left.
     ahead: Vec<u8>,
     /// The status of the reply that was kept back; the last of this connection.
-    pub(in crate::http) kept_back: Option<u16>,
+    pub(crate) kept_back: Option<u16>,
 }
 
 impl<S> TrackedStream<S> {
-    pub(in crate::http) fn new(stream: S, ahead: Vec<u8>, activity: ActivityTracker) -> TrackedStream<S> {
+    pub(crate) fn new(stream: S, ahead: Vec<u8>, activity: ActivityTracker) -> TrackedStream<S> {
         TrackedStream {
             stream,
             activity,
@@ -159,7 +159,7 @@ impl<S> TrackedStream<S> {
     }
 
     /// The stream, with all that was read from it and not used: by the library, and ahead of it.
-    pub(in crate::http) fn at_rest(self, unused: &[u8]) -> (S, Vec<u8>) {
+    pub(crate) fn at_rest(self, unused: &[u8]) -> (S, Vec<u8>) {
         (self.stream, [unused, &self.ahead].concat())
     }
 

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 /// Both ends of a connection.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::http) struct Ends {
-    pub(in crate::http) local: SocketAddr,
-    pub(in crate::http) peer: SocketAddr,
-    pub(in crate::http) entrance: Entrance,
+pub(crate) struct Ends {
+    pub(crate) local: SocketAddr,
+    pub(crate) peer: SocketAddr,
+    pub(crate) entrance: Entrance,
 }
 
 /// Where a connection came in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http) enum Entrance {
+pub(crate) enum Entrance {
     /// The port that anybody on the network may reach.
     Port,
     /// The socket that only the data folder's owner can open.
@@ -22,14 +22,14 @@ pub(in crate::http) enum Entrance {
 
 /// How a request came.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::http) struct Arrival {
-    pub(in crate::http) ends: Ends,
+pub(crate) struct Arrival {
+    pub(crate) ends: Ends,
     /// How long the request's bytes waited for the connection's turn; 0 when that isn't known.
-    pub(in crate::http) waited: Duration,
+    pub(crate) waited: Duration,
 }
 
 impl Arrival {
-    pub(in crate::http) fn new(ends: Ends, waited: Duration) -> Arrival {
+    pub(crate) fn new(ends: Ends, waited: Duration) -> Arrival {
         Arrival { ends, waited }
     }
 }

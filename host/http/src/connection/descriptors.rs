@@ -9,7 +9,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const KEPT: usize = 512;
 
 /// Raises the process's soft limit to its hard one, as far as that goes, and gives the limit that holds then.
-pub(in crate::http) fn raise_limit() -> usize {
+pub(crate) fn raise_limit() -> usize {
     let found = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: found.maximum,
@@ -23,7 +23,7 @@ pub(in crate::http) fn raise_limit() -> usize {
 }
 
 /// How many connections may be open with so many descriptors.
-pub(in crate::http) fn connections(wanted: usize, descriptors: usize) -> usize {
+pub(crate) fn connections(wanted: usize, descriptors: usize) -> usize {
     let kept = KEPT.min(descriptors / 2);
     wanted.min(descriptors - kept).max(1)
 }

@@ -9,11 +9,11 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 
-use crate::http::access::OwnerSocket;
-use crate::http::connection::arrival::{Ends, Entrance};
+use crate::access::OwnerSocket;
+use crate::connection::arrival::{Ends, Entrance};
 
 /// A connection's bytes.
-pub(in crate::http) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     /// Why the other end neither sends nor listens any more, if it has said so. An end that only sends no more may well
     /// listen.
     fn broken(&self) -> Option<io::Error>;
@@ -21,15 +21,15 @@ pub(in crate::http) trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'stati
 
 /// A connection that was accepted.
 #[derive(Debug)]
-pub(in crate::http) struct Accepted<S> {
-    pub(in crate::http) stream: S,
-    pub(in crate::http) ends: Ends,
+pub(crate) struct Accepted<S> {
+    pub(crate) stream: S,
+    pub(crate) ends: Ends,
     /// Bytes of the client's that were read and not used, by the process before.
-    pub(in crate::http) unread: Vec<u8>,
+    pub(crate) unread: Vec<u8>,
 }
 
 /// A source of connections.
-pub(in crate::http) trait Listener: Send {
+pub(crate) trait Listener: Send {
     /// A connection's bytes.
     type Stream: Stream;
 
@@ -38,15 +38,15 @@ pub(in crate::http) trait Listener: Send {
 }
 
 /// Both ways into a host, and those who are inside already.
-pub(in crate::http) struct Entrances {
-    pub(in crate::http) port: TcpListener,
-    pub(in crate::http) owner: OwnerSocket,
+pub(crate) struct Entrances {
+    pub(crate) port: TcpListener,
+    pub(crate) owner: OwnerSocket,
     /// Connections that the process before has left, with bytes that it has read and not used.
-    pub(in crate::http) left: Vec<(TcpStream, Vec<u8>)>,
+    pub(crate) left: Vec<(TcpStream, Vec<u8>)>,
 }
 
 /// A connection by the port or by the owner's socket.
-pub(in crate::http) enum Connection {
+pub(crate) enum Connection {
     Port(TcpStream),
     Owner(UnixStream),
 }

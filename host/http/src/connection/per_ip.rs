@@ -8,21 +8,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Open connections by address. As many entries as connections at most, and those are limited.
 #[derive(Clone, Debug)]
-pub(in crate::http) struct PerIpLimit {
+pub(crate) struct PerIpLimit {
     open: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
     limit: usize,
 }
 
 /// A connection's place, given back when dropped.
 #[derive(Debug)]
-pub(in crate::http) struct Seat {
+pub(crate) struct Seat {
     peers: PerIpLimit,
     address: IpAddr,
 }
 
 impl PerIpLimit {
     /// At most `limit` connections of one address.
-    pub(in crate::http) fn new(limit: usize) -> PerIpLimit {
+    pub(crate) fn new(limit: usize) -> PerIpLimit {
         PerIpLimit {
             open: Arc::default(),
             limit,
@@ -30,7 +30,7 @@ impl PerIpLimit {
     }
 
     /// A place for a connection from `address`, if it has fewer than the limit.
-    pub(in crate::http) fn seat(&self, address: IpAddr) -> Option<Seat> {
+    pub(crate) fn seat(&self, address: IpAddr) -> Option<Seat> {
         let address = owner(address);
         let mut open = self.lock();
         let count = open.entry(address).or_default();

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 /// Stands between a socket and its connection's task, and notes when the socket wakes the task.
 #[derive(Debug)]
-pub(in crate::http) struct QueueDelay {
+pub(crate) struct QueueDelay {
     bell: Arc<Bell>,
     /// The bell, as the socket knows it.
     waker: Waker,
@@ -28,7 +28,7 @@ struct Bell {
 }
 
 impl QueueDelay {
-    pub(in crate::http) fn new() -> QueueDelay {
+    pub(crate) fn new() -> QueueDelay {
         let bell = Arc::new(Bell {
             started: Instant::now(),
             rung: AtomicU64::new(0),
@@ -42,13 +42,13 @@ impl QueueDelay {
     }
 
     /// Nanoseconds from the socket's wake-up to now; nothing when this poll has another reason.
-    pub(in crate::http) fn ended(&self) -> Option<u64> {
+    pub(crate) fn ended(&self) -> Option<u64> {
         let rung = self.bell.rung.swap(0, Ordering::Relaxed);
         (rung != 0).then(|| self.bell.nanos().saturating_sub(rung))
     }
 
     /// The context in which to poll the socket, for the task that polls.
-    pub(in crate::http) fn context(&mut self, task: &Context<'_>) -> Context<'_> {
+    pub(crate) fn context(&mut self, task: &Context<'_>) -> Context<'_> {
         if !self.task.will_wake(task.waker()) {
             self.task.clone_from(task.waker());
             self.bell.task().clone_from(task.waker());

@@ -7,13 +7,13 @@ use axum::extract::{Extension, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId};
+use granary_runtime::calls::{CallCounts, Wait};
+use granary_runtime::operations::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 use serde_json::{Value, json};
 
-use crate::calls::{CallCounts, Wait};
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::query;
-use crate::http::backend::Backend;
-use crate::operations::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::query;
+use crate::backend::Backend;
 
 /// Grains in an answer unless the caller says otherwise.
 const GRAINS_DEFAULT: usize = 20;
@@ -29,7 +29,7 @@ const ORDERS: [(&str, WorkOrder); 5] = [
 ];
 
 /// `GET /v1/activity`.
-pub(in crate::http) async fn read<H: Backend>(
+pub(crate) async fn read<H: Backend>(
     State(api): State<Arc<Api<H>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,

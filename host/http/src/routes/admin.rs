@@ -9,10 +9,10 @@ use axum::response::{IntoResponse, Response};
 
 use granary_core::api::Code;
 
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::backend::Backend;
-use crate::http::dashboard;
-use crate::http::error::HttpError;
+use crate::api::{Api, Caller, refuse};
+use crate::backend::Backend;
+use crate::dashboard;
+use crate::error::HttpError;
 
 type Shared<H> = State<Arc<Api<H>>>;
 

@@ -12,16 +12,16 @@ use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::membership::MemberStatus;
+use granary_runtime::operations::{ClusterView, HostView, MemoryStatus, Migration};
+use granary_runtime::restart::Checked;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::http::access::{About, Principal};
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::query;
-use crate::http::backend::Backend;
-use crate::http::error::HttpError;
-use crate::operations::{ClusterView, HostView, MemoryStatus, Migration};
-use crate::restart::Checked;
+use crate::access::{About, Principal};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::query;
+use crate::backend::Backend;
+use crate::error::HttpError;
 
 type Shared<H> = State<Arc<Api<H>>>;
 
@@ -30,7 +30,7 @@ const TOKEN_HOLDS: Duration = Duration::from_secs(60 * 60);
 const TOKEN_HOLDS_MOST: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// `GET /v1/cluster`: this host, and the cluster as it sees it.
-pub(in crate::http) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
+pub(crate) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
     let facts = &api.facts;
     let host = facts.host.to_string();
     let mut shown = json!({
@@ -113,7 +113,7 @@ fn member(host: &HostView) -> Value {
 }
 
 /// `POST /v1/cluster/token`: lets one more host join. The body may say for how long: `{"valid_s": 600}`.
-pub(in crate::http) async fn token<H: Backend>(
+pub(crate) async fn token<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     body: Bytes,
@@ -155,10 +155,7 @@ fn holds(body: &[u8]) -> Result<Duration, HttpError> {
 }
 
 /// `POST /v1/cluster/drain`: everything migrates off this host, in the background.
-pub(in crate::http) async fn drain<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-) -> Response {
+pub(crate) async fn drain<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>) -> Response {
     match api.backend.drain() {
         Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "draining": true }))).into_response(),
         Err(failure) => refuse(failure.into(), &caller),
@@ -166,10 +163,7 @@ pub(in crate::http) async fn drain<H: Backend>(
 }
 
 /// `POST /v1/cluster/rotate`: the cluster goes over to a new authority.
-pub(in crate::http) async fn rotate<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-) -> Response {
+pub(crate) async fn rotate<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>) -> Response {
     match api.backend.rotate().await {
         Ok(hosts) => Json(json!({ "rotated": true, "hosts": hosts })).into_response(),
         Err(failure) => refuse(failure.into(), &caller),
@@ -178,7 +172,7 @@ pub(in crate::http) async fn rotate<H: Backend>(
 
 /// `POST /v1/cluster/migrate` (or `/move`) with `{"type": ..., "key": ..., "host": ...}`: a grain migrates to another
 /// host.
-pub(in crate::http) async fn migrate<H: Backend>(
+pub(crate) async fn migrate<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     body: Bytes,
@@ -194,7 +188,7 @@ pub(in crate::http) async fn migrate<H: Backend>(
 }
 
 /// `GET /v1/cluster/balance`: which grains have left their hosts for balance, or with `?planned=true` would now.
-pub(in crate::http) async fn balance<H: Backend>(
+pub(crate) async fn balance<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     RawQuery(asked): RawQuery,
@@ -227,7 +221,7 @@ pub(in crate::http) async fn balance<H: Backend>(
 }
 
 /// `GET /v1/cluster/hosts/{host}`: the program that a host runs, and whether it takes calls.
-pub(in crate::http) async fn host<H: Backend>(
+pub(crate) async fn host<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(host): Path<String>,
@@ -257,7 +251,7 @@ fn host_id(text: &str) -> Result<HostId, HttpError> {
 
 /// `POST /v1/cluster/restart`: another program takes over the `host`, this one by default. It's the host's own program,
 /// or what has taken its place on the disk. Only the data folder's owner may name one: `{"binary": FILE}`.
-pub(in crate::http) async fn restart<H: Backend>(
+pub(crate) async fn restart<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     body: Bytes,

@@ -1,12 +1,12 @@
 //! JSON documents of types and their upgrades, for several routes.
 
 use granary_core::id::GrainType;
+use granary_runtime::description::Method;
+use granary_runtime::operations::{UpgradeFailure, UpgradeStatus};
 use serde_json::{Value, json};
 
-use crate::description::Method;
-use crate::http::access::About;
-use crate::http::backend::{Backend, Deployed};
-use crate::operations::{UpgradeFailure, UpgradeStatus};
+use crate::access::About;
+use crate::backend::{Backend, Deployed};
 
 /// A deployed revision, with its methods.
 pub(super) fn summary(deployment: &Deployed) -> Value {

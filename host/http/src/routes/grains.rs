@@ -7,19 +7,19 @@ use axum::http::request::Parts;
 use axum::http::{self, Method, StatusCode};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
+use granary_runtime::calls::Deletion;
+use granary_runtime::operations::TurnRecord;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::documents;
 use super::invoke::deployed;
-use crate::calls::Deletion;
-use crate::http::access::Act;
-use crate::http::api::{Api, Caller};
-use crate::http::arguments::query;
-use crate::http::backend::Backend;
-use crate::http::error::HttpError;
-use crate::http::{Response, full, headers};
-use crate::operations::TurnRecord;
+use crate::access::Act;
+use crate::api::{Api, Caller};
+use crate::arguments::query;
+use crate::backend::Backend;
+use crate::error::HttpError;
+use crate::{Response, full, headers};
 
 /// What a grain's status has when it's asked for.
 const STATUS_OPTIONS: [&str; 3] = ["digest", "turns", "state"];
@@ -29,7 +29,7 @@ const PAGE_DEFAULT: usize = 100;
 const PAGE_LIMIT: usize = 1000;
 
 /// `/v1/grains/{type}/{key}`: status or deletion.
-pub(in crate::http) async fn one<H: Backend>(
+pub(crate) async fn one<H: Backend>(
     api: &Arc<Api<H>>,
     caller: &Caller,
     parts: &Parts,
@@ -147,7 +147,7 @@ async fn delete<H: Backend>(
 }
 
 /// `/v1/grains/{type}`: a page of keys.
-pub(in crate::http) async fn list<H: Backend>(
+pub(crate) async fn list<H: Backend>(
     api: &Arc<Api<H>>,
     caller: &Caller,
     parts: &Parts,

@@ -5,24 +5,24 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{self, Method, Uri};
+use granary_base::timeout;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType};
 use granary_core::message::{Reply, RestsOn};
+use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
+use granary_runtime::description::{self, MethodKind};
 use hyper::body::Body;
 
-use crate::calls::{AdmittedCall, Freshness, Invocation};
-use crate::description::{self, MethodKind};
-use crate::http::access::Act;
-use crate::http::api::{Api, Caller};
-use crate::http::arguments::path::grain_type;
-use crate::http::arguments::{body, query};
-use crate::http::backend::{Backend, Deployed};
-use crate::http::error::HttpError;
-use crate::http::{Response, arguments, full, headers};
-use crate::timeout;
+use crate::access::Act;
+use crate::api::{Api, Caller};
+use crate::arguments::path::grain_type;
+use crate::arguments::{body, query};
+use crate::backend::{Backend, Deployed};
+use crate::error::HttpError;
+use crate::{Response, arguments, full, headers};
 
 /// Calls a method of a grain, which was taken on.
-pub(in crate::http) async fn call<H, B>(
+pub(crate) async fn call<H, B>(
     api: &Arc<Api<H>>,
     caller: &Caller,
     parts: &Parts,
@@ -116,7 +116,7 @@ async fn respond<H>(api: &Api<H>, kind: MethodKind, mut reply: Reply) -> Result<
 }
 
 /// A type's current module.
-pub(in crate::http) async fn deployed<H: Backend>(backend: &H, kind: &GrainType) -> Result<Deployed, HttpError> {
+pub(crate) async fn deployed<H: Backend>(backend: &H, kind: &GrainType) -> Result<Deployed, HttpError> {
     backend.find(kind).await.map_err(|failure| {
         if failure.code != Code::UnknownType {
             return failure.into();
@@ -127,11 +127,7 @@ pub(in crate::http) async fn deployed<H: Backend>(backend: &H, kind: &GrainType)
 }
 
 /// The current module of the type that a path names. The path takes no query.
-pub(in crate::http) async fn deployed_by<H: Backend>(
-    backend: &H,
-    kind: &str,
-    uri: &Uri,
-) -> Result<Deployed, HttpError> {
+pub(crate) async fn deployed_by<H: Backend>(backend: &H, kind: &str, uri: &Uri) -> Result<Deployed, HttpError> {
     query::none(uri)?;
     deployed(backend, &grain_type(kind)?).await
 }

@@ -16,18 +16,18 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId, RequestId};
+use granary_runtime::operations::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::http::access::Act;
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::query;
-use crate::http::backend::Backend;
-use crate::http::error::HttpError;
-use crate::http::headers;
-use crate::http::memory::{SMALL, Share};
-use crate::operations::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
+use crate::access::Act;
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::query;
+use crate::backend::Backend;
+use crate::error::HttpError;
+use crate::headers;
+use crate::memory::{SMALL, Share};
 
 /// Records in an answer unless the caller says otherwise.
 const RECORDS_DEFAULT: usize = 100;
@@ -46,15 +46,15 @@ const LAST_EVENT_ID: &str = "last-event-id";
 
 /// Marks the response of a stream that ends with its client: a client that sends no more has left.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::http) struct Endless;
+pub(crate) struct Endless;
 
 /// Places for clients that follow log records.
-pub(in crate::http) fn followers() -> Arc<Semaphore> {
+pub(crate) fn followers() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(FOLLOWERS_LIMIT))
 }
 
 /// `GET /v1/logs`.
-pub(in crate::http) async fn read<H: Backend>(
+pub(crate) async fn read<H: Backend>(
     State(api): State<Arc<Api<H>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,

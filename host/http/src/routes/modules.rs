@@ -13,18 +13,18 @@ use serde_json::{Value, json};
 
 use super::documents::{self, about, summary};
 use super::invoke::deployed_by;
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::body;
-use crate::http::arguments::body::Limits;
-use crate::http::arguments::path::grain_type;
-use crate::http::arguments::query;
-use crate::http::backend::{Backend, Deployed};
-use crate::http::error::HttpError;
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::body;
+use crate::arguments::body::Limits;
+use crate::arguments::path::grain_type;
+use crate::arguments::query;
+use crate::backend::{Backend, Deployed};
+use crate::error::HttpError;
 
 type Shared<H> = State<Arc<Api<H>>>;
 
 /// `GET /v1/modules`.
-pub(in crate::http) async fn list<H: Backend>(
+pub(crate) async fn list<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
@@ -45,7 +45,7 @@ pub(in crate::http) async fn list<H: Backend>(
 }
 
 /// `GET /v1/modules/{type}`.
-pub(in crate::http) async fn one<H: Backend>(
+pub(crate) async fn one<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,
@@ -69,7 +69,7 @@ pub(in crate::http) async fn one<H: Backend>(
 }
 
 /// `PUT /v1/modules/{type}`.
-pub(in crate::http) async fn put<H: Backend>(
+pub(crate) async fn put<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,

@@ -7,20 +7,16 @@ use axum::http::{HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 
 use super::invoke::deployed_by;
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::query;
-use crate::http::backend::{Backend, Deployed};
-use crate::http::error::HttpError;
-use crate::http::openapi;
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::query;
+use crate::backend::{Backend, Deployed};
+use crate::error::HttpError;
+use crate::openapi;
 
 type Shared<H> = State<Arc<Api<H>>>;
 
 /// `GET /v1/openapi.json`.
-pub(in crate::http) async fn all<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    uri: Uri,
-) -> Response {
+pub(crate) async fn all<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>, uri: Uri) -> Response {
     let answer = match query::none(&uri) {
         Ok(()) => document(&api, &api.types_for(&caller)).await,
         Err(refusal) => Err(refusal.into()),
@@ -29,7 +25,7 @@ pub(in crate::http) async fn all<H: Backend>(
 }
 
 /// `GET /v1/modules/{type}/openapi.json`.
-pub(in crate::http) async fn one<H: Backend>(
+pub(crate) async fn one<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,

@@ -14,20 +14,20 @@ use futures_util::stream::{Stream, unfold};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_core::query::{Completeness, Cut};
+use granary_runtime::description::MethodKind;
+use granary_runtime::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::invoke::deployed;
-use crate::description::MethodKind;
-use crate::http::access::Act;
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::arguments::path::grain_type;
-use crate::http::arguments::{self, body, query};
-use crate::http::backend::{Backend, QueryResults};
-use crate::http::error::HttpError;
-use crate::http::headers;
-use crate::http::memory::{SMALL, Share};
-use crate::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row};
+use crate::access::Act;
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::path::grain_type;
+use crate::arguments::{self, body, query};
+use crate::backend::{Backend, QueryResults};
+use crate::error::HttpError;
+use crate::headers;
+use crate::memory::{SMALL, Share};
 
 /// The most queries at a time that came in here: each may hold megabytes, and has all hosts at work.
 const QUERIES_LIMIT: usize = 4;
@@ -35,12 +35,12 @@ const QUERIES_LIMIT: usize = 4;
 const CONDITIONS_LIMIT: usize = 16;
 
 /// Places for queries.
-pub(in crate::http) fn places() -> Arc<Semaphore> {
+pub(crate) fn places() -> Arc<Semaphore> {
     Arc::new(Semaphore::new(QUERIES_LIMIT))
 }
 
 /// `POST /v1/query/{type}/{method}`.
-pub(in crate::http) async fn ask<H: Backend>(
+pub(crate) async fn ask<H: Backend>(
     State(api): State<Arc<Api<H>>>,
     Extension(caller): Extension<Caller>,
     Path((kind, method)): Path<(String, String)>,
@@ -242,8 +242,9 @@ fn bad(detail: String) -> CallFailure {
 
 #[cfg(test)]
 mod tests {
+    use granary_runtime::operations::Fold;
+
     use super::*;
-    use crate::operations::Fold;
 
     #[test]
     fn options_are_checked() {

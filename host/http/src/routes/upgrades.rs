@@ -9,14 +9,14 @@ use axum::response::{IntoResponse, Response};
 
 use super::documents::{about, summary, upgrade};
 use super::invoke::deployed_by;
-use crate::http::api::{Api, Caller, refuse};
-use crate::http::backend::{Backend, Deployed};
-use crate::http::error::HttpError;
+use crate::api::{Api, Caller, refuse};
+use crate::backend::{Backend, Deployed};
+use crate::error::HttpError;
 
 type Shared<H> = State<Arc<Api<H>>>;
 
 /// `POST /v1/modules/{type}/rollback`.
-pub(in crate::http) async fn rollback<H: Backend>(
+pub(crate) async fn rollback<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,
@@ -34,7 +34,7 @@ async fn go_back<H: Backend>(api: &Api<H>, kind: &str, uri: &Uri) -> Result<Depl
 }
 
 /// `POST /v1/modules/{type}/upgrade`: starts upgrading all grains, or joins an upgrade that runs.
-pub(in crate::http) async fn start<H: Backend>(
+pub(crate) async fn start<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,
@@ -51,7 +51,7 @@ pub(in crate::http) async fn start<H: Backend>(
 }
 
 /// `GET /v1/modules/{type}/upgrade`: how far the upgrade of all grains is.
-pub(in crate::http) async fn status<H: Backend>(
+pub(crate) async fn status<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,

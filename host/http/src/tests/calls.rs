@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use granary_runtime::calls::Invocation;
 use serde_json::json;
 
 use super::script::Served;
-use crate::calls::Invocation;
-use crate::http::HttpConfig;
+use crate::HttpConfig;
 
 fn key(call: &Invocation) -> &str {
     call.grain.key.as_str()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::script::Served;
-use crate::http::HttpConfig;
+use crate::HttpConfig;
 
 fn hasty() -> HttpConfig {
     HttpConfig {

@@ -1,7 +1,7 @@
 //! Access by host name, page and token, over the wire.
 
 use super::script::Served;
-use crate::http::HttpConfig;
+use crate::HttpConfig;
 
 const PATHS: &[&str] = &[
     "/",

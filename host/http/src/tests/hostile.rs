@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::script::Served;
 use super::wire::Wire;
-use crate::http::HttpConfig;
+use crate::HttpConfig;
 
 /// Texts that can't be read as a request.
 const NONSENSE: &[&str] = &[

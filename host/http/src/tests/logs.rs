@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use granary_runtime::operations::LogRecord;
+
 use super::super::HttpConfig;
 use super::script::Served;
-use crate::operations::LogRecord;
 
 fn written(served: &Served, kind: &str, message: &str) {
     let mut written = served.api.backend.written.lock().unwrap();

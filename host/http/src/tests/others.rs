@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::script::Served;
-use crate::http::HttpConfig;
+use crate::HttpConfig;
 
 #[tokio::test]
 async fn a_grains_status_is_read_and_a_grain_deleted() {

@@ -6,11 +6,22 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderValue;
+use granary_base::audit::Audit;
+use granary_base::spans::Spans;
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
 use granary_core::message::Reply;
 use granary_core::query::Completeness;
 use granary_core::release::ReleaseNumber;
+use granary_runtime::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
+use granary_runtime::description::Contract;
+use granary_runtime::modules::RevisionSummary;
+use granary_runtime::operations::{
+    Activity, ActivityFilter, ClusterView, GrainFailure, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage,
+    LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
+    UpgradeFailure, UpgradeStatus,
+};
+use granary_runtime::restart::Checked;
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -24,20 +35,9 @@ use super::super::connection::Ending;
 use super::super::server::{memory, serve_api};
 use super::super::{HostFacts, HttpConfig};
 use super::wire::{Dialer, Wire, port};
-use crate::audit::Audit;
-use crate::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
-use crate::description::Contract;
-use crate::http::metrics::Metrics;
-use crate::http::routes::logs::followers;
-use crate::http::routes::queries;
-use crate::modules::RevisionSummary;
-use crate::operations::{
-    Activity, ActivityFilter, ClusterView, GrainFailure, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage,
-    LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
-    UpgradeFailure, UpgradeStatus,
-};
-use crate::restart::Checked;
-use crate::spans::Spans;
+use crate::metrics::Metrics;
+use crate::routes::logs::followers;
+use crate::routes::queries;
 
 /// The one type that is deployed.
 pub(super) const TYPE: &str = "counter";

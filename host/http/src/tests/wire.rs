@@ -14,7 +14,7 @@ use tokio::io::{
 use tokio::sync::mpsc;
 
 use super::super::connection::arrival::{Ends, Entrance};
-use crate::http::connection::listener::{Accepted, Listener, Stream};
+use crate::connection::listener::{Accepted, Listener, Stream};
 
 /// The most bytes on their way in each direction: a reader that stops is noticed.
 const BUFFER_BYTES: usize = 1 << 16;

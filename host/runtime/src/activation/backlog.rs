@@ -6,26 +6,25 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use granary_base::telemetry::Metrics;
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Request;
-
-use crate::telemetry::Metrics;
 
 /// Requests are counted in the upper bits of one number, bytes in the lower: one addition for both.
 const ONE: u64 = 1 << 40;
 
 /// The limits of the backlog.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BacklogLimits {
+pub struct BacklogLimits {
     /// The most requests that wait or are being worked on.
-    pub(crate) requests: u64,
+    pub requests: u64,
     /// The most bytes of all these requests together.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 /// All requests that wait for a reply on this host.
 #[derive(Debug)]
-pub(crate) struct Backlog {
+pub struct Backlog {
     limits: BacklogLimits,
     waiting: AtomicU64,
     metrics: Arc<Metrics>,
@@ -39,7 +38,7 @@ pub(crate) struct Waiting {
 }
 
 impl Backlog {
-    pub(crate) fn new(limits: BacklogLimits, metrics: Arc<Metrics>) -> Arc<Backlog> {
+    pub fn new(limits: BacklogLimits, metrics: Arc<Metrics>) -> Arc<Backlog> {
         let limits = BacklogLimits {
             requests: limits.requests.min((1 << 24) - 1),
             bytes: limits.bytes.min(ONE - 1),

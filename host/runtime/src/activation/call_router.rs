@@ -13,7 +13,7 @@ use granary_core::message::{Envelope, Reply};
 pub(crate) type Replies = Pin<Box<dyn Future<Output = Vec<(Reply, Lsn)>> + Send>>;
 
 /// Takes calls to their grains, wherever those are.
-pub(crate) trait CallRouter: Send + Sync {
+pub trait CallRouter: Send + Sync {
     /// Makes the calls of one turn, those to the same grain one after the other. Replies come in the order of the
     /// calls.
     fn call_all(self: Arc<Self>, calls: Vec<Envelope>) -> Replies;

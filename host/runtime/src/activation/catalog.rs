@@ -16,17 +16,17 @@ const SHARDS: usize = 64;
 
 /// This host's activations.
 #[derive(Debug)]
-pub(crate) struct Catalog {
+pub struct Catalog {
     shards: Vec<Mutex<HashMap<GrainId, Arc<Driver>>>>,
     /// Where the next search for a grain to evict begins.
     hand: AtomicUsize,
     /// Held by the one who evicts for room.
     pub(super) squeezing: Mutex<()>,
-    pub(crate) parts: Arc<Parts>,
+    pub parts: Arc<Parts>,
 }
 
 impl Catalog {
-    pub(crate) fn new(parts: Arc<Parts>) -> Arc<Catalog> {
+    pub fn new(parts: Arc<Parts>) -> Arc<Catalog> {
         Arc::new(Catalog {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             hand: AtomicUsize::new(0),
@@ -81,7 +81,7 @@ impl Catalog {
     }
 
     /// How many grains are in memory.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.shards
             .iter()
             .map(|shard| shard.lock().expect("no panic under this lock").len())
@@ -89,7 +89,7 @@ impl Catalog {
     }
 
     /// The activations of one shard, for going through all activations bit by bit.
-    pub(crate) fn some(&self, shard: usize) -> Vec<Arc<Driver>> {
+    pub fn some(&self, shard: usize) -> Vec<Arc<Driver>> {
         self.shards[shard % SHARDS]
             .lock()
             .expect("no panic under this lock")
@@ -99,7 +99,7 @@ impl Catalog {
     }
 
     /// How many steps [`Catalog::some`] takes to go through all activations.
-    pub(crate) fn steps(&self) -> usize {
+    pub fn steps(&self) -> usize {
         SHARDS
     }
 

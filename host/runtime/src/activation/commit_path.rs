@@ -17,16 +17,16 @@ pub(super) mod replicated;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::ActivationListener;
 use granary_core::api::CallFailure;
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
+use granary_storage::{Appended, Stored};
 
 use self::replicated::Replicas;
 use super::Parts;
 use super::release::AwaitsDurable;
-use crate::cluster::ActivationListener;
-use crate::storage::{Appended, Stored};
 
 /// An activation's way to durability.
 pub(super) enum CommitPath {

@@ -20,7 +20,11 @@ use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::record::Recorded;
+pub use self::record::Recorded;
+use granary_base::threads::{Background, until_wanted};
+use granary_cluster::{ActivationEvent, ActivationListener};
+use granary_wasm::LogLevel;
+
 use self::state::DriverState;
 use super::commit_path::LastCommit;
 use super::commit_path::replicated::{ReplicaStatus, Replicas};
@@ -32,13 +36,10 @@ use super::release::AwaitsDurable;
 use super::resident_instance::ResidentInstance;
 use super::turn_history::{Asked, TurnRecord};
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
-use crate::cluster::{ActivationEvent, ActivationListener};
 use crate::modules::{TypeRevisions, UpgradeFailure};
-use crate::threads::{Background, until_wanted};
-use crate::wasm::LogLevel;
 
 /// One grain in memory.
-pub(crate) struct Driver {
+pub struct Driver {
     grain: Arc<Grain>,
     catalog: Weak<Catalog>,
     state: Mutex<DriverState>,
@@ -115,7 +116,7 @@ impl Driver {
         })
     }
 
-    pub(crate) fn id(&self) -> GrainId {
+    pub fn id(&self) -> GrainId {
         self.grain.id
     }
 
@@ -146,7 +147,7 @@ impl Driver {
     }
 
     /// Ends the activation if the grain is idle.
-    pub(crate) fn evict(self: &Arc<Self>) {
+    pub fn evict(self: &Arc<Self>) {
         self.step(self.lock(), Input::Evict);
     }
 
@@ -178,7 +179,7 @@ impl Driver {
     }
 
     /// Milliseconds since the last turn, if the grain is idle.
-    pub(crate) fn idle_ms(&self) -> Option<u64> {
+    pub fn idle_ms(&self) -> Option<u64> {
         let state = self.lock();
         state.is_at_rest().then(|| self.unused_ms(&state))
     }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use granary_base::telemetry::Figure;
+use granary_wasm::snapshot::Tracking;
+
 use super::Catalog;
 use super::memory::budget::{BudgetView, Heap};
-use crate::snapshot::Tracking;
-use crate::telemetry::Figure;
 
 const MEMORY: [Figure<BudgetView>; 6] = [
     ("granary_memory_budget_bytes", "Bytes that the host may take.", |view| {
@@ -120,7 +121,7 @@ const SHARED: [Figure<Shared>; 9] = [
 
 impl Catalog {
     /// Has the metrics show what grains take.
-    pub(crate) fn show_figures(self: &Arc<Self>) {
+    pub fn show_figures(self: &Arc<Self>) {
         let parts = &self.parts;
         let (budget, backlog) = (parts.budget.clone(), parts.backlog.clone());
         parts.metrics.watch(&MEMORY, move || budget.view());

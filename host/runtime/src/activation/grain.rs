@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_wasm::LogLevel;
 
 use super::Parts;
 use super::commit_path::CommitPath;
 use crate::modules::TypeRevisions;
-use crate::wasm::LogLevel;
 
 /// The parts that a grain's jobs work with, besides its instance.
 pub(crate) struct Grain {

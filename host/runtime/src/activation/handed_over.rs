@@ -14,12 +14,11 @@ use granary_core::id::GrainId;
 use granary_core::reply_table::TableTime;
 use granary_core::resident::{EncodedGrain, ResidentGrain};
 use granary_core::time::Time;
-
-use crate::wasm::KeptMemory;
+use granary_wasm::KeptMemory;
 
 /// Grains by id, each with its memory.
 #[derive(Default)]
-pub(crate) struct HandedOver {
+pub struct HandedOver {
     grains: Mutex<Grains>,
 }
 
@@ -50,7 +49,7 @@ impl Left {
 
 impl HandedOver {
     /// The grains of the program before with their memories, in the same order. They were left at `now`.
-    pub(crate) fn new(grains: Vec<ResidentGrain>, memories: Vec<KeptMemory>, now: Time) -> HandedOver {
+    pub fn new(grains: Vec<ResidentGrain>, memories: Vec<KeptMemory>, now: Time) -> HandedOver {
         let all = HandedOver::default();
         grains
             .into_iter()
@@ -82,7 +81,7 @@ impl HandedOver {
     }
 
     /// The records of all that are left, for the next program. Their memories stay where they are.
-    pub(crate) fn hand_on(&self, now: Time) -> Vec<EncodedGrain> {
+    pub fn hand_on(&self, now: Time) -> Vec<EncodedGrain> {
         let mut grains = self.lock();
         grains.are_handed_on = true;
         let left = grains.by_id.values();

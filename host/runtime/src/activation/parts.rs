@@ -4,66 +4,66 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use granary_base::clock::Clock;
+use granary_base::spans::Spans;
+use granary_base::telemetry::Metrics;
+use granary_cluster as cluster;
 use granary_core::activation::Limits;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Ballot, GrainName};
 use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
 use granary_core::waits::WaitGraph;
+use granary_storage::{Storage, Stored};
+use granary_wasm::Engine;
+use granary_wasm::snapshot::Tracking;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::{Backlog, Budget, CallRouter, HandedOver, Records, Release, Stall};
-use crate::clock::Clock;
-use crate::cluster;
 use crate::modules::Modules;
-use crate::snapshot::Tracking;
-use crate::spans::Spans;
-use crate::storage::{Storage, Stored};
-use crate::telemetry::Metrics;
-use crate::wasm::Engine;
 
 /// The parts of a host that activations work with.
-pub(crate) struct Parts {
-    pub(crate) storage: Arc<dyn Storage>,
-    pub(crate) engine: Arc<Engine>,
-    pub(crate) tracking: Arc<Tracking>,
-    pub(crate) modules: Modules,
-    pub(crate) release: Arc<Release>,
+pub struct Parts {
+    pub storage: Arc<dyn Storage>,
+    pub engine: Arc<Engine>,
+    pub tracking: Arc<Tracking>,
+    pub modules: Modules,
+    pub release: Arc<Release>,
     /// How much memory the host may take.
-    pub(crate) budget: Arc<Budget>,
+    pub budget: Arc<Budget>,
     /// All requests that wait for replies.
-    pub(crate) backlog: Arc<Backlog>,
+    pub backlog: Arc<Backlog>,
     /// Turns that wait for room in the commit log.
-    pub(crate) stall: Stall,
+    pub stall: Stall,
     /// How many grains may come into memory at a time.
-    pub(crate) restores: Semaphore,
+    pub restores: Semaphore,
     /// The same for queries. Their threads may have to wait for long, and calls mustn't wait for them.
-    pub(crate) query_restores: Semaphore,
+    pub query_restores: Semaphore,
     /// How many states may go from one revision's code to another's at a time.
-    pub(crate) upgrades: Semaphore,
+    pub upgrades: Semaphore,
     /// The threads on which calls run.
-    pub(crate) runtime: Handle,
-    pub(crate) waits: Arc<Mutex<WaitGraph>>,
-    pub(crate) clock: Clock,
-    pub(crate) limits: Limits,
-    pub(crate) upgrade_timeout: Duration,
+    pub runtime: Handle,
+    pub waits: Arc<Mutex<WaitGraph>>,
+    pub clock: Clock,
+    pub limits: Limits,
+    pub upgrade_timeout: Duration,
     /// The cluster, once this host is in one.
-    pub(crate) cluster: Arc<OnceLock<cluster::Handle>>,
+    pub cluster: Arc<OnceLock<cluster::Handle>>,
     /// Takes turns' calls to other grains, once the host has begun.
-    pub(crate) call_router: OnceLock<Weak<dyn CallRouter>>,
+    pub call_router: OnceLock<Weak<dyn CallRouter>>,
     /// Set when this host takes no new grains, because it's to go.
-    pub(crate) draining: AtomicBool,
+    pub draining: AtomicBool,
     /// Stored replies of grains that have left memory.
-    pub(crate) absent: Mutex<AbsentTables>,
+    pub absent: Mutex<AbsentTables>,
     /// Grains whose memories the program before has left.
-    pub(crate) handed_over: Arc<HandedOver>,
+    pub handed_over: Arc<HandedOver>,
     /// The last log records of guests.
-    pub(crate) records: Arc<Records>,
+    pub records: Arc<Records>,
     /// What traced requests have led to here.
-    pub(crate) spans: Arc<Spans>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) tokens: AtomicU64,
+    pub spans: Arc<Spans>,
+    pub metrics: Arc<Metrics>,
+    pub tokens: AtomicU64,
 }
 
 impl Parts {
@@ -99,7 +99,7 @@ impl Parts {
     }
 
     /// The cluster, unless this host is alone.
-    pub(crate) fn cluster(&self) -> Option<&cluster::Handle> {
+    pub fn cluster(&self) -> Option<&cluster::Handle> {
         self.cluster.get()
     }
 

@@ -8,11 +8,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_base::clock::wall_millis;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId};
+use granary_wasm::{LogLevel, LogSource};
 use serde::{Deserialize, Serialize};
-
-use crate::clock::wall_millis;
-use crate::wasm::{LogLevel, LogSource};
 
 /// The most records that are kept.
 const KEPT: usize = 10_000;
@@ -49,7 +48,7 @@ pub struct LogRecord {
 }
 
 /// The levels of records, from the least grave on.
-pub(crate) const LEVELS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
+pub const LEVELS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
 
 /// Which records somebody wants.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +65,7 @@ pub struct LogFilter {
 
 /// Some of a host's records, in their order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RecordsPage {
+pub struct RecordsPage {
     pub(crate) records: Vec<LogRecord>,
     /// The number from which the next page goes on.
     pub(crate) next: u64,
@@ -76,7 +75,7 @@ pub(crate) struct RecordsPage {
 
 /// The last records of all guests on this host.
 #[derive(Debug)]
-pub(crate) struct Records {
+pub struct Records {
     ring: Mutex<Ring>,
 }
 
@@ -94,7 +93,7 @@ struct Ring {
 
 impl Records {
     /// Begins without records.
-    pub(crate) fn new() -> Records {
+    pub fn new() -> Records {
         // Microseconds: guests may write a hundredth of that many records at most, so a later start has higher numbers.
         Records::from(wall_millis().saturating_mul(1000))
     }

@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use granary_core::id::Lsn;
+use granary_storage::DurableSink;
 use tokio::sync::Notify;
 
 use super::Backlog;
-use crate::storage::DurableSink;
 
 /// An activation with replies that wait for the disk.
 pub(crate) trait AwaitsDurable: Send + Sync {
@@ -22,7 +22,7 @@ pub(crate) trait AwaitsDurable: Send + Sync {
 }
 
 /// Activations that wait, each for a place in the log.
-pub(crate) struct Release {
+pub struct Release {
     durable: AtomicU64,
     waiting: Mutex<Vec<(Lsn, Arc<dyn AwaitsDurable>)>>,
     bell: Notify,
@@ -31,7 +31,7 @@ pub(crate) struct Release {
 
 impl Release {
     /// A release for a log that is on the disk up to `durable` already.
-    pub(crate) fn new(durable: Lsn, backlog: Arc<Backlog>) -> Release {
+    pub fn new(durable: Lsn, backlog: Arc<Backlog>) -> Release {
         Release {
             durable: AtomicU64::new(durable.0),
             waiting: Mutex::default(),
@@ -63,7 +63,7 @@ impl Release {
     }
 
     /// Tells activations until the task is dropped.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         let mut ready = Vec::new();
         loop {
             self.bell.notified().await;

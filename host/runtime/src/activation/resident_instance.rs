@@ -8,11 +8,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::GrainName;
 use granary_core::page::Patches;
+use granary_wasm::snapshot::Tracker;
+use granary_wasm::{Instance, KeptMemory, StartError};
 
 use super::Parts;
 use crate::modules::Deployment;
-use crate::snapshot::Tracker;
-use crate::wasm::{Instance, KeptMemory, StartError};
 
 pub(super) struct ResidentInstance {
     pub(super) instance: Instance,

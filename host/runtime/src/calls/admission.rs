@@ -8,13 +8,13 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use granary_base::clock::Clock;
 use granary_core::admission::{Admission, Settings};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::time::Time;
 
 use super::scheduling_delay::SchedulingDelay;
-use crate::clock::Clock;
 
 /// Calls in flight are counted by their grains' hashes in so many places: two grains that share one are rare, and
 /// harmless.
@@ -25,7 +25,7 @@ const UNPOISONED: &str = "no panic under this lock";
 
 /// Admits or refuses calls from outside.
 #[derive(Debug)]
-pub(crate) struct AdmissionControl {
+pub struct AdmissionControl {
     clock: Clock,
     admission: Mutex<Admission>,
     scheduling_delay: SchedulingDelay,
@@ -36,7 +36,7 @@ pub(crate) struct AdmissionControl {
 }
 
 /// A call that was taken on.
-pub(crate) struct AdmittedCall<'a> {
+pub struct AdmittedCall<'a> {
     admission_control: &'a AdmissionControl,
     place: &'a AtomicU32,
     is_crowded: bool,
@@ -47,7 +47,7 @@ pub(crate) struct AdmittedCall<'a> {
 }
 
 impl AdmissionControl {
-    pub(crate) fn new(settings: Settings) -> AdmissionControl {
+    pub fn new(settings: Settings) -> AdmissionControl {
         AdmissionControl {
             clock: Clock::start(),
             admission: Mutex::new(Admission::new(settings)),
@@ -66,7 +66,7 @@ impl AdmissionControl {
     }
 
     /// Takes a call on, or refuses it, by its wait for a worker thread and the number of others in flight.
-    pub(crate) fn admit(&self, grain: &GrainName, waited: Duration) -> Result<AdmittedCall<'_>, CallFailure> {
+    pub fn admit(&self, grain: &GrainName, waited: Duration) -> Result<AdmittedCall<'_>, CallFailure> {
         let place = &self.by_grain[place(grain)];
         let is_crowded = place.load(Ordering::Relaxed) >= CROWD;
         // A crowd that waits is no reason to refuse others, however long it is.
@@ -96,12 +96,12 @@ impl AdmissionControl {
 
 impl AdmittedCall<'_> {
     /// Notes that the call's turn ran on another host.
-    pub(crate) fn ran_elsewhere(&mut self) {
+    pub fn ran_elsewhere(&mut self) {
         self.ran_elsewhere = true;
     }
 
     /// Notes that the call is answered, and returns how long that took. A call whose client went away isn't answered.
-    pub(crate) fn answered(self) -> Duration {
+    pub fn answered(self) -> Duration {
         let AdmissionControl { admission, clock, .. } = self.admission_control;
         let took_nanos = clock.time().nanos_since(self.came);
         let mut admission = admission.lock().expect(UNPOISONED);

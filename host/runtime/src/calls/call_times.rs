@@ -10,7 +10,7 @@ const BUCKETS: usize = 64;
 
 /// Counts of calls by the time that they took.
 #[derive(Debug)]
-pub(crate) struct CallTimes {
+pub struct CallTimes {
     buckets: [AtomicU64; BUCKETS],
     failed: AtomicU64,
 }
@@ -38,7 +38,7 @@ impl CallCounts {
 }
 
 impl CallTimes {
-    pub(crate) fn new() -> CallTimes {
+    pub fn new() -> CallTimes {
         CallTimes {
             buckets: [const { AtomicU64::new(0) }; BUCKETS],
             failed: AtomicU64::new(0),
@@ -46,7 +46,7 @@ impl CallTimes {
     }
 
     /// Counts a call that was answered.
-    pub(crate) fn count(&self, took: Duration, has_failed: bool) {
+    pub fn count(&self, took: Duration, has_failed: bool) {
         self.buckets[bucket(took.as_micros() as u64)].fetch_add(1, Ordering::Relaxed);
         if has_failed {
             self.failed.fetch_add(1, Ordering::Relaxed);

@@ -19,13 +19,13 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_cluster::{CallError, Handle, decode};
 use granary_core::id::{GrainId, GrainName, HostId, RequestId};
 use granary_core::message::Token;
 
 use super::Calls;
 use super::envelope::GrainRequest;
 use crate::activation::{Driver, LogLevel};
-use crate::cluster::{CallError, Handle, decode};
 
 /// How long a call waits before it's probed, and again between probes.
 const PATIENCE: Duration = Duration::from_millis(50);

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::spans;
+use granary_cluster::{Topic, question};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Once, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::{Topic, question};
-use crate::spans;
 
 /// A question of another host about calls.
 #[derive(Serialize, Deserialize)]
@@ -235,12 +234,13 @@ impl SentReply {
 
 #[cfg(test)]
 mod tests {
+    use granary_wire_schema::WireSchema;
+
     use super::*;
-    use crate::cluster::Form;
 
     #[test]
     fn forms_of_calls_are_those_that_other_hosts_know() {
-        Form::new()
+        WireSchema::default()
             .with::<GrainRequest<SentEnvelope>>()
             .with::<SentWork>()
             .with::<SentReply>()

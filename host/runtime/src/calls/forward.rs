@@ -8,6 +8,8 @@
 
 use std::time::Duration;
 
+use granary_base::timeout;
+use granary_cluster::{CallError, Handle, Route, decode};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainType, HostId};
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
@@ -16,8 +18,6 @@ use granary_core::routing::{ForwardState, RouteError};
 
 use super::Calls;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
-use crate::cluster::{CallError, Handle, Route, decode};
-use crate::timeout;
 
 /// The first pause before a request goes out again; each further one is twice as long.
 const PAUSE: Duration = Duration::from_millis(2);

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::clock::Clock;
+use granary_base::spans::{OpenSpan, SpanKind};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, Lsn};
 use granary_core::message::{Caller, Envelope, Reply, Request, Token, Work};
@@ -12,8 +14,6 @@ use tokio::sync::oneshot;
 
 use super::Calls;
 use crate::activation::{CopyRead, Driver, WaitEdge, Waiter, run_stateless};
-use crate::clock::Clock;
-use crate::spans::{OpenSpan, SpanKind};
 
 /// A request that was handed over, and its answer's channel.
 pub(super) struct Pending {

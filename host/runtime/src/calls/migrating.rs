@@ -14,7 +14,7 @@ const MOST: usize = 1000;
 
 /// Grains that are leaving.
 #[derive(Debug, Default)]
-pub(crate) struct Migrations(Mutex<HashMap<GrainId, Leaving>>);
+pub struct Migrations(Mutex<HashMap<GrainId, Leaving>>);
 
 #[derive(Debug)]
 struct Leaving {
@@ -26,12 +26,12 @@ struct Leaving {
 
 impl Migrations {
     /// Returns whether a grain is on its way to another host.
-    pub(crate) fn has(&self, id: GrainId) -> bool {
+    pub fn has(&self, id: GrainId) -> bool {
         self.find(id).is_some()
     }
 
     /// Counts the grains that are on their way to other hosts.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         let now = Instant::now();
         let all = self.0.lock().expect("no panic under this lock");
         all.values().filter(|leaving| leaving.until > now).count()

@@ -1,6 +1,7 @@
 //! Answers the questions that other hosts ask about calls to grains.
 
 use bytes::Bytes;
+use granary_cluster::{Handle, decode, encode};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_core::message::{Envelope, Reply, Work};
@@ -8,14 +9,13 @@ use granary_core::message::{Envelope, Reply, Work};
 use super::Calls;
 use super::deadlock::HOPS_MOST;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply};
-use crate::cluster::{Handle, decode, encode};
 
 /// Bytes of a value that the network's thread encodes itself. A longer one would hold up frames and probes.
 const SHORT_REPLY: usize = 16 << 10;
 
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
-    pub(crate) async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
+    pub async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
         match decode::<GrainRequest<SentEnvelope>>(&asked)? {
             GrainRequest::Invoke(sent) => {
                 let reply = self.invoke_sent(cluster, from, sent).await;

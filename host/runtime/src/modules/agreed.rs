@@ -5,27 +5,27 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_storage::StorageError;
 use tokio::sync::MutexGuard;
 
 use super::table::{Agree, Table};
 use super::{Deployment, Modules, Shared, TypeRevisions, agree};
-use crate::clock;
 use crate::description::Contract;
-use crate::storage::StorageError;
 
 /// How often a deploy is compared anew because another one came first.
 const TRIES: usize = 5;
 
 impl Modules {
     /// Keeps deploys from running while the returned guard is held.
-    pub(crate) async fn without_deploys(&self) -> MutexGuard<'_, ()> {
+    pub async fn without_deploys(&self) -> MutexGuard<'_, ()> {
         self.shared.deploying.lock().await
     }
 
     /// This host's revisions, as a table.
-    pub(crate) fn table(&self) -> Result<Table, StorageError> {
+    pub fn table(&self) -> Result<Table, StorageError> {
         let storage = &self.shared.storage;
         Ok(Table::of(&storage.revisions()?, &storage.currents()?))
     }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, GrainKey, GrainType, ModuleHash, Revision};
 use granary_core::rng::Rng;
+use granary_storage::{MemoryStorage, Storage};
+use granary_wasm::{Engine, WasmConfig};
 
 use super::{Agree, Agreed, Agreeing, Modules, Table, TableEdit, UpgradeFailure};
-use crate::storage::{MemoryStorage, Storage};
-use crate::wasm::{Engine, WasmConfig};
 
 const HOSTS: usize = 3;
 const MODULES: u64 = 3;

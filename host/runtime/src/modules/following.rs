@@ -20,11 +20,11 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_storage::{ModuleRecord, StorageError};
 
 use super::table::{Agree, Agreed};
 use super::{Deployment, Modules, Shared, TypeRevisions, deployment};
 use crate::description::Contract;
-use crate::storage::{ModuleRecord, StorageError};
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
@@ -47,14 +47,14 @@ pub(super) struct Following {
 
 impl Modules {
     /// Lets the cluster decide on revisions from now on. Called once, while no deploy is going on.
-    pub(crate) fn agree_by(&self, agree: Arc<dyn Agree>) {
+    pub fn agree_by(&self, agree: Arc<dyn Agree>) {
         let _ = self.shared.agreement.set(agree);
         self.shared.by_type().values().for_each(|revisions| revisions.doubt(1));
     }
 
     /// Brings this host to the agreed version, or to a newer one that it has heard of. Returns the first failure, after
     /// all types have had their turn.
-    pub(crate) async fn adopt(&self, agreed: &Agreed) -> Result<(), CallFailure> {
+    pub async fn adopt(&self, agreed: &Agreed) -> Result<(), CallFailure> {
         let shared = &self.shared;
         // A host that has just started doesn't know the version of its revisions. A version that somebody has sent late
         // mustn't take it back.
@@ -74,7 +74,7 @@ impl Modules {
     }
 
     /// Gets missing modules of older revisions from the other hosts. Stops at the first that nobody can give now.
-    pub(crate) async fn gather(&self) {
+    pub async fn gather(&self) {
         let shared = &self.shared;
         loop {
             let Some(record) = shared.absent().pop_front() else {
@@ -89,7 +89,7 @@ impl Modules {
     }
 
     /// A type's revisions, as the hosts have agreed on them. A new host, or one that was away, asks for them first.
-    pub(crate) async fn find(&self, kind: &GrainType) -> Result<Arc<TypeRevisions>, CallFailure> {
+    pub async fn find(&self, kind: &GrainType) -> Result<Arc<TypeRevisions>, CallFailure> {
         let known = self.revisions(kind);
         let again = match &known {
             Ok(revisions) if !revisions.is_in_doubt() => return known,
@@ -124,12 +124,12 @@ impl Modules {
     }
 
     /// A module's bytes, for a host that doesn't have them.
-    pub(crate) async fn bytes(&self, module: &ModuleHash) -> Option<Vec<u8>> {
+    pub async fn bytes(&self, module: &ModuleHash) -> Option<Vec<u8>> {
         self.shared.stored(*module).await.ok().flatten()
     }
 
     /// The revisions of a type that this host keeps.
-    pub(crate) async fn kept(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
+    pub async fn kept(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
         self.shared.kept(kind).await.ok()
     }
 }

@@ -14,18 +14,18 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_core::message::Work;
+use granary_storage::ModuleRecord;
 
 use super::failed_upgrades::FailedUpgrades;
 use super::{Deployment, RevisionSummary};
 use crate::description::MethodKind;
-use crate::storage::ModuleRecord;
 
 /// How many older revisions keep their code although no grain in memory has it. The next grain of a bulk upgrade will
 /// want it again.
 const RECENT: usize = 2;
 
 /// The revisions of one grain type, which one is current, and which grains could not be upgraded to it.
-pub(crate) struct TypeRevisions {
+pub struct TypeRevisions {
     kind: GrainType,
     current: RwLock<Arc<Deployment>>,
     /// The current revision's number, readable without the lock; 0 while in doubt. Written under the lock.
@@ -96,7 +96,7 @@ impl TypeRevisions {
     }
 
     /// The current revision.
-    pub(crate) fn current(&self) -> Arc<Deployment> {
+    pub fn current(&self) -> Arc<Deployment> {
         self.current.read().expect("no panic under this lock").clone()
     }
 

@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_storage::ModuleRecord;
 use serde::{Deserialize, Serialize};
-
-use crate::storage::ModuleRecord;
 
 /// All types' revisions, in the form that hosts agree on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Table {
+pub struct Table {
     rows: BTreeMap<String, Row>,
 }
 
@@ -35,22 +34,22 @@ struct Entry {
 
 /// A version of the table that the hosts have agreed on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Agreed {
+pub struct Agreed {
     /// Counted from 1; 0 before anything was agreed on.
-    pub(crate) version: u64,
+    pub version: u64,
     /// The table.
-    pub(crate) table: Table,
+    pub table: Table,
 }
 
 /// Makes the next version out of the present one, `None` when there's nothing to change. May be asked again after it
 /// was agreed on.
-pub(crate) type TableEdit = Arc<dyn Fn(&Table) -> Option<Table> + Send + Sync>;
+pub type TableEdit = Arc<dyn Fn(&Table) -> Option<Table> + Send + Sync>;
 
 /// An agreement that is under way.
-pub(crate) type Agreeing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type Agreeing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// How hosts agree on the table and get one another's modules.
-pub(crate) trait Agree: Send + Sync {
+pub trait Agree: Send + Sync {
     /// Changes the table. Returns the version agreed on then.
     fn edit(&self, change: TableEdit) -> Agreeing<'_, Result<Agreed, CallFailure>>;
 
@@ -78,7 +77,7 @@ impl Table {
         table
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
@@ -123,13 +122,7 @@ impl Table {
 
     /// The table with a module as the type's newest revision. `None` when the module is current already, or when
     /// `compared` isn't current any more.
-    pub(crate) fn deployed(
-        &self,
-        kind: &GrainType,
-        module: ModuleHash,
-        at_ms: u64,
-        compared: Revision,
-    ) -> Option<Table> {
+    pub fn deployed(&self, kind: &GrainType, module: ModuleHash, at_ms: u64, compared: Revision) -> Option<Table> {
         let mut next = self.clone();
         let row = next.rows.entry(kind.as_str().to_owned()).or_default();
         let current = row.entries.iter().find(|entry| entry.revision == row.current);

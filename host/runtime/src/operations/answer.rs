@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use granary_cluster::{decode, encode};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 
 use super::wire::{SentStatus, ViewRequest, ViewResponse};
 use super::{ActivityFilter, KeyPage, Operations};
-use crate::cluster::{decode, encode};
 
 impl Operations {
     /// Answers another host's question; `None` when it can't be read.
-    pub(crate) async fn answer(self: &Arc<Self>, asked: &[u8]) -> Option<Bytes> {
+    pub async fn answer(self: &Arc<Self>, asked: &[u8]) -> Option<Bytes> {
         let name = |kind: &str, key: &str| Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?));
         let ask = decode::<ViewRequest>(asked)?;
         if let Some(elsewhere) = self.elsewhere(&ask).await {

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_cluster::Handle;
 use granary_core::balance::{Amount, Balancer, GrainWork, Input, Offer, Output, Reason, Resource, Settings};
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
@@ -18,7 +19,6 @@ use super::migrations::RecentMigrations;
 use super::peers::ask_within;
 use super::views::Migration;
 use super::wire::{ViewRequest, ViewResponse};
-use crate::cluster::Handle;
 
 /// Time between two comparisons with the other hosts.
 const TICK: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ impl Balancing {
 
 impl Operations {
     /// Gives grains away while this host has more work than the others; never ends.
-    pub(crate) async fn balance(self: Arc<Self>) {
+    pub async fn balance(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut leaving = JoinSet::new();

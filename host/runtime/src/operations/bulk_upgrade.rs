@@ -21,11 +21,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 pub(super) use self::shares::Division;
+use granary_base::threads;
+use granary_storage::Storage;
+
 use self::shares::Share;
 use super::{Operations, UpgradeStatus};
 use crate::modules::TypeRevisions;
-use crate::storage::Storage;
-use crate::threads;
 
 /// Grains that are upgraded at the same time. More would only wait for processors, and take room from grains that are
 /// called.
@@ -141,7 +142,7 @@ impl Operations {
     }
 
     /// Ends all bulk upgrades. A grain that was left out is upgraded with its next call.
-    pub(crate) async fn stop_bulk_upgrades(&self) {
+    pub async fn stop_bulk_upgrades(&self) {
         let started = std::mem::take(&mut *self.bulk_upgrades.by_type.lock().expect("no panic under this lock"));
         for Started { task, .. } in started.into_values() {
             task.abort();

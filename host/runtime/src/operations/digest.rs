@@ -4,12 +4,12 @@
 
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
+use granary_storage::Stored;
+use granary_wasm::snapshot::digest;
 
 use super::Operations;
 use super::peers::unknown;
 use super::wire::{ViewRequest, ViewResponse};
-use crate::snapshot::digest;
-use crate::storage::Stored;
 
 impl Operations {
     /// Returns a number for a grain's committed state, the same for equal states; `None` when it has none. Reads all of

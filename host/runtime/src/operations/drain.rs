@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use granary_cluster::{ClusterMember, Handle};
 use granary_core::api::{CallFailure, Code};
 use granary_core::configuration::config::Config;
 use granary_core::slot::Slot;
 use tokio::task::JoinSet;
 
 use super::{Operations, alone};
-use crate::cluster::{ClusterMember, Handle};
 
 /// How many grains are on their way at a time.
 const PARALLEL: usize = 16;

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Durability};
 use granary_core::configuration::config::Config;
 use granary_core::id::{GrainKey, GrainType};
+use granary_storage::Storage;
 
 use super::peers::{PATIENCE, ask_all, silent};
 use super::wire::{ViewRequest, ViewResponse};
 use super::{KeyPage, Operations, unreadable};
-use crate::cluster::Handle;
-use crate::storage::Storage;
 
 impl Operations {
     /// Lists keys of existing grains of a type that start with `prefix`, behind `after`: at most `limit`, in order.

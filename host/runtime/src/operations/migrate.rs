@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Ballot, GrainName, HostId, RequestId};
 use granary_core::message::Work;
@@ -19,7 +20,6 @@ use super::wire::{ViewRequest, ViewResponse};
 use super::{Operations, alone};
 use crate::activation::Driver;
 use crate::calls::Tried;
-use crate::cluster::Handle;
 
 /// How long the running turn may take, and the commits before it.
 const LAST_TURN: Duration = Duration::from_secs(60);
@@ -101,7 +101,7 @@ impl Operations {
     }
 
     /// Migrates one of many grains, and returns whether it has; a failure is for the log.
-    pub(crate) async fn migrate_out_or_log(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> bool {
+    pub async fn migrate_out_or_log(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> bool {
         let migrated = self.migrate_out(cluster, driver, to).await;
         if let Err(failure) = &migrated {
             tracing::info!(grain = %driver.name(), why = failure.detail, "a grain hasn't migrated yet");

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_cluster::Handle;
 use granary_core::balance::Output;
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
@@ -14,7 +15,6 @@ use super::Operations;
 use super::peers::ask_all;
 use super::views::{Migration, MigrationList};
 use super::wire::{ViewRequest, ViewResponse};
-use crate::cluster::Handle;
 
 /// How many migrations a host remembers.
 const REMEMBERED: usize = 100;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_cluster::{Handle, Route, Topic, decode, question};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
 use granary_core::routing::{ForwardState, HOPS_MOST};
@@ -13,7 +14,6 @@ use tokio::task::JoinSet;
 
 use super::Operations;
 use super::wire::{ViewRequest, ViewResponse};
-use crate::cluster::{Handle, Route, Topic, decode, question};
 
 /// How long another host may take to answer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use granary_cluster::{CallError, Topic, decode, question};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::HostId;
 use granary_core::release::ReleaseNumber;
@@ -15,7 +16,6 @@ use super::peers::{ask_within, silent};
 use super::views::ProgramStatus;
 use super::wire::{ViewRequest, ViewResponse};
 use super::{Operations, alone};
-use crate::cluster::{CallError, Topic, decode, question};
 use crate::restart::{Checked, Restarter};
 
 /// How long another host may take until its next program is ready: that may have to compile all modules first.
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The program that this host runs.
 #[derive(Debug)]
-pub(crate) struct Program {
+pub struct Program {
     restarter: Restarter,
     started: Instant,
     /// Another program was to take over, and has failed to start.
@@ -33,7 +33,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    pub(crate) fn new(restarter: Restarter, is_back: bool) -> Program {
+    pub fn new(restarter: Restarter, is_back: bool) -> Program {
         Program {
             restarter,
             started: Instant::now(),

@@ -1,14 +1,14 @@
 //! Status of a grain, known without running it, and how much memory the host takes.
 
+use granary_cluster::Handle;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, HostId, Revision, Seq};
 use granary_core::slot::Slot;
+use granary_storage::StoredHead;
 
 use super::peers::unknown;
 use super::wire::{ViewRequest, ViewResponse};
 use super::{GrainStatus, MemoryStatus, Operations, unreadable};
-use crate::cluster::Handle;
-use crate::storage::StoredHead;
 
 impl Operations {
     /// Returns a grain's status from the host that has it.

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Operations {
     /// Ends due vacancies until the task is dropped.
-    pub(crate) async fn end_vacancies(self: Arc<Self>) {
+    pub async fn end_vacancies(self: Arc<Self>) {
         let mut pause = tokio::time::interval(PAUSE);
         pause.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -34,7 +34,7 @@ impl Operations {
     }
 
     /// Ends some of the vacancies that are due.
-    pub(crate) async fn end_due_vacancies(self: &Arc<Self>) {
+    pub async fn end_due_vacancies(self: &Arc<Self>) {
         for _ in 0..AT_A_TIME {
             let due = self.absent().due(self.parts().clock.time());
             let Some((grain, number)) = due else { return };

@@ -279,13 +279,14 @@ impl SentFailure {
 
 #[cfg(test)]
 mod tests {
+    use granary_wire_schema::WireSchema;
+
     use super::*;
-    use crate::cluster::Form;
     use crate::operations::query::with_form;
 
     #[test]
     fn forms_of_questions_about_grains_are_those_that_other_hosts_know() {
-        with_form(Form::new())
+        with_form(WireSchema::default())
             .with::<ViewRequest>()
             .with::<Wish>()
             .with::<Resource>()

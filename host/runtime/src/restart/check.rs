@@ -9,9 +9,10 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use granary_base::child::{OwnedChild, read};
+
 use super::manifest::first_line;
 use super::{CHECK, VARIABLE};
-use crate::child::{OwnedChild, read};
 
 /// How long a program may take to get ready: it may have to compile all modules that are in use.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);

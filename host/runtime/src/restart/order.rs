@@ -48,7 +48,7 @@ impl Restarter {
 impl Restarts {
     /// Waits for the next order with a program that can take over. `modules` names those that it should have ready.
     /// Whoever has given the order hears of it when the host is [`Accepted::ready`].
-    pub(crate) async fn next(&mut self, modules: impl Fn() -> Vec<String>) -> Accepted {
+    pub async fn next(&mut self, modules: impl Fn() -> Vec<String>) -> Accepted {
         while let Some(Order { program, told }) = self.0.recv().await {
             let modules = modules();
             let stopping = Dropped::default();
@@ -78,19 +78,19 @@ impl Restarts {
 
 /// An order that will be carried out.
 #[derive(Debug)]
-pub(crate) struct Accepted {
+pub struct Accepted {
     next: Checked,
     told: oneshot::Sender<Result<Checked, String>>,
 }
 
 impl Accepted {
     /// Whether the next program can take grains' memories.
-    pub(crate) fn keeps_memories(&self) -> bool {
+    pub fn keeps_memories(&self) -> bool {
         self.next.keeps_memories
     }
 
     /// Says that the host takes no more requests from now on. Returns the next program.
-    pub(crate) fn ready(self) -> Checked {
+    pub fn ready(self) -> Checked {
         // Whoever has asked may have gone.
         let _ = self.told.send(Ok(self.next.clone()));
         self.next

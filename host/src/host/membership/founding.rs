@@ -19,12 +19,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_base::threads;
+use granary_cluster::MemberError;
 use tokio::time::Instant;
 
 use super::Membership;
-use crate::cluster::MemberError;
 use crate::host::revisions::{Follower, Revisions};
-use crate::threads;
 
 /// How long calls may be held up. A host that joins waits for ten seconds altogether.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -4,6 +4,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use granary_base::clock::Clock;
+use granary_base::spans::Spans;
+use granary_base::telemetry::Metrics;
+use granary_base::threads::Background;
 use granary_core::activation::Limits;
 use granary_core::admission::Settings;
 use granary_core::api::Code;
@@ -12,22 +16,17 @@ use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, RequestId, Re
 use granary_core::message::Reply;
 use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
-use tokio::sync::Semaphore;
-
-use crate::activation::{
+use granary_runtime::activation::{
     Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, Growing, Meter, Parts, Records, Release, Stall,
 };
-use crate::calls::{Calls, Deletion, Freshness, IdempotencyKey, Invocation};
-use crate::clock::Clock;
-use crate::modules::Modules;
-use crate::operations::{Operations, Program, UpgradeStatus};
-use crate::restart::restarter;
-use crate::snapshot::{SnapshotConfig, Tracking};
-use crate::spans::Spans;
-use crate::storage::{MemoryStorage, Storage};
-use crate::telemetry::Metrics;
-use crate::threads::Background;
-use crate::wasm::{Engine, WasmConfig};
+use granary_runtime::calls::{Calls, Deletion, Freshness, IdempotencyKey, Invocation};
+use granary_runtime::modules::Modules;
+use granary_runtime::operations::{Operations, Program, UpgradeStatus};
+use granary_runtime::restart::restarter;
+use granary_storage::{MemoryStorage, Storage};
+use granary_wasm::snapshot::{SnapshotConfig, Tracking};
+use granary_wasm::{Engine, WasmConfig};
+use tokio::sync::Semaphore;
 
 /// A type with one digit as state. `add` takes a digit, `get` only reads.
 #[derive(Clone)]

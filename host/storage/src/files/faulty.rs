@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{File, Files, Space};
-use crate::storage::tests::noise::Noise;
+use crate::tests::noise::Noise;
 
 const SECTOR: usize = 512;
 

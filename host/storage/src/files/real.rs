@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{File, Files, Space};
-use crate::storage::config::Sabotage;
+use crate::config::Sabotage;
 
 /// How often a held sync looks for its release.
 const HELD: Duration = Duration::from_millis(1);

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 use granary_core::id::HostId;
 
 use super::private;
-use crate::storage::StorageError;
-use crate::storage::files::{Files, read_all, write_atomically};
-use crate::storage::repair::copy;
+use crate::StorageError;
+use crate::files::{Files, read_all, write_atomically};
+use crate::repair::copy;
 
 const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";

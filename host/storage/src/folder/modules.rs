@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use granary_core::id::ModuleHash;
 
-use crate::storage::config::Sabotage;
-use crate::storage::files::{Files, RealFiles, join, list_finished, read_all, write_atomically};
-use crate::storage::{ModuleRecord, StorageError};
+use crate::config::Sabotage;
+use crate::files::{Files, RealFiles, join, list_finished, read_all, write_atomically};
+use crate::{ModuleRecord, StorageError};
 
 const MODULE_DIR: &str = "modules";
 
@@ -19,7 +19,7 @@ pub(crate) struct ModuleFiles {
 }
 
 /// A module's bytes, read from the data folder of a host that may be running.
-pub(crate) fn read_module(data: &Path, module: &ModuleHash) -> Result<Option<Vec<u8>>, StorageError> {
+pub fn read_module(data: &Path, module: &ModuleHash) -> Result<Option<Vec<u8>>, StorageError> {
     let files = Arc::new(RealFiles::new(data, Sabotage::default()));
     ModuleFiles { files }.read(module)
 }
@@ -103,7 +103,7 @@ mod tests {
     use granary_core::id::{GrainType, Revision};
 
     use super::*;
-    use crate::storage::files::faulty::{FaultyFiles, Power};
+    use crate::files::faulty::{FaultyFiles, Power};
 
     #[test]
     fn a_damaged_module_is_made_good_by_its_bytes_and_a_foreign_file_stays() {

@@ -9,7 +9,7 @@ use rustix::fs::Mode;
 
 /// Closes the folder to other users, and all files that this process makes from now on. Replacing the umask covers
 /// libraries that take no mode, too.
-pub(in crate::storage) fn keep(dir: &Path) -> io::Result<()> {
+pub(crate) fn keep(dir: &Path) -> io::Result<()> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(|error| {
         let what = format!(

@@ -15,9 +15,9 @@ use std::sync::{Arc, Mutex};
 use granary_core::codec::{DecodeError, Reader, put_varint};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 
-use crate::storage::fatal::Fatal;
-use crate::storage::heads::{HeadChange, Heads, Table, current_key, revision_key, split_key};
-use crate::storage::{ModuleRecord, StorageError};
+use crate::fatal::Fatal;
+use crate::heads::{HeadChange, Heads, Table, current_key, revision_key, split_key};
+use crate::{ModuleRecord, StorageError};
 
 /// How many of a type's newest revisions always stay: rollbacks go back no farther.
 pub(crate) const KEPT: usize = 64;
@@ -46,7 +46,7 @@ impl Revisions {
         }
     }
 
-    /// Stores a revision, see [`Storage::put_revision`](crate::storage::Storage::put_revision). The module's bytes are
+    /// Stores a revision, see [`Storage::put_revision`](crate::Storage::put_revision). The module's bytes are
     /// there. `used` finds the modules of the type's grains.
     pub(crate) fn put(
         &self,
@@ -84,7 +84,7 @@ impl Revisions {
         Ok(keys.map(|key| (key, None)).collect())
     }
 
-    /// Makes a revision current, see [`Storage::switch`](crate::storage::Storage::switch).
+    /// Makes a revision current, see [`Storage::switch`](crate::Storage::switch).
     pub(crate) fn switch(&self, kind: &GrainType, revision: Revision) -> Result<(), StorageError> {
         let _one = self.writing.lock().expect(UNPOISONED);
         if self.heads.value(&revision_key(kind, revision))?.is_none() {
@@ -93,7 +93,7 @@ impl Revisions {
         self.write(vec![current(kind, revision)])
     }
 
-    /// All revisions, see [`Storage::revisions`](crate::storage::Storage::revisions).
+    /// All revisions, see [`Storage::revisions`](crate::Storage::revisions).
     pub(crate) fn records(&self) -> Result<Vec<ModuleRecord>, StorageError> {
         let mut records = Vec::new();
         self.each(Table::Revision, "record of a revision", &mut |kind, rest, reader| {
@@ -119,7 +119,7 @@ impl Revisions {
         Ok(records)
     }
 
-    /// The current revisions, see [`Storage::currents`](crate::storage::Storage::currents).
+    /// The current revisions, see [`Storage::currents`](crate::Storage::currents).
     pub(crate) fn currents(&self) -> Result<Vec<(GrainType, Revision)>, StorageError> {
         let records = self.records()?.into_iter();
         let mut currents: BTreeMap<_, _> = records.map(|record| (record.kind, record.revision)).collect();
@@ -169,9 +169,9 @@ fn current(kind: &GrainType, revision: Revision) -> HeadChange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::files::faulty::Power;
-    use crate::storage::heads::model::ModelHeads;
-    use crate::storage::tests::noise::Noise;
+    use crate::files::faulty::Power;
+    use crate::heads::model::ModelHeads;
+    use crate::tests::noise::Noise;
 
     fn revisions(heads: &Arc<ModelHeads>) -> Revisions {
         Revisions::new(Arc::<ModelHeads>::clone(heads), Arc::new(|_| ()))

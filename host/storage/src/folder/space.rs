@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use crate::storage::StorageError;
-use crate::storage::config::StorageConfig;
-use crate::storage::files::{Files, Space};
+use crate::StorageError;
+use crate::config::StorageConfig;
+use crate::files::{Files, Space};
 
 const UNPOISONED: &str = "no thread panics while it holds the lock of the room";
 

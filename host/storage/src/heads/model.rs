@@ -6,9 +6,9 @@ use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{HeadChange, Heads};
-use crate::storage::StorageError;
-use crate::storage::files::faulty::Power;
-use crate::storage::tests::noise::Noise;
+use crate::StorageError;
+use crate::files::faulty::Power;
+use crate::tests::noise::Noise;
 
 pub(crate) struct ModelHeads {
     state: Mutex<ModelHeadsState>,

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use super::place::StorePlace;
 use super::sync_shim;
 use super::{HeadChange, Heads};
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// The least size whose quarter holds sled's longest node, an inner one with 256 keys of 1 KiB. A start waits for so
 /// many zeros.

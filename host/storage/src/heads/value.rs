@@ -4,8 +4,8 @@ use granary_core::codec::{DecodeError, Reader, put_bytes, put_varint};
 use granary_core::commit::Head;
 use granary_core::id::{Ballot, HostId, ModuleHash, Revision, Seq};
 
-use crate::storage::StoredHead;
-use crate::storage::images::compression::PackedImage;
+use crate::StoredHead;
+use crate::images::compression::PackedImage;
 
 /// The form's version, the first byte of a value.
 const FORM: u8 = 1;

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use granary_core::codec::{Reader, put_varint};
 
-use crate::storage::StorageError;
-use crate::storage::heads::{HeadChange, Heads, Table};
+use crate::StorageError;
+use crate::heads::{HeadChange, Heads, Table};
 
 /// How many grains have an image from before an upgrade.
 pub(crate) struct RollbackImages(AtomicU64);

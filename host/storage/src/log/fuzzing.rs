@@ -12,8 +12,8 @@ use granary_core::commit::Commit;
 
 use super::LOG_DIR;
 use super::{CommitLog, replay};
-use crate::storage::config::{Sabotage, StorageConfig};
-use crate::storage::files::RealFiles;
+use crate::config::{Sabotage, StorageConfig};
+use crate::files::RealFiles;
 
 /// Bytes of a segment: few, so that a log of a few records has several.
 const SEGMENT_BYTES: u32 = 1 << 14;

@@ -12,7 +12,7 @@ use granary_core::id::Lsn;
 use super::format::{RECORD_HEADER_LEN, read_record, record_len};
 use super::segment::Segment;
 use super::{CommitLog, LogState, Position};
-use crate::storage::StorageError;
+use crate::StorageError;
 
 /// The largest gap that is read over: copying so many bytes costs about as much as another system call.
 const GAP_BYTES: u64 = 4 << 10;

@@ -16,8 +16,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use super::LOG_DIR;
-use crate::storage::StorageError;
-use crate::storage::files::{Files, read_all, write_atomically};
+use crate::StorageError;
+use crate::files::{Files, read_all, write_atomically};
 
 /// The register's file in the log's folder.
 pub(crate) const REGISTER: &str = "segments";
@@ -96,7 +96,7 @@ fn parse(bytes: &[u8]) -> Option<BTreeSet<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::files::faulty::{FaultyFiles, Power};
+    use crate::files::faulty::{FaultyFiles, Power};
 
     #[test]
     fn a_register_is_read_back_and_any_flipped_bit_is_noticed() {

@@ -25,9 +25,9 @@ use super::format::{BODY_START, Incarnation, SegmentHeader};
 use super::register::{self, REGISTER};
 use super::scan::{self, End, SoundGroup, Stretch};
 use super::segment::{Segment, file_name, file_number, path};
-use crate::storage::StorageError;
-use crate::storage::config::StorageConfig;
-use crate::storage::files::{File, Files, list_finished};
+use crate::StorageError;
+use crate::config::StorageConfig;
+use crate::files::{File, Files, list_finished};
 
 /// A record found in the log.
 pub(crate) struct Replayed<'a> {

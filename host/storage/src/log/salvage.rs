@@ -14,8 +14,8 @@ use super::format::{
 };
 use super::register::{self, REGISTER};
 use super::segment::{file_name, file_number, path};
-use crate::storage::StorageError;
-use crate::storage::files::{Files, UNFINISHED, read_all};
+use crate::StorageError;
+use crate::files::{Files, UNFINISHED, read_all};
 
 /// A commit that was found in the log.
 #[derive(Debug, Clone)]

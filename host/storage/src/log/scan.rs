@@ -15,7 +15,7 @@ use super::format::{
     BODY_START, GROUP_HEADER_LEN, GroupView, RECORD_HEADER_LEN, RecordView, SegmentHeader, claimed_len, is_untouched,
     may_have_group,
 };
-use crate::storage::files::File;
+use crate::files::File;
 
 /// Bytes that are read at once, unless a group is longer.
 pub(super) const STRETCH: usize = 256 << 10;

@@ -13,7 +13,7 @@ use granary_core::id::Lsn;
 use super::LOG_DIR;
 use super::format::{BODY_START, Incarnation, SegmentHeader};
 use super::register::Register;
-use crate::storage::files::{File, Files, UNFINISHED};
+use crate::files::{File, Files, UNFINISHED};
 
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
 

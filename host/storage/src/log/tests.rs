@@ -8,7 +8,7 @@ use super::super::tests::noise::Noise;
 use super::format::{RECORD_HEADER_LEN, SegmentHeader};
 use super::segment::path;
 use super::*;
-use crate::storage::files::faulty::{Faults, FaultyFiles, Power};
+use crate::files::faulty::{Faults, FaultyFiles, Power};
 
 const SEGMENT: u32 = 1 << 14;
 

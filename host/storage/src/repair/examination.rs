@@ -21,13 +21,13 @@ use super::super::log::salvage::{Salvage, Seen, salvage};
 use super::GAVE_UP;
 use super::report::{LostRevision, RepairReport};
 use super::state::StoreState;
-use crate::storage::folder::identity;
-use crate::storage::folder::identity::Identity;
-use crate::storage::folder::modules;
-use crate::storage::heads::value::{HeadValue, ImagePlace, ImageRef};
-use crate::storage::images;
-use crate::storage::images::IMAGE_DIR;
-use crate::storage::images::rollback;
+use crate::folder::identity;
+use crate::folder::identity::Identity;
+use crate::folder::modules;
+use crate::heads::value::{HeadValue, ImagePlace, ImageRef};
+use crate::images;
+use crate::images::IMAGE_DIR;
+use crate::images::rollback;
 
 /// The files about the host's cluster.
 const CLUSTER: &str = "cluster";

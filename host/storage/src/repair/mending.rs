@@ -13,9 +13,9 @@ use super::copied_heads::with_round;
 use super::copy::{self, Copy};
 use super::examination::Examination;
 use super::quarantine::{Quarantine, step};
-use crate::storage::heads::value::{HeadValue, ImagePlace, ImageRef};
-use crate::storage::images;
-use crate::storage::images::IMAGE_DIR;
+use crate::heads::value::{HeadValue, ImagePlace, ImageRef};
+use crate::images;
+use crate::images::IMAGE_DIR;
 
 /// Mends the folder.
 pub(super) fn mend(dir: &Path, files: &dyn Files, found: &mut Examination) -> Result<Quarantine, StorageError> {
@@ -23,7 +23,7 @@ pub(super) fn mend(dir: &Path, files: &dyn Files, found: &mut Examination) -> Re
     let host = match (&found.identity, found.state.host) {
         (Some(identity), _) => identity.host,
         (None, Some(host)) => host,
-        (None, None) => crate::storage::folder::identity::next(files)?.host,
+        (None, None) => crate::folder::identity::next(files)?.host,
     };
     if found.rewrite {
         step()?;

@@ -18,8 +18,8 @@ use super::copy::{self, Contents};
 use super::panics;
 use super::quarantine::Quarantine;
 use super::reserve_file::ReserveFile;
-use crate::storage::folder::identity::Identity;
-use crate::storage::heads::sled::{SledHeads, probe_syncs};
+use crate::folder::identity::Identity;
+use crate::heads::sled::{SledHeads, probe_syncs};
 
 /// Makes the data folder if it's new, and checks that it can be written.
 pub(crate) fn enter(dir: &Path) -> Result<(), StorageError> {
@@ -82,7 +82,7 @@ pub(crate) fn open_heads(
 #[cfg(test)]
 pub(crate) fn join(inner: Arc<dyn Heads>, files: Arc<dyn Files>) -> Result<Arc<dyn Heads>, StorageError> {
     let reserve_file = Arc::new(ReserveFile::new(Arc::clone(&files), 0));
-    let identity = crate::storage::folder::identity::next(&*files)?;
+    let identity = crate::folder::identity::next(&*files)?;
     let heads = match copy::host(&*files) {
         Err(copy::CopyError::Missing) if identity.is_new() => {
             CopiedHeads::anew(inner, files, reserve_file, identity.host, 0)?

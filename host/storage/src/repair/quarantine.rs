@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::clock::since_1970;
+use granary_base::clock::since_1970;
 
 pub(crate) const QUARANTINE: &str = "quarantine";
 

@@ -69,7 +69,7 @@ impl ReserveFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::files::faulty::{Faults, FaultyFiles, Power};
+    use crate::files::faulty::{Faults, FaultyFiles, Power};
 
     #[test]
     fn the_ballast_is_taken_when_there_is_room_and_given_back_when_there_is_none() {

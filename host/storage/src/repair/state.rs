@@ -13,7 +13,7 @@ use super::super::heads::Heads;
 use super::super::{SNAPSHOT_DIR, StorageError};
 use super::copied_heads::{self, bare, round_of};
 use super::copy::{self, CopyError, Round};
-use crate::storage::heads::sled::SledHeads;
+use crate::heads::sled::SledHeads;
 
 /// A copy of the store's folder: sled changes the files that it opens.
 const SCRATCH: &str = "repair-scratch";

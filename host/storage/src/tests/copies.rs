@@ -6,7 +6,7 @@ use granary_core::commit::CommitChange;
 use granary_core::id::Seq;
 
 use super::suite::{append, commit, each, grain, known, memory, wait_durable, write};
-use crate::storage::*;
+use crate::*;
 
 /// All grains of a storage, by name.
 fn heads(storage: &dyn Storage) -> BTreeMap<GrainName, StoredHead> {

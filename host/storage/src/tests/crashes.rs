@@ -14,11 +14,11 @@ use granary_core::page::{PAGE_SIZE, Patches};
 
 use super::noise::Noise;
 use super::suite::{commit, grain, small_config};
-use crate::storage::config::Sabotage;
-use crate::storage::files::faulty::{Faults, FaultyFiles, Power};
-use crate::storage::heads::model::ModelHeads;
-use crate::storage::repair::opening;
-use crate::storage::*;
+use crate::config::Sabotage;
+use crate::files::faulty::{Faults, FaultyFiles, Power};
+use crate::heads::model::ModelHeads;
+use crate::repair::opening;
+use crate::*;
 
 const GRAINS: usize = 12;
 const MEMORY: usize = 24 * PAGE_SIZE;

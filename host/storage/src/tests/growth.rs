@@ -14,7 +14,7 @@ use granary_core::page::{PAGE_SIZE, Patches};
 
 use super::noise::Noise;
 use super::suite::{append, commit, grain};
-use crate::storage::*;
+use crate::*;
 
 const GRAINS: usize = 1000;
 /// The amounts written and allowed.

@@ -7,9 +7,9 @@ use granary_core::commit::{CommitChange, Head};
 use granary_core::id::{GrainType, Revision, Seq};
 
 use super::suite::{append, commit, each, grain, small_config, write};
-use crate::storage::files::faulty::{Faults, FaultyFiles, Power};
-use crate::storage::heads::model::ModelHeads;
-use crate::storage::*;
+use crate::files::faulty::{Faults, FaultyFiles, Power};
+use crate::heads::model::ModelHeads;
+use crate::*;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

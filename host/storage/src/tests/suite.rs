@@ -9,19 +9,19 @@ use granary_core::page::{PAGE_SIZE, Patches};
 use granary_core::reply_table::TableTime;
 use granary_core::reply_table::{Outcome, StoredReply};
 
-use crate::storage::*;
+use crate::*;
 
 /// Longer than any sync takes.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Memory of a test's grain.
 const MEMORY: usize = 16 * PAGE_SIZE;
 
-pub(in crate::storage) fn grain(key: &str) -> GrainName {
+pub(crate) fn grain(key: &str) -> GrainName {
     GrainName::new(GrainType::new("counter").unwrap(), GrainKey::new(key).unwrap())
 }
 
 /// The next commit of a grain whose last one was `before`: writes `value` at `offset` of the memory.
-pub(in crate::storage) fn write(grain: &GrainName, before: Option<&Head>, offset: usize, value: u64) -> Commit {
+pub(crate) fn write(grain: &GrainName, before: Option<&Head>, offset: usize, value: u64) -> Commit {
     let at = (offset % PAGE_SIZE).min(PAGE_SIZE - 8);
     let (mut before_page, mut after_page) = ([0; PAGE_SIZE], [0; PAGE_SIZE]);
     // Every byte differs, so that all eight are in the patch.
@@ -37,7 +37,7 @@ pub(in crate::storage) fn write(grain: &GrainName, before: Option<&Head>, offset
     commit(grain, before, CommitChange::Delta(delta))
 }
 
-pub(in crate::storage) fn commit(grain: &GrainName, before: Option<&Head>, change: CommitChange) -> Commit {
+pub(crate) fn commit(grain: &GrainName, before: Option<&Head>, change: CommitChange) -> Commit {
     Commit {
         grain: grain.clone(),
         ballot: Ballot {
@@ -54,13 +54,13 @@ pub(in crate::storage) fn commit(grain: &GrainName, before: Option<&Head>, chang
     }
 }
 
-pub(in crate::storage) fn append(storage: &dyn Storage, commit: &Commit) -> (Head, Lsn) {
+pub(crate) fn append(storage: &dyn Storage, commit: &Commit) -> (Head, Lsn) {
     let appended = storage.append(commit);
     (commit.head(appended.hash), appended.lsn)
 }
 
 /// The stored head of a grain without replies that outlive the state.
-pub(in crate::storage) fn known(head: Head, deleted: bool) -> StoredHead {
+pub(crate) fn known(head: Head, deleted: bool) -> StoredHead {
     StoredHead {
         head,
         deleted,
@@ -69,7 +69,7 @@ pub(in crate::storage) fn known(head: Head, deleted: bool) -> StoredHead {
 }
 
 /// The memory that a stored grain stands for.
-pub(in crate::storage) fn memory(stored: &Stored) -> Vec<u8> {
+pub(crate) fn memory(stored: &Stored) -> Vec<u8> {
     patched(&stored.parts)
 }
 
@@ -81,7 +81,7 @@ fn patched(parts: &[Delta]) -> Vec<u8> {
 
 /// Lets a test wait for durability.
 #[derive(Default)]
-pub(in crate::storage) struct Waiter {
+pub(crate) struct Waiter {
     upto: Mutex<Lsn>,
     changed: Condvar,
 }
@@ -96,7 +96,7 @@ impl DurableSink for Waiter {
 }
 
 impl Waiter {
-    pub(in crate::storage) fn wait(&self, lsn: Lsn) {
+    pub(crate) fn wait(&self, lsn: Lsn) {
         let guard = self.upto.lock().unwrap();
         let (_guard, timeout) = self
             .changed
@@ -107,7 +107,7 @@ impl Waiter {
 }
 
 /// A storage under test. `reopen` closes one on disk and opens it again.
-pub(in crate::storage) trait Bench {
+pub(crate) trait Bench {
     fn storage(&self) -> &dyn Storage;
     fn reopen(&mut self);
 }
@@ -158,7 +158,7 @@ impl Bench for OnDisk {
 }
 
 /// Segments and limits so small that a test passes all of them.
-pub(in crate::storage) fn small_config() -> StorageConfig {
+pub(crate) fn small_config() -> StorageConfig {
     StorageConfig {
         segment_bytes: 1 << 14,
         log_limit_bytes: 1 << 17,
@@ -171,7 +171,7 @@ pub(in crate::storage) fn small_config() -> StorageConfig {
     }
 }
 
-pub(in crate::storage) fn each(test: impl Fn(&mut dyn Bench)) {
+pub(crate) fn each(test: impl Fn(&mut dyn Bench)) {
     test(&mut InMemory(MemoryStorage::new()));
     let roomy = StorageConfig {
         segment_bytes: 1 << 20,
@@ -241,7 +241,7 @@ fn a_grain_is_the_same_after_a_start() {
     });
 }
 
-pub(in crate::storage) fn wait_durable(storage: &dyn Storage, lsn: Lsn) {
+pub(crate) fn wait_durable(storage: &dyn Storage, lsn: Lsn) {
     let start = std::time::Instant::now();
     while storage.durable() < lsn {
         assert!(start.elapsed() < PATIENCE, "{lsn:?} never became durable");

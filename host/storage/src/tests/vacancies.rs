@@ -7,7 +7,7 @@ use granary_core::id::CallId;
 use granary_core::reply_table::{StoredReply, TableTime};
 
 use super::suite::{append, commit, each, grain, memory, wait_durable, write};
-use crate::storage::*;
+use crate::*;
 
 /// `commit` with the reply to this call.
 fn replying(call: u8, commit: Commit) -> Commit {

@@ -9,9 +9,10 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use granary_base::child::{OwnedChild, read};
+
 use super::frame::{Request, answer_limit, read_answer};
-use crate::child::{OwnedChild, read};
-use crate::wasm::module::ModuleError;
+use crate::module::ModuleError;
 
 /// How often the wait for a child looks whether the host stops.
 const LOOK: Duration = Duration::from_millis(50);
@@ -103,9 +104,9 @@ fn end(child: &mut OwnedChild) -> io::Result<ExitStatus> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wasm::compiler::Task;
-    use crate::wasm::config::CompilerConfig;
-    use crate::wasm::config::WasmConfig;
+    use crate::compiler::Task;
+    use crate::config::CompilerConfig;
+    use crate::config::WasmConfig;
 
     /// Runs a child with this script in place of the compiler, and returns its outcome.
     fn outcome(script: &str, deadline: Duration, stopping: bool) -> Result<Vec<u8>, ModuleError> {

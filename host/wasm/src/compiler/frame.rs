@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 use serde::Deserialize;
 
 use super::Task;
-use crate::wasm::config::WasmConfig;
-use crate::wasm::module::ModuleError;
+use crate::config::WasmConfig;
+use crate::module::ModuleError;
 
 /// The largest configuration in bytes that a child reads.
 const CONFIG_LIMIT: usize = 64 << 10;

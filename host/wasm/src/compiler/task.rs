@@ -9,11 +9,11 @@ use rustix::process::{Resource, Rlimit, Signal, getrlimit, nice, set_parent_proc
 
 use super::Task;
 use super::frame::{self, Received};
-use crate::wasm::config::WasmConfig;
-use crate::wasm::config::{CompilerConfig, CompilerPlace};
-use crate::wasm::describe::describe;
-use crate::wasm::engine::Engine;
-use crate::wasm::module::{CheckedModule, ModuleError, machine_code};
+use crate::config::WasmConfig;
+use crate::config::{CompilerConfig, CompilerPlace};
+use crate::describe::describe;
+use crate::engine::Engine;
+use crate::module::{CheckedModule, ModuleError, machine_code};
 
 /// How much later than others a child gets a processor: calls go first.
 const NICENESS: i32 = 10;

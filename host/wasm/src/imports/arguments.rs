@@ -5,7 +5,7 @@ const MOST: usize = 4;
 
 /// Buffers that the guest has to allocate before its function begins: a stack with the first one on top.
 #[derive(Debug, Default)]
-pub(in crate::wasm) struct Arguments {
+pub(crate) struct Arguments {
     bytes: Vec<u8>,
     starts: [usize; MOST],
     count: usize,
@@ -13,12 +13,12 @@ pub(in crate::wasm) struct Arguments {
 
 impl Arguments {
     /// Copies buffers, given in the order of the function's parameters.
-    pub(in crate::wasm) fn new(buffers: &[&[u8]]) -> Arguments {
+    pub(crate) fn new(buffers: &[&[u8]]) -> Arguments {
         Arguments::default().behind(buffers)
     }
 
     /// Like [`Arguments::new`] with one more buffer, which may be long and so isn't copied.
-    pub(in crate::wasm) fn ending_with(buffers: &[&[u8]], last: Vec<u8>) -> Arguments {
+    pub(crate) fn ending_with(buffers: &[&[u8]], last: Vec<u8>) -> Arguments {
         let last = Arguments {
             bytes: last,
             starts: [0; MOST],

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use wasmtime::{Caller, Linker};
 
 use super::{GuestState, TurnKind, memory_and_state};
-use crate::wasm::abi::{CALL_RESULT, GuestMemory, Shape, call_result, place, reply_buffers};
-use crate::wasm::abi::{GuestCall, GuestCallError};
-use crate::wasm::failure::{TurnFailure, raise};
+use crate::abi::{CALL_RESULT, GuestMemory, Shape, call_result, place, reply_buffers};
+use crate::abi::{GuestCall, GuestCallError};
+use crate::failure::{TurnFailure, raise};
 
 const MODULE: &str = "granary:grain/calls@0.1.0";
 

@@ -5,7 +5,7 @@
 //! where.
 
 use super::{LogLevel, LogSource};
-use crate::wasm::trace::escaped;
+use crate::trace::escaped;
 
 /// The longest message that goes into an error, in characters. The log record has the whole message.
 const LENGTH: usize = 1_000;
@@ -21,7 +21,7 @@ const ENDINGS: [&str; 6] = [
 
 /// A panic's message, or what a guest wrote last.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::wasm) enum Words {
+pub(crate) enum Words {
     /// A panic's message, known as one by its own words.
     Panic(String),
     /// A line on standard error; whether it has to do with the trap isn't sure.
@@ -30,7 +30,7 @@ pub(in crate::wasm) enum Words {
 
 impl Words {
     /// The text of the message.
-    pub(in crate::wasm) fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         match self {
             Words::Panic(said) | Words::Line(said) => said,
         }

@@ -9,9 +9,9 @@ use wasmtime::{Caller, Linker};
 use super::last_words::{LastWords, Words};
 use super::log_rate::LogRate;
 use super::{GuestState, LogLevel, LogSource, TurnHost, memory_and_state};
-use crate::wasm::abi::GuestMemory;
-use crate::wasm::config::WasmConfig;
-use crate::wasm::failure::{TurnFailure, raise};
+use crate::abi::GuestMemory;
+use crate::config::WasmConfig;
+use crate::failure::{TurnFailure, raise};
 
 /// Lets a turn's first records through, cut to their limit.
 pub(super) struct LogGate {

@@ -14,7 +14,7 @@ const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The bucket of all guests' log records.
 #[derive(Debug)]
-pub(in crate::wasm) struct LogRate {
+pub(crate) struct LogRate {
     per_second: f64,
     bucket: Mutex<Bucket>,
     dropped: AtomicU64,
@@ -30,7 +30,7 @@ struct Bucket {
 }
 
 impl LogRate {
-    pub(in crate::wasm) fn new(per_second: u32, now: Instant) -> LogRate {
+    pub(crate) fn new(per_second: u32, now: Instant) -> LogRate {
         let per_second = f64::from(per_second);
         LogRate {
             per_second,
@@ -71,7 +71,7 @@ impl LogRate {
     }
 
     /// Records dropped since the start.
-    pub(in crate::wasm) fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }

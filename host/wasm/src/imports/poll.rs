@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
+use granary_base::clock::since_1970;
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::HostMonotonicClock;
 
 use super::wasi::{BADF, FAULT, INVAL, MODULE, SUCCESS, SteadyClock};
 use super::{GuestState, memory_and_state};
-use crate::clock::since_1970;
-use crate::wasm::failure::{TurnFailure, raise};
+use crate::failure::{TurnFailure, raise};
 
 /// Bytes of a subscription: userdata @0, tag @8, then clock @16, timeout @24, flags @40 or the descriptor @16.
 const SUBSCRIPTION: usize = 48;

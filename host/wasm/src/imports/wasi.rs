@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use granary_base::clock::since_1970;
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p1::WasiP1Ctx;
@@ -15,7 +16,6 @@ use wasmtime_wasi::{HostMonotonicClock, HostWallClock, WasiCtxBuilder};
 
 use super::log::LogGate;
 use super::{GuestState, LogLevel, LogSource};
-use crate::clock::since_1970;
 
 pub(super) const MODULE: &str = "wasi_snapshot_preview1";
 

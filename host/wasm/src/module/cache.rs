@@ -17,10 +17,10 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use granary_base::clock::wall;
 use granary_core::id::ModuleHash;
 
 use super::ModuleError;
-use crate::clock::wall;
 
 /// The first bytes of a file, before the keyed hash.
 const MAGIC: &[u8; 8] = b"granary\x03";

@@ -11,8 +11,8 @@ use wasmparser::{DataKind, ElementItems, ElementKind, FuncType, Operator, TypeRe
 use super::census::{Census, const_i32};
 use super::stack::{self, ShadowStack, StackPointer};
 use super::{HANDLER, ModuleError, command};
+use crate::config::{ModuleLimits, WasmConfig};
 use crate::snapshot::BaseImage;
-use crate::wasm::config::{ModuleLimits, WasmConfig};
 /// The optional export of a state that loses nothing.
 const EXACT: &str = "granary:grain/exact@0.1.0#save";
 /// Prefix of names that are the host's own.

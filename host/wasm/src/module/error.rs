@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::wasm::failure::after;
+use crate::failure::after;
 
 /// Advice for a module that was linked as a command.
 const REACTOR: &str =

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use granary_core::id::ModuleHash;
 
 use super::guest::*;
-use crate::wasm::{Engine, WasmConfig};
+use crate::{Engine, WasmConfig};
 
 fn engine_with(folder: &Path) -> Arc<Engine> {
     Engine::new(&WasmConfig {

@@ -1,7 +1,7 @@
 //! Calls from guests to other grains, logs, WASI.
 
 use super::guest::*;
-use crate::wasm::{Engine, GuestCallError, Instance, LogLevel, LogSource, TurnFailure, WasmConfig, describe};
+use crate::{Engine, GuestCallError, Instance, LogLevel, LogSource, TurnFailure, WasmConfig, describe};
 
 const INVOKE: &str = r#"
     (import "granary:grain/calls@0.1.0" "invoke" (func $invoke (param i32 i32 i32 i32 i32 i32 i32 i32 i32)))

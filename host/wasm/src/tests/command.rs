@@ -2,7 +2,7 @@
 //! aren't.
 
 use super::guest::*;
-use crate::wasm::ModuleError;
+use crate::ModuleError;
 
 /// The world's exports, their parameters, and whether they have a result.
 const EXPORTS: [(&str, usize, bool); 7] = [

@@ -8,7 +8,7 @@ use granary_core::id::ModuleHash;
 use granary_core::page::Patches;
 
 use crate::snapshot::{Choice, SnapshotConfig, Tracker, Tracking};
-use crate::wasm::{
+use crate::{
     Engine, GuestCall, GuestCallError, Instance, LogLevel, LogSource, Module, Replies, TurnFailure, TurnHost,
     WasmConfig,
 };

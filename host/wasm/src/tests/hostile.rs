@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::guest::*;
-use crate::wasm::{Engine, Instance, StartError, TurnFailure, WasmConfig};
+use crate::{Engine, Instance, StartError, TurnFailure, WasmConfig};
 
 /// Runs one turn of a hostile guest next to a counter that must not notice.
 fn failure(guest: Guest) -> TurnFailure {

@@ -1,7 +1,7 @@
 //! Modules that may not be deployed, each with the error that says why.
 
 use super::guest::*;
-use crate::wasm::{Engine, ModuleError, WasmConfig};
+use crate::{Engine, ModuleError, WasmConfig};
 
 fn refusal(wasm: &[u8]) -> ModuleError {
     Engine::new(&config()).unwrap().check(wasm).unwrap_err()

@@ -7,7 +7,7 @@ use granary_core::page::{PAGE_SIZE, Patches};
 
 use super::guest::*;
 use crate::snapshot::{Tracker, Tracking};
-use crate::wasm::{Engine, Instance, Module, StartError, WasmConfig};
+use crate::{Engine, Instance, Module, StartError, WasmConfig};
 
 fn start(engine: &Arc<Engine>, module: &Arc<Module>, tracking: &Arc<Tracking>, parts: &[Delta]) -> (Instance, Tracker) {
     let mut instance = Instance::start(engine, module, parts).unwrap();
@@ -316,7 +316,7 @@ fn describe_has_its_own_limits() {
             ..Guest::default()
         }
         .compile(&engine);
-        run(crate::wasm::describe(&engine, &module)).map_err(|error| error.to_string())
+        run(crate::describe(&engine, &module)).map_err(|error| error.to_string())
     };
     assert_eq!(
         describe("(call $list (i32.const 0) (i32.const 1000))"),

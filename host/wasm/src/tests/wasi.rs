@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::guest::*;
-use crate::wasm::{LogSource, TurnFailure};
+use crate::{LogSource, TurnFailure};
 
 /// A guest with these imports; `$errno` returns a number as four bytes.
 fn guest(imports: &'static str, call: &'static str) -> Guest {

@@ -1,4 +1,4 @@
-//! The wall clock is read in one place. Code that waits by it waits for hours when the clock is set, so docs/time.md
+//! The wall clock is read in one place. Code that waits by it waits for hours when the clock is set, so docs/reference/time.md
 //! lists each use.
 
 use super::code::{strip, words};
@@ -27,7 +27,7 @@ pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
             if READS.contains(&(of, reads)) {
                 findings.push(Finding::new(
                     format!("{}:{line}", source.path),
-                    "the wall clock is read in host/src/clock.rs only, and docs/time.md says what for",
+                    "the wall clock is read in host/src/clock.rs only, and docs/reference/time.md says what for",
                 ));
             }
         }

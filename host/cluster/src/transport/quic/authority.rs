@@ -5,7 +5,7 @@
 //! else (`identity`). So only hosts that join need the authority.
 //!
 //! **Not here:** joining (`token`), checking certificates (`tls`), passing the authority's key on
-//! (`crate::cluster::keys`).
+//! (`crate::keys`).
 
 use std::fmt;
 use std::fs::{File, OpenOptions};
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use time::Duration;
 
 use super::names::host_name;
-use crate::cluster::wire;
+use crate::wire;
 
 /// A secret file in the cluster's folder: readable by its owner only.
 pub(super) const AUTHORITY_FILE: &str = "authority";
@@ -44,7 +44,7 @@ pub(crate) struct Authority {
 
 /// Why there is no authority or no identity.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AuthorityError {
+pub enum AuthorityError {
     /// A file can't be read or written.
     #[error("{}: {}", .0.display(), .1)]
     File(PathBuf, io::Error),

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
+use granary_base::clock::{wall, wall_millis};
+use granary_base::threads;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::{HostId, Lsn};
 use quinn::{Connecting, Connection, Endpoint, EndpointConfig, TokioRuntime, VarInt};
@@ -33,10 +35,8 @@ use super::token_book::TokenBook;
 use super::traffic;
 use super::traffic::Traffic;
 use super::{HeldBytes, Quic, Shown};
-use crate::clock::{wall, wall_millis};
-use crate::cluster::transport::{CallError, RpcFuture, Transport};
-use crate::cluster::wire::WireVersion;
-use crate::threads;
+use crate::transport::{CallError, RpcFuture, Transport};
+use crate::wire::WireVersion;
 
 /// How often the certificate's age is looked at. The age is by the wall clock, which counts also while the machine
 /// sleeps.
@@ -78,7 +78,7 @@ pub(crate) struct QuicSettings {
 
 /// Why the network doesn't start.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BindError {
+pub enum BindError {
     /// This host's certificate can't be made.
     #[error(transparent)]
     Authority(#[from] AuthorityError),

@@ -10,11 +10,11 @@ use granary_core::membership::Life;
 use super::allowance::Held;
 
 /// An answer on its way.
-pub(crate) type Answering = Pin<Box<dyn Future<Output = Answered> + Send>>;
+pub type Answering = Pin<Box<dyn Future<Output = Answered> + Send>>;
 
 /// Outcome of a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answered {
+pub enum Answered {
     /// The question is answered.
     With(Bytes),
     /// The question wasn't taken on: it can't be read here, or this host isn't ready for it.
@@ -48,7 +48,7 @@ impl Answered {
 }
 
 /// Ends when this host is ready for others, or says why it isn't.
-pub(crate) type Joining = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub type Joining = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 /// Ends when the other hosts were told.
 pub(crate) type Telling = Pin<Box<dyn Future<Output = ()> + Send>>;

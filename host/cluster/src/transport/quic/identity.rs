@@ -12,6 +12,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use granary_base::clock::wall;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::{HostId, Lsn};
 use granary_core::membership::Life;
@@ -25,7 +26,6 @@ use super::authority::{Authority, AuthorityError, SKEW, host_params};
 use super::names::{host_name, life_name};
 use super::token::JoinToken;
 use super::verifier;
-use crate::clock::wall;
 
 /// A secret file in the cluster's folder: readable by its owner only.
 const FILE: &str = "identity";

@@ -14,7 +14,7 @@ use super::message::{FRAME_MOST, HEAD_BYTES, read_head};
 use super::strangers::{Admission, Stranger};
 use super::tls::{Protocol, host_of, protocol, welcome_peer, wire_version};
 use super::{Quic, join, message};
-use crate::cluster::wire::from_peer;
+use crate::wire::from_peer;
 
 /// How many connections of peers there may be; more are refused.
 const PEERS_MOST: usize = 4096;

@@ -16,7 +16,7 @@ use super::identity::{Applicant, Identity, Origin};
 use super::names::cluster_name;
 use super::tls::first_contact;
 use super::token::JoinToken;
-use crate::cluster::wire;
+use crate::wire;
 
 /// How long a request to join, or its answer, may be.
 const MOST: usize = 64 << 10;
@@ -50,7 +50,7 @@ struct Welcome {
 
 /// Why a host can't join a cluster.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum JoinError {
+pub enum JoinError {
     /// The host that made the token doesn't answer, or isn't the one that the token names.
     #[error(
         "the host at {0} that made the join token can't be joined: {1}; make a token on a host that runs, with `granary token`"

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::threads;
 use granary_core::id::HostId;
 use quinn::{Connection, ConnectionError, SendStream, VarInt};
 use tokio::sync::{mpsc, watch};
@@ -21,9 +22,8 @@ use super::known::Met;
 use super::message::{self, ANSWERED, FRAME_MOST, head_of};
 use super::redial::Redial;
 use super::tls::wire_version;
-use crate::cluster::transport::CallError;
-use crate::cluster::wire::to_peer;
-use crate::threads;
+use crate::transport::CallError;
+use crate::wire::to_peer;
 
 /// How many frames may wait for a peer.
 const FRAMES_MOST: usize = 4096;

@@ -26,7 +26,7 @@ use super::authority::AuthorityError;
 use super::identity::{Identity, Leaf};
 use super::names::{cluster_name, host_name};
 use super::verifier::{Believed, HostVerifier, OwnTime, store};
-use crate::cluster::wire::WireVersion;
+use crate::wire::WireVersion;
 
 /// Protocol that a host speaks when it wants to join.
 pub(super) const JOIN: &[u8] = b"granary-join/3";

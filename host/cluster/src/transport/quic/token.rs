@@ -7,7 +7,7 @@ use std::str::FromStr;
 use granary_core::configuration::config::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::wire;
+use crate::wire;
 
 /// Beginning of each token, so that people know one when they see it.
 const PREFIX: &str = "granary-join-";

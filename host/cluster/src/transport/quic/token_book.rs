@@ -10,10 +10,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
 
 use super::authority::keep_bytes;
-use crate::clock::wall_millis;
 
 /// Name of the file in the cluster's folder.
 const FILE: &str = "tokens";

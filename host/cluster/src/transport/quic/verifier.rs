@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use granary_base::clock::since_1970;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -16,7 +17,6 @@ use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureSc
 
 use super::authority::AuthorityError;
 use super::names::{cluster_name, host_name};
-use crate::clock::since_1970;
 
 /// Makes a store of believed authorities.
 pub(super) fn store(roots: impl Iterator<Item = CertificateDer<'static>>) -> Result<RootCertStore, AuthorityError> {

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::replication::messages::{Payload, Proposal};
+use granary_storage::{Appended, Stored};
 use tokio::sync::watch;
 
 use super::{LastCommit, Recovered};
 use crate::activation::Parts;
 use crate::activation::parts::unreadable;
-use crate::cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
-use crate::storage::{Appended, Stored};
 
 /// How long replicas have to promise. Waiting longer than the lease of a holder that has just died is of no use:
 /// callers wait.

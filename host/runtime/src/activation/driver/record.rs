@@ -12,13 +12,13 @@ use crate::activation::handed_over::Left;
 
 impl Driver {
     /// Whether the grain has changes that no commit holds: those of a `volatile` one.
-    pub(crate) fn has_unsaved_changes(&self) -> bool {
+    pub fn has_unsaved_changes(&self) -> bool {
         self.lock().unsaved_changes.is_some()
     }
 
     /// The grain's record, unless the grain is at work, or has nothing in memory that is worth one. It holds until the
     /// grain's next turn: [`Driver::hand_over`] tells.
-    pub(crate) fn record(&self) -> Option<Recorded> {
+    pub fn record(&self) -> Option<Recorded> {
         let mut state = self.lock();
         let grain = self.record_of(&mut state)?.encode();
         Some(Recorded {
@@ -58,7 +58,7 @@ impl Driver {
 
     /// Drops the page-table entries of a grain that is at rest. The end of this program has less to do then, while nobody
     /// is served: 0.5 instead of 0.7 s with 100,000 grains.
-    pub(crate) fn unmap(&self) {
+    pub fn unmap(&self) {
         let state = self.lock();
         if let Some(resident) = state.resident.as_ref().filter(|_| state.is_at_rest()) {
             resident.instance.unmap();
@@ -67,7 +67,7 @@ impl Driver {
 
     /// Ends the activation if the grain is idle, and leaves its memory to the next one on this host, which may be the next
     /// program's. A `volatile` grain's unsaved changes are written instead.
-    pub(crate) fn leave_memory(self: &Arc<Self>) {
+    pub fn leave_memory(self: &Arc<Self>) {
         let mut state = self.lock();
         if let Some(record) = self.record_of(&mut state)
             && let Some(resident) = state.resident.take()
@@ -85,7 +85,7 @@ impl Driver {
 
     /// Ends this program's part in the grain, if the grain is at rest: nothing changes it any more. Returns whether
     /// `recorded` still holds.
-    pub(crate) fn hand_over(&self, recorded: Option<&Recorded>) -> bool {
+    pub fn hand_over(&self, recorded: Option<&Recorded>) -> bool {
         let mut state = self.lock();
         state.is_handed_over = state.is_at_rest();
         let is_known =
@@ -96,8 +96,8 @@ impl Driver {
 
 /// A grain's record, with the grain's last commit and last use before it was made.
 #[derive(Debug)]
-pub(crate) struct Recorded {
-    pub(crate) grain: EncodedGrain,
+pub struct Recorded {
+    pub grain: EncodedGrain,
     seq: Seq,
     used: Time,
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Request;
+use granary_storage::StorageError;
 
 use crate::activation::grain::Grain;
-use crate::storage::StorageError;
 
 /// Whether the grain's next commit will be accepted, as far as anybody can say now.
 pub(super) fn admit(grain: &Grain, may_commit: bool) -> Result<(), CallFailure> {

@@ -8,13 +8,11 @@
 
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
-
 use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::reply_table::Outcome;
-
-use crate::wasm::{Answer, Fault, FaultKind, TurnFailure};
+use granary_wasm::{Answer, Fault, FaultKind, TurnFailure};
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 /// The end of a turn that its guest has answered, or the failure of that turn.
 pub(super) fn turn_end(answer: Result<Answer, TurnFailure>) -> Result<TurnEnd, TurnFailure> {

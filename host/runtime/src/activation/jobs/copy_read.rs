@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
+use granary_storage::Stored;
+use granary_wasm::Instance;
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
@@ -20,8 +22,6 @@ use crate::activation::memory::budget::Charge;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;
 use crate::modules::{Deployment, Target, TypeRevisions};
-use crate::storage::Stored;
-use crate::wasm::Instance;
 
 /// A read as its caller meant it.
 pub(crate) struct CopyRead<'a> {

@@ -12,11 +12,13 @@
 
 use std::sync::Arc;
 
+use granary_cluster::ActivationListener;
 use granary_core::activation::Loaded;
 use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
 use granary_core::id::Ballot;
 use granary_core::reply_table::TableTime;
+use granary_storage::Stored;
 use tokio::time::Instant;
 
 use crate::activation::commit_path::{LastCommit, Recovered};
@@ -25,9 +27,7 @@ use crate::activation::handed_over::Left;
 use crate::activation::memory::budget::Charge;
 use crate::activation::memory::reservation::{INSTANCE_BYTES, charge};
 use crate::activation::resident_instance::ResidentInstance;
-use crate::cluster::ActivationListener;
 use crate::modules::Deployment;
-use crate::storage::Stored;
 
 /// Values that every commit of an activation carries.
 pub(in crate::activation) struct CommitContext {

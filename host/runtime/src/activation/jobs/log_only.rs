@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId};
+use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 use crate::activation::Records;
-use crate::wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 pub(super) struct LogOnly {
     pub(super) grain: GrainName,

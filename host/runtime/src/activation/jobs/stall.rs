@@ -10,9 +10,8 @@
 
 use std::time::Duration;
 
+use granary_storage::StorageError;
 use tokio::sync::Mutex;
-
-use crate::storage::StorageError;
 
 /// The longest that a turn waits for room, whatever its deadline. A disk that frees nothing for so long is in trouble,
 /// and callers have to learn it.
@@ -22,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// The line of turns that wait for room in the log.
 #[derive(Debug, Default)]
-pub(crate) struct Stall {
+pub struct Stall {
     first: Mutex<()>,
 }
 

@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
+use granary_base::spans::{OpenSpan, SpanKind};
 use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Request, Work};
+use granary_wasm::{Instance, LogLevel};
 
 use super::admission::admit_soon;
 use super::answer::{turn_end, turn_failure};
@@ -17,8 +19,6 @@ use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
-use crate::spans::{OpenSpan, SpanKind};
-use crate::wasm::{Instance, LogLevel};
 
 /// A turn that is over.
 pub(in crate::activation) struct Turn {

@@ -11,9 +11,9 @@ use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Request};
 use granary_core::time::Time;
+use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 use crate::activation::grain::Grain;
-use crate::wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
 const RESERVE: Duration = Duration::from_millis(100);

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::RequestId;
+use granary_wasm::{Fault, TurnFailure};
 
 use super::admission::admit;
 use super::answer::turn_failure;
@@ -21,7 +22,6 @@ use super::log_only::LogOnly;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
-use crate::wasm::{Fault, TurnFailure};
 
 /// How long `save` and `load` may sleep: the grain's callers wait for it.
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(1);

@@ -27,12 +27,12 @@ use granary_core::api::{CallFailure, Code};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(crate) use self::available::default_budget;
+pub use self::available::default_budget;
 pub use self::available::machine_memory;
 pub(crate) use self::charge::Charge;
 pub(crate) use self::heap::Heap;
-pub(crate) use self::meter::{Meter, Taken};
-use crate::telemetry::Metrics;
+pub use self::meter::{Meter, Taken};
+use granary_base::telemetry::Metrics;
 
 /// Percent of the limit at which grains begin to leave. The rest is room for memory that is handed out meanwhile.
 const HIGH_PERCENT: u64 = 85;
@@ -49,20 +49,20 @@ const RELIEF_LOOK: Duration = Duration::from_millis(10);
 
 /// The limits of the budget.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BudgetLimits {
+pub struct BudgetLimits {
     /// Bytes that the host may take.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// How long a restore waits for room.
-    pub(crate) wait: Duration,
+    pub wait: Duration,
     /// The most restores that wait.
-    pub(crate) waiters: usize,
+    pub waiters: usize,
     /// Guests with a memory of at least so many bytes are stopped when nothing else helps.
-    pub(crate) large: u64,
+    pub large: u64,
 }
 
 /// The host's account of memory: taken, handed out and waited for.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     limits: BudgetLimits,
     meter: Meter,
     /// Bytes taken, by the last measurement.
@@ -86,15 +86,15 @@ pub(crate) struct Budget {
 
 /// The budget's figures at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BudgetView {
-    pub(crate) limit: u64,
-    pub(crate) taken: Taken,
+pub struct BudgetView {
+    pub limit: u64,
+    pub taken: Taken,
     pub(crate) charged: u64,
     pub(crate) waiting: usize,
 }
 
 impl Budget {
-    pub(crate) fn new(limits: BudgetLimits, meter: Meter, metrics: Arc<Metrics>) -> Arc<Budget> {
+    pub fn new(limits: BudgetLimits, meter: Meter, metrics: Arc<Metrics>) -> Arc<Budget> {
         let budget = Budget {
             limits,
             meter,
@@ -125,7 +125,7 @@ impl Budget {
     }
 
     /// Bytes that count as taken: measured last, and handed out since.
-    pub(crate) fn used(&self) -> u64 {
+    pub fn used(&self) -> u64 {
         self.measured.load(Ordering::SeqCst) + self.charged()
     }
 
@@ -233,7 +233,7 @@ impl Budget {
         self.is_exhausted.load(Ordering::Relaxed) && len >= self.limits.large
     }
 
-    pub(crate) fn view(&self) -> BudgetView {
+    pub fn view(&self) -> BudgetView {
         BudgetView {
             limit: self.limits.bytes,
             taken: self.meter.taken(),

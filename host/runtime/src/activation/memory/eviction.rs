@@ -38,7 +38,7 @@ const OLDEST_LEAST: usize = 8;
 
 impl Catalog {
     /// Evicts grains that have been idle for `idle`, until the task is dropped.
-    pub(crate) async fn evict_idle(self: Arc<Self>, idle: Duration) {
+    pub async fn evict_idle(self: Arc<Self>, idle: Duration) {
         let pause = (idle / ROUNDS / self.steps() as u32).max(Duration::from_millis(1));
         let mut pause = tokio::time::interval(pause);
         pause.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -60,7 +60,7 @@ impl Catalog {
     }
 
     /// Evicts every grain that can leave, for a stop. Returns how many could not.
-    pub(crate) fn evict_all(&self) -> usize {
+    pub fn evict_all(&self) -> usize {
         for shard in 0..self.steps() {
             for driver in self.some(shard) {
                 if driver.idle_ms().is_some() {

@@ -3,17 +3,17 @@
 
 use std::sync::{Arc, Weak};
 
+use granary_wasm::{Growth, MemoryGate};
 use tokio::time::Instant;
 
 use crate::activation::Catalog;
-use crate::wasm::{Growth, MemoryGate};
 
 /// Asks the budget before guests grow.
 #[derive(Debug)]
-pub(crate) struct Growing(Weak<Catalog>);
+pub struct Growing(Weak<Catalog>);
 
 impl Growing {
-    pub(crate) fn new(catalog: &Arc<Catalog>) -> Growing {
+    pub fn new(catalog: &Arc<Catalog>) -> Growing {
         Growing(Arc::downgrade(catalog))
     }
 }

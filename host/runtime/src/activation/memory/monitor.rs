@@ -12,8 +12,9 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use granary_base::threads;
+
 use crate::activation::Catalog;
-use crate::threads;
 
 /// Between two looks while less than half of the high-water mark is taken.
 const CALM: Duration = Duration::from_millis(100);
@@ -31,14 +32,14 @@ const EBB: u64 = 4 << 20;
 
 /// The running thread; dropping this ends it.
 #[derive(Debug)]
-pub(crate) struct MemoryMonitor {
+pub struct MemoryMonitor {
     stop: Arc<AtomicBool>,
     join: Option<JoinHandle<()>>,
 }
 
 impl MemoryMonitor {
     /// Starts watching. Inside of a runtime: evictions may start tasks.
-    pub(crate) fn start(catalog: &Arc<Catalog>) -> io::Result<MemoryMonitor> {
+    pub fn start(catalog: &Arc<Catalog>) -> io::Result<MemoryMonitor> {
         let stop = Arc::new(AtomicBool::new(false));
         let (theirs, runtime) = (stop.clone(), tokio::runtime::Handle::current());
         let watched = Arc::downgrade(catalog);

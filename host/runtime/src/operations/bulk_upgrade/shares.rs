@@ -3,12 +3,11 @@
 
 use std::sync::Arc;
 
+use granary_cluster::Handle;
 use granary_core::configuration::config::{Config, ConfigNumber};
 use granary_core::id::{GrainName, HostId};
 use granary_core::slot::Slot;
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::Handle;
 
 /// The view in which hosts have to agree to divide grains alike.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -105,7 +105,7 @@ impl Condition {
 
 /// Adds the form between hosts of what a [`Condition`] contains.
 #[cfg(test)]
-pub(super) fn with_form(form: crate::cluster::Form) -> crate::cluster::Form {
+pub(super) fn with_form(form: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
     form.with::<Relation>().with::<Operand>()
 }
 

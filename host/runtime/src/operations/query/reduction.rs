@@ -319,7 +319,7 @@ impl Summary {
 
 /// Adds the forms between hosts of a [`Reduction`] and its [`Partial`] results.
 #[cfg(test)]
-pub(in crate::operations) fn with_form(form: crate::cluster::Form) -> crate::cluster::Form {
+pub(in crate::operations) fn with_form(form: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
     super::condition::with_form(form)
         .with::<Fold>()
         .with::<Number>()

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::net::UdpSocket;
 
 use super::*;
-use crate::cluster::transport;
+use crate::transport;
 
 /// Carries packets between one client and `server`. Returns the address for the client.
 async fn relay(server: SocketAddr, is_cut: Arc<AtomicBool>) -> SocketAddr {

@@ -1,7 +1,7 @@
 //! Hosts that come and go, more of them than a host knows at a time.
 
 use super::*;
-use crate::cluster::transport::quic::peers::PEERS_MOST;
+use crate::transport::quic::peers::PEERS_MOST;
 
 /// Makes a host learn of many others, each of which it knew longer ago than the next.
 fn pass(side: &Side) {

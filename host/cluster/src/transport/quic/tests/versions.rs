@@ -5,7 +5,7 @@ use granary_core::placement::LoadReport;
 use granary_core::release::ReleaseNumber;
 
 use super::*;
-use crate::cluster::wire::{frame, unframe};
+use crate::wire::{frame, unframe};
 
 fn speaks(wire: WireVersion, n: u8, authority: &Authority) -> Side {
     let identity = Identity::of(authority, host(n), Origin::Founded).unwrap();

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::cgroup;
+use granary_base::cgroup;
 
 /// Percent of the available memory that a host takes by default. The rest is for the page cache, which the log and the
 /// snapshot store live on, and for others.
@@ -13,7 +13,7 @@ pub(crate) const FLOOR: u64 = 128 << 20;
 const UNKNOWN: u64 = 2 << 30;
 
 /// The budget of a host when nobody names one.
-pub(crate) fn default_budget() -> u64 {
+pub fn default_budget() -> u64 {
     share(available(Path::new("/")).unwrap_or(UNKNOWN))
 }
 

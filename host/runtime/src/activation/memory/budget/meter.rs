@@ -22,7 +22,7 @@ const TABLES_EVERY: u64 = 16;
 
 /// Asks the kernel for the memory that the process takes.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub struct Meter {
     statm: File,
     status: File,
     slab: OwnedFd,
@@ -35,7 +35,7 @@ pub(crate) struct Meter {
 
 /// The memory that the process takes, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub struct Taken {
     /// Heap, stacks, copies.
     pub(crate) private: u64,
     /// Grains' memories.
@@ -45,14 +45,14 @@ pub(crate) struct Taken {
 }
 
 impl Taken {
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.private + self.memories + self.tables
     }
 }
 
 impl Meter {
     /// A meter for this process with its memories in the file `slab`.
-    pub(crate) fn new(slab: BorrowedFd<'_>) -> io::Result<Meter> {
+    pub fn new(slab: BorrowedFd<'_>) -> io::Result<Meter> {
         let meter = Meter {
             statm: File::open("/proc/self/statm")?,
             status: File::open("/proc/self/status")?,

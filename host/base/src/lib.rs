@@ -1,0 +1,13 @@
+//! Process-level utilities shared by the host crates: clocks, threads, metrics, traces, and the log and audit writers.
+//!
+//! Every other host crate is rebuilt when this one changes, so only code that several of them need belongs here.
+
+pub mod audit;
+pub mod cgroup;
+pub mod child;
+pub mod clock;
+pub mod outlet;
+pub mod spans;
+pub mod telemetry;
+pub mod threads;
+pub mod timeout;

@@ -1,0 +1,17 @@
+//! One host under faults: crashes, damaged files, memory pressure, and hostile callers, guests and modules.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "tests fail by panicking and print what they measured"
+)]
+
+mod compiler;
+mod crash;
+mod damage;
+mod fsync;
+mod histories;
+mod hostile_callers;
+mod hostile_guests;
+mod hostile_modules;
+mod memory;
+mod upgrades;
