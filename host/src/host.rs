@@ -46,14 +46,14 @@ use granary_cluster::{ClusterMember, Handle, MemberError, channel_to_task};
 use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, Growing, MemoryMonitor, Meter, Parts, Records, Release,
-    Stall, default_budget,
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
+    Records, WriteStall, default_budget,
 };
 use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
-use granary_runtime::operations::{Operations, Program};
+use granary_runtime::operations::{Executable, Operations};
 use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
-use granary_storage::{GAVE_UP, SledStorage, Storage, StorageError};
+use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
 use granary_wasm::{CheckedModule, Engine};
 
@@ -140,14 +140,14 @@ impl Host {
         let owner = restarting::owner_socket(&config.data, before);
         let owner = owner.map_err(|error| at(OwnerSocket::NAME, error))?;
         let catalog = Catalog::new(parts.clone());
-        catalog.show_figures();
-        parts.engine.set_gate(Arc::new(Growing::new(&catalog)));
+        catalog.register_metrics();
+        parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));
         let monitor = MemoryMonitor::start(&catalog).map_err(StartError::Threads)?;
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         let calls = Calls::new(catalog.clone(), config.http.admission(threads));
         let (member, handle) = open_member(&config, &parts).await?.unzip();
         let (restarter, restarts) = restart::restarter();
-        let program = Program::new(restarter.clone(), before.is_some_and(Handover::is_back));
+        let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let operations = Operations::new(calls.clone(), member.clone(), program, background);
         let tasks = start_tasks(&config, &operations);
@@ -308,7 +308,7 @@ impl Host {
 
 /// Returns whether a data folder is of a host that is in a cluster.
 pub fn is_member(data: &Path) -> bool {
-    granary_cluster::was_in_one(data)
+    granary_cluster::was_cluster_member(data)
 }
 
 /// Refuses settings with which no host may start here. Returns the bytes of the memory budget.
@@ -333,9 +333,9 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
         return Ok(());
     }
     let data = config.data.display();
-    let detail = if config.data.join(GAVE_UP).exists() {
+    let detail = if config.data.join(DATA_LOSS_MARKER).exists() {
         format!(
-            "a repair of {data} has given up a part of what this host had acknowledged in its cluster ({GAVE_UP} says what): its vote would \
+            "a repair of {data} has given up a part of what this host had acknowledged in its cluster ({DATA_LOSS_MARKER} says what): its vote would \
              make others lose it, too. Other hosts have copies: start a new host on an empty folder with a token of one of them \
              (`granary token`, `granary up --data NEW --join TOKEN`). If none has, `granary repair --as-new` makes of this folder a host of \
              its own with what is left"
@@ -403,7 +403,7 @@ async fn open_parts(
     let (storage, checked) = open_storage(config).await?;
     let metrics = Arc::new(Metrics::new());
     let backlog = open_backlog(config, memory_bytes, &metrics);
-    let release = Arc::new(Release::new(storage.durable(), backlog.clone()));
+    let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
     let cluster = Arc::default();
     storage.set_sink(Arc::new(membership::Sinks {
         release: release.clone(),
@@ -435,7 +435,7 @@ async fn open_parts(
         release,
         budget,
         backlog,
-        stall: Stall::default(),
+        stall: WriteStall::default(),
         restores: Semaphore::new(restores),
         query_restores: Semaphore::new(query_restores),
         // An upgrade is work for a processor; more at a time would only use up each other's limit.
@@ -501,14 +501,14 @@ async fn open_storage(
     let (data, storage, guests) = (config.data.clone(), config.storage.clone(), config.guests());
     let open = tokio::task::spawn_blocking(move || {
         let mut checked = HashMap::new();
-        let storage = SledStorage::open_showing_modules(&data, storage, &mut |hash, bytes| {
+        let storage = SledStorage::open_with_module_visitor(&data, storage, &mut |hash, bytes| {
             // A module that fails is checked again when its type is loaded, which says why.
             if let Ok(Ok(module)) = catch_unwind(|| CheckedModule::new(bytes, &guests)) {
                 checked.insert(hash, module);
             }
         })?;
         // In a cluster a deletion is forgotten when all replicas know of it.
-        if !granary_cluster::was_in_one(&data) {
+        if !granary_cluster::was_cluster_member(&data) {
             storage.forget_deleted()?;
         }
         Ok((storage as Arc<dyn Storage>, checked))

@@ -58,13 +58,13 @@ pub fn wall() -> SystemTime {
 }
 
 /// The time since 1970 on the wall clock; zero when that is set to before 1970.
-pub fn since_1970() -> Duration {
+pub fn unix_time() -> Duration {
     wall().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Milliseconds since 1970 on the wall clock.
 pub fn wall_millis() -> u64 {
-    since_1970().as_millis() as u64
+    unix_time().as_millis() as u64
 }
 
 /// The file in which a test says how wrong the wall clock goes.

@@ -278,7 +278,7 @@ impl OpenSpan {
     }
 
     /// Notes a fact.
-    pub fn note(&mut self, name: &'static str, value: impl Into<Attribute>) {
+    pub fn set_attribute(&mut self, name: &'static str, value: impl Into<Attribute>) {
         self.span.attributes.push((name, value.into()));
     }
 

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-pub use self::background::{Background, until_wanted};
+pub use self::background::{Background, run_until_promoted};
 use crate::outlet;
 
 /// The exit code of a host that a fault of its own, or of its disk, ends. In sysexits.h the code is "internal software
@@ -29,13 +29,13 @@ impl Drop for FailStop {
                 name = self.0,
                 "one of the host's own threads has died: the host stops, since nobody knows what it left undone"
             );
-            end_process();
+            exit_on_fault();
         }
     }
 }
 
 /// Ends the process at once because of a fault, once its log has the reason or had a moment to take it.
-pub fn end_process() -> ! {
+pub fn exit_on_fault() -> ! {
     outlet::last_words();
     std::process::exit(EXIT_CODE);
 }

@@ -14,7 +14,7 @@ use super::handle::Handle;
 use super::keys::Keys;
 use super::membership_thread::MembershipHandle;
 use super::transport::RpcHandler;
-use super::transport::quic::{Answered, Answering, Events, Held, Joining, Quic, Telling};
+use super::transport::quic::{Events, HandlerFuture, Held, JoinFuture, Quic, RpcOutcome, Telling};
 use super::wire::{Topic, topic_of};
 
 /// Bytes of a call that the network's thread decodes itself. A longer one would hold up frames and probes.
@@ -49,12 +49,12 @@ impl Events for Dispatch {
         }
     }
 
-    fn joins(&self, host: HostId, from: SocketAddr) -> Joining {
+    fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture {
         let ready = self.runtime.spawn(self.answerer.joins(host, from));
         Box::pin(async move { ready.await.unwrap_or_else(|_| Err("it stops".to_owned())) })
     }
 
-    fn ask(&self, from: HostId, question: Bytes) -> Answering {
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
         let is_call = matches!(topic_of(&question), Some((Topic::Grains, asked)) if asked.len() <= SHORT_CALL);
         let (mut answer, runtime) = (self.answerer.answer(from, question), self.runtime.clone());
         if is_call {
@@ -67,7 +67,7 @@ impl Events for Dispatch {
         }
         let answer = runtime.spawn(answer);
         // An error means a panic, or that the host stops.
-        Box::pin(async move { answer.await.unwrap_or(Answered::Lost) })
+        Box::pin(async move { answer.await.unwrap_or(RpcOutcome::Lost) })
     }
 
     fn disowned(&self, by: HostId, why: &str) {

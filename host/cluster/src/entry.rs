@@ -35,7 +35,7 @@ pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Sto
             join(&token, me).await.map_err(MemberError::Join)?
         }
         // This host was started without a token before, and nobody has joined it.
-        (Some(identity), Some(token)) if identity.origin == Origin::Founded && !was_in_one(data) => {
+        (Some(identity), Some(token)) if identity.origin == Origin::Founded && !was_cluster_member(data) => {
             join_with(&token, storage).await?
         }
         (Some(identity), Some(_)) => {
@@ -89,7 +89,7 @@ fn has_state(storage: &dyn Storage) -> Result<bool, StorageError> {
 }
 
 /// Returns whether a data folder is of a host that has taken part in a cluster.
-pub fn was_in_one(data: &Path) -> bool {
+pub fn was_cluster_member(data: &Path) -> bool {
     let folder = data.join(FOLDER);
     folder.join(journal::NAME).exists() || !read_book(&folder).is_empty()
 }

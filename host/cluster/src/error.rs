@@ -38,5 +38,5 @@ pub enum MemberError {
 /// promise and hand over.
 pub(super) fn disowned(why: &str) {
     tracing::error!(why, "this process isn't taken for its host any more, and stops");
-    threads::end_process();
+    threads::exit_on_fault();
 }

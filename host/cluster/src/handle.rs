@@ -149,7 +149,7 @@ fn open_journal(data: &Path, handle: &Handle, visit: &mut dyn FnMut(ClusterRecor
         },
         |why| {
             tracing::error!(why, "the host stops");
-            threads::end_process();
+            threads::exit_on_fault();
         },
     )
     .map_err(|error| in_journal(data, error))?;
@@ -293,7 +293,7 @@ impl Handle {
 
     /// Tells routing that a grain of this host is now active elsewhere. Requests that still come here go there, and
     /// their senders are told.
-    pub fn handed(&self, grain: GrainId, to: Ballot) {
+    pub fn record_handover(&self, grain: GrainId, to: Ballot) {
         self.tell(Input::Route(routing::Input::Handed { grain, to }));
     }
 
@@ -305,13 +305,13 @@ impl Handle {
     }
 
     /// Sends a request that must not run twice to another host, once.
-    pub async fn call(&self, to: HostId, request: Bytes, patience: Duration) -> Result<Bytes, CallError> {
-        self.transport()?.call(to, request, patience).await
+    pub async fn call(&self, to: HostId, request: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        self.transport()?.call(to, request, timeout).await
     }
 
     /// Asks another host a question that may be answered twice.
-    pub async fn ask(&self, to: HostId, question: Bytes, patience: Duration) -> Result<Bytes, CallError> {
-        transport::ask(self.transport()?, to, question, patience).await
+    pub async fn request(&self, to: HostId, question: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+        transport::ask(self.transport()?, to, question, timeout).await
     }
 
     fn transport(&self) -> Result<&dyn Transport, CallError> {
@@ -324,27 +324,27 @@ impl Handle {
         self.config.lock().expect("no panic under this lock").clone()
     }
 
-    /// Returns whether the cluster task takes a command within `patience`.
-    pub async fn answers(&self, patience: Duration) -> bool {
+    /// Returns whether the cluster task takes a command within `timeout`.
+    pub async fn is_responsive(&self, timeout: Duration) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Ping(reply));
-        tokio::time::timeout(patience, answer)
+        tokio::time::timeout(timeout, answer)
             .await
             .is_ok_and(|answer| answer.is_ok())
     }
 
     /// Returns the cluster task's status, unless the task doesn't answer in time.
-    pub(crate) async fn view(&self, patience: Duration) -> Option<TaskStatus> {
+    pub(crate) async fn view(&self, timeout: Duration) -> Option<TaskStatus> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Look(reply));
-        tokio::time::timeout(patience, answer).await.ok()?.ok()
+        tokio::time::timeout(timeout, answer).await.ok()?.ok()
     }
 
     /// Returns the members' fresh load reports; none when the cluster task doesn't answer in time.
-    pub async fn load_reports(&self, patience: Duration) -> Vec<(HostId, LoadReport)> {
+    pub async fn load_reports(&self, timeout: Duration) -> Vec<(HostId, LoadReport)> {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Loads(reply));
-        let answer = tokio::time::timeout(patience, answer).await;
+        let answer = tokio::time::timeout(timeout, answer).await;
         answer.ok().and_then(Result::ok).unwrap_or_default()
     }
 

@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use super::handle::Handle;
 use super::transport::quic::{Authority, Quic};
 use super::transport::{self, CallError};
-use super::wire::{Topic, decode, encode, question};
+use super::wire::{Topic, decode, encode, encode_request};
 
 /// How long a host may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -264,7 +264,7 @@ impl Keys {
     }
 
     async fn ask(&self, host: HostId, ask: &KeyRequest) -> Result<KeyResponse, String> {
-        let answer = transport::ask(&*self.quic, host, question(Topic::Keys, ask), PATIENCE).await;
+        let answer = transport::ask(&*self.quic, host, encode_request(Topic::Keys, ask), PATIENCE).await;
         let answer = answer.map_err(|error| match error {
             CallError::NotSent(why) | CallError::Unknown(why) => why,
         })?;

@@ -27,12 +27,12 @@ mod wire;
 
 pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opened, Route};
 pub use config::ClusterConfig;
-pub use entry::was_in_one;
+pub use entry::was_cluster_member;
 pub use error::MemberError;
 pub use handle::{Handle, Inbox, channel_to_task};
 pub use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
-pub use transport::quic::{Answered, Answering, AuthorityError, BindError, JoinError, Joining};
+pub use transport::quic::{AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome};
 pub use transport::{CallError, RpcHandler};
 pub use wire::WireVersion;
-pub use wire::{Topic, decode, encode, question, topic_of};
+pub use wire::{Topic, decode, encode, encode_request, topic_of};

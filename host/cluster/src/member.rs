@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 use super::commands::TaskStatus;
 use super::config::ClusterConfig;
 use super::dispatch::Dispatch;
-use super::entry::{enter, was_in_one};
+use super::entry::{enter, was_cluster_member};
 use super::error::MemberError;
 use super::handle::{self, FOLDER, Handle, Inbox, Start};
 use super::keys::Keys;
@@ -173,7 +173,7 @@ impl ClusterMember {
             weight: config.weight,
             zone: config.zone.clone(),
         });
-        let is_unknown = founds.is_some() && !was_in_one(data);
+        let is_unknown = founds.is_some() && !was_cluster_member(data);
         let cluster = identity.cluster;
         let (draw, log) = (drawn()?, storage.clone());
         let quic = Quic::bind(QuicSettings {
@@ -223,7 +223,7 @@ impl ClusterMember {
     }
 
     /// Takes part in the cluster from now on, with the state in storage; once.
-    pub fn take_part(&self) -> Result<(), MemberError> {
+    pub fn participate(&self) -> Result<(), MemberError> {
         let rest = self.rest.lock().expect("no panic under this lock").take();
         let Some(Rest { settings, inbox }) = rest else {
             return Ok(());
@@ -319,7 +319,7 @@ impl ClusterMember {
     }
 
     /// Answers another host's question about the cluster's authority; `None` when it can't be read.
-    pub fn answer_keys(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
+    pub fn handle_key_request(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
         self.keys().answer(from, asked)
     }
 

@@ -345,7 +345,7 @@ impl ClusterTask {
                 tracing::error!(n = n.0, %host, "two configurations of one number: a copied data folder, or a fault; that host isn't listened to");
                 if is_odd {
                     tracing::error!("most of this host's voters have another configuration: it stops");
-                    threads::end_process();
+                    threads::exit_on_fault();
                 }
             }
         }

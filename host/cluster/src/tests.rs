@@ -282,7 +282,7 @@ async fn a_closed_activation_counts_until_its_last_commit_is_accepted() {
     let handle = &sides[0].handle;
     handle.propose(grain.id(), commit(&grain, opened.ballot, 1, [0; 16]));
     handle.close(grain.id(), None);
-    assert!(handle.answers(PATIENCE).await, "it has taken both");
+    assert!(handle.is_responsive(PATIENCE).await, "it has taken both");
     assert_eq!(handle.activations(), 1, "nobody else has the commit");
     net.dead.write().unwrap().clear();
     ear.wait_for(ActivationEvent::Over).await;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use granary_core::id::HostId;
 
-use self::quic::{Answering, Joining};
+use self::quic::{HandlerFuture, JoinFuture};
 
 /// Carries frames to other hosts. Only [`Transport::call`] waits.
 pub(crate) trait Transport: Send + Sync {
@@ -64,7 +64,7 @@ pub enum CallError {
 /// Answers the questions of peers.
 pub trait RpcHandler: Send + Sync {
     /// Answers a question of another host.
-    fn answer(&self, from: HostId, question: Bytes) -> Answering;
+    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join. Ends when this host takes part in the cluster, or can't.
-    fn joins(&self, host: HostId, from: SocketAddr) -> Joining;
+    fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture;
 }

@@ -45,7 +45,7 @@ pub enum Topic {
 }
 
 /// Encodes a question on a topic.
-pub fn question<T: Serialize>(topic: Topic, value: &T) -> Bytes {
+pub fn encode_request<T: Serialize>(topic: Topic, value: &T) -> Bytes {
     encode(&(topic as u8, value))
 }
 

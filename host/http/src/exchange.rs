@@ -101,7 +101,7 @@ where
         headers.extend(api.owner.clone().map(|path| (headers::OWNER_SOCKET, path)));
     }
     if let Some(span) = &mut span {
-        span.note("http.response.status_code", u64::from(response.status().as_u16()));
+        span.set_attribute("http.response.status_code", u64::from(response.status().as_u16()));
         span.fail_with(code);
     }
     let took = started.elapsed();
@@ -131,8 +131,8 @@ fn begin_span<H>(
     let name = || format!("{verb} {}{{type}}/{{key}}/{{method}}", path::PREFIX);
     let (part_of, mut span) = api.spans.begin_request(id, caller, name);
     if let Some(span) = &mut span {
-        span.note("http.request.method", verb);
-        span.note("url.path", shortened(parts.uri.path()));
+        span.set_attribute("http.request.method", verb);
+        span.set_attribute("url.path", shortened(parts.uri.path()));
     }
     (part_of, span)
 }

@@ -122,7 +122,7 @@ impl Calls {
     }
 
     /// Waits until no request is being handed to a grain as on a host alone, and holds further ones up.
-    pub async fn hold_up(&self) -> RwLockWriteGuard<'_, ()> {
+    pub async fn pause(&self) -> RwLockWriteGuard<'_, ()> {
         self.alone.write().await
     }
 

@@ -29,7 +29,7 @@ pub use self::failed_upgrades::{UpgradeFailure, UpgradeStatus};
 use self::following::Following;
 pub(crate) use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
-pub use self::table::{Agree, Agreed, Agreeing, Table, TableEdit};
+pub use self::table::{Agreed, Consensus, ConsensusFuture, Table, TableEdit};
 
 /// A deployed revision of a type.
 #[derive(Clone)]
@@ -90,7 +90,7 @@ struct Shared {
     /// One deploy or rollback at a time: compiling takes all cores anyway, and revisions are numbered.
     deploying: Mutex<()>,
     /// How revisions are numbered in a cluster; a host alone numbers them itself.
-    agreement: OnceLock<Arc<dyn Agree>>,
+    agreement: OnceLock<Arc<dyn Consensus>>,
     /// How far this host has followed its cluster's agreement.
     following: Following,
 }

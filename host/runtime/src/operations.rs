@@ -40,7 +40,7 @@ use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};
-pub use self::restart::Program;
+pub use self::restart::Executable;
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
@@ -67,14 +67,14 @@ pub struct Operations {
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
     background: Background,
-    program: Program,
+    program: Executable,
 }
 
 impl Operations {
     pub fn new(
         calls: Arc<Calls>,
         member: Option<Arc<ClusterMember>>,
-        program: Program,
+        program: Executable,
         background: Background,
     ) -> Arc<Operations> {
         let me = calls.catalog.parts.storage.host();

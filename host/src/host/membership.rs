@@ -10,11 +10,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use granary_base::audit::{Audit, Entry};
 use granary_cluster::{
-    Answered, Answering, ClusterConfig, ClusterMember, Handle, Inbox, Joining, MemberError, MemberSettings, RpcHandler,
-    Topic, topic_of,
+    ClusterConfig, ClusterMember, Handle, HandlerFuture, Inbox, JoinFuture, MemberError, MemberSettings, RpcHandler,
+    RpcOutcome, Topic, topic_of,
 };
 use granary_core::id::{HostId, Lsn};
-use granary_runtime::activation::{Parts, Release};
+use granary_runtime::activation::{CommitWaiters, Parts};
 use granary_runtime::operations::Operations;
 use granary_storage::DurableSink;
 use serde_json::Value;
@@ -29,7 +29,7 @@ use crate::config::HostConfig;
 /// Passes on up to where the log is durable: to the replies of a host alone, and to the cluster task, once there is
 /// one.
 pub(super) struct Sinks {
-    pub(super) release: Arc<Release>,
+    pub(super) release: Arc<CommitWaiters>,
     pub(super) cluster: Arc<OnceLock<Handle>>,
 }
 
@@ -134,16 +134,16 @@ impl Membership {
 }
 
 impl RpcHandler for Membership {
-    fn answer(&self, from: HostId, question: Bytes) -> Answering {
+    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture {
         let (Some((topic, asked)), Some(follower)) = (topic_of(&question), self.follower.get()) else {
-            return Box::pin(std::future::ready(Answered::NotTaken));
+            return Box::pin(std::future::ready(RpcOutcome::NotTaken));
         };
         // A question that can't be read isn't taken on; any other gets an answer.
-        let answered = |answer: Option<Bytes>| answer.map_or(Answered::NotTaken, Answered::With);
+        let answered = |answer: Option<Bytes>| answer.map_or(RpcOutcome::NotTaken, RpcOutcome::With);
         match topic {
             Topic::Grains => {
                 let (calls, cluster) = (self.operations.calls().clone(), self.handle.clone());
-                Box::pin(async move { answered(calls.answer(&cluster, from, asked).await) })
+                Box::pin(async move { answered(calls.handle_rpc(&cluster, from, asked).await) })
             }
             Topic::Revisions => {
                 let follower = follower.clone();
@@ -152,17 +152,17 @@ impl RpcHandler for Membership {
             Topic::Keys => {
                 let member = self.member.clone();
                 // An answer may write files, and wait for them.
-                let answer = tokio::task::spawn_blocking(move || member.answer_keys(from, &asked));
-                Box::pin(async move { answer.await.map_or(Answered::Lost, answered) })
+                let answer = tokio::task::spawn_blocking(move || member.handle_key_request(from, &asked));
+                Box::pin(async move { answer.await.map_or(RpcOutcome::Lost, answered) })
             }
             Topic::Views => {
                 let operations = self.operations.clone();
-                Box::pin(async move { answered(operations.answer(&asked).await) })
+                Box::pin(async move { answered(operations.handle_rpc(&asked).await) })
             }
         }
     }
 
-    fn joins(&self, host: HostId, from: SocketAddr) -> Joining {
+    fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture {
         let membership = self.this.upgrade();
         Box::pin(async move {
             let membership = membership.ok_or("it stops")?;

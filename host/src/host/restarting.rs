@@ -54,7 +54,7 @@ pub(super) async fn settle(catalog: &Catalog) {
     let limit = Instant::now() + SETTLING;
     loop {
         let mut busy = 0;
-        for driver in (0..catalog.steps()).flat_map(|shard| catalog.some(shard)) {
+        for driver in (0..catalog.shard_count()).flat_map(|shard| catalog.shard_activations(shard)) {
             if driver.has_unsaved_changes() {
                 driver.evict();
             }
@@ -87,7 +87,7 @@ pub(super) async fn record(catalog: &Arc<Catalog>) -> EarlierRecords {
         Some((driver.id(), recorded))
     };
     let made = tokio::task::spawn_blocking(move || {
-        let shards = (0..catalog.steps()).map(|shard| catalog.some(shard));
+        let shards = (0..catalog.shard_count()).map(|shard| catalog.shard_activations(shard));
         shards
             .map(|shard| shard.into_iter().filter_map(record).collect())
             .collect()
@@ -99,7 +99,7 @@ pub(super) async fn record(catalog: &Arc<Catalog>) -> EarlierRecords {
 /// The records of all grains in memory, in the order of their slots. Nothing changes these grains any more. `earlier`
 /// are records that may still hold.
 pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<EncodedGrain> {
-    earlier.resize_with(catalog.steps(), HashMap::new);
+    earlier.resize_with(catalog.shard_count(), HashMap::new);
     let mut shards: Vec<_> = earlier.into_iter().enumerate().collect();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let each = shards.len().div_ceil(threads);
@@ -108,7 +108,7 @@ pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<E
         let mut parts = Vec::new();
         while !shards.is_empty() {
             let part = shards.split_off(shards.len().saturating_sub(each));
-            let hand_over = move |(shard, earlier)| hand_over_shard(catalog.some(shard), earlier);
+            let hand_over = move |(shard, earlier)| hand_over_shard(catalog.shard_activations(shard), earlier);
             parts.push(scope.spawn(move || part.into_iter().flat_map(hand_over).collect::<Vec<_>>()));
         }
         let ended = parts
@@ -117,7 +117,7 @@ pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<E
         ended.flatten().collect()
     });
     // Grains of the program before this one that nobody has called since.
-    grains.extend(catalog.parts.handed_over.hand_on(catalog.parts.clock.time()));
+    grains.extend(catalog.parts.handed_over.remaining_records(catalog.parts.clock.time()));
     grains.sort_unstable_by_key(|grain| grain.slot);
     grains
 }

@@ -12,11 +12,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_cluster::{Edited, Handle, Topic, decode, encode, question};
+use granary_cluster::{Edited, Handle, Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
 use granary_core::rng::Rng;
-use granary_runtime::modules::{Agree, Agreed, Agreeing, Modules, Table, TableEdit};
+use granary_runtime::modules::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
@@ -108,7 +108,10 @@ impl Revisions {
     }
 
     async fn ask(&self, to: HostId, ask: &RevisionRequest, patience: Duration) -> Option<RevisionResponse> {
-        let answer = self.cluster.ask(to, question(Topic::Revisions, ask), patience).await;
+        let answer = self
+            .cluster
+            .request(to, encode_request(Topic::Revisions, ask), patience)
+            .await;
         decode(&answer.ok()?)
     }
 
@@ -139,16 +142,16 @@ impl Revisions {
     async fn tell_all(&self, version: u64, table: &[u8]) {
         let mut telling = tokio::task::JoinSet::new();
         for host in self.others() {
-            let asked = question(Topic::Revisions, &RevisionRequest::Take(version, table.to_vec()));
+            let asked = encode_request(Topic::Revisions, &RevisionRequest::Take(version, table.to_vec()));
             let cluster = self.cluster.clone();
-            telling.spawn(async move { cluster.ask(host, asked, PUSH_PATIENCE).await });
+            telling.spawn(async move { cluster.request(host, asked, PUSH_PATIENCE).await });
         }
         telling.join_all().await;
     }
 }
 
-impl Agree for Revisions {
-    fn edit(&self, change: TableEdit) -> Agreeing<'_, Result<Agreed, CallFailure>> {
+impl Consensus for Revisions {
+    fn edit(&self, change: TableEdit) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         Box::pin(async move {
             let edited = self.edit_within(AGREE_PATIENCE, change).await;
             let (version, bytes) = edited.ok_or_else(|| CallFailure {
@@ -165,7 +168,7 @@ impl Agree for Revisions {
         })
     }
 
-    fn read(&self) -> Agreeing<'_, Result<Agreed, CallFailure>> {
+    fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         Box::pin(async move {
             // The others find out for themselves: one of them may be asking this host at this moment.
             let read = self.edit_within(READ_PATIENCE, Arc::new(|_| None)).await;
@@ -180,7 +183,7 @@ impl Agree for Revisions {
         })
     }
 
-    fn fetch(&self, module: ModuleHash) -> Agreeing<'_, Option<Vec<u8>>> {
+    fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
             for host in self.others() {
                 let told = self.ask(host, &RevisionRequest::Module(module.0), FETCH_PATIENCE).await;
@@ -192,13 +195,13 @@ impl Agree for Revisions {
         })
     }
 
-    fn kept(&self, kind: &GrainType) -> Agreeing<'_, Option<BTreeSet<Revision>>> {
-        let asked = question(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
+    fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
+        let asked = encode_request(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
         Box::pin(async move {
             let mut asking = tokio::task::JoinSet::new();
             for host in self.others() {
                 let (cluster, asked) = (self.cluster.clone(), asked.clone());
-                asking.spawn(async move { cluster.ask(host, asked, READ_PATIENCE).await });
+                asking.spawn(async move { cluster.request(host, asked, READ_PATIENCE).await });
             }
             let mut all = BTreeSet::new();
             for answer in asking.join_all().await {
@@ -229,7 +232,7 @@ impl Follower {
             }
             RevisionRequest::Module(module) => RevisionResponse::Module(self.modules.bytes(&ModuleHash(module)).await),
             RevisionRequest::Kept(kind) => {
-                let kept = self.modules.kept(&GrainType::new(&kind).ok()?).await;
+                let kept = self.modules.stored_revisions(&GrainType::new(&kind).ok()?).await;
                 RevisionResponse::Kept(kept.map(|kept| kept.iter().map(|revision| revision.0).collect()))
             }
         };
@@ -280,7 +283,7 @@ impl Follower {
 
     async fn gather(&self) {
         loop {
-            self.modules.gather().await;
+            self.modules.fetch_missing().await;
             tokio::time::sleep(CATCH_UP).await;
         }
     }

@@ -32,7 +32,7 @@ const DRAINING_HOLDS: Duration = Duration::from_secs(1);
 pub(super) async fn vacate(operations: &Arc<Operations>, member: &Arc<ClusterMember>, keeps_memories: bool) {
     let mut leaver = Leaver::new(operations, Some(member), keeps_memories);
     let all_have_left = async {
-        while leaver.grains() > 0 && member.company() == Company::Others {
+        while leaver.grains() > 0 && member.peer_presence() == Company::Others {
             leaver.hand_over().await;
             tokio::time::sleep(LOOK).await;
         }
@@ -102,8 +102,8 @@ impl Leaver {
                 match output {
                     Output::LetGo => drop(self.catalog.evict_all()),
                     Output::HandOver => self.hand_over().await,
-                    Output::Part => self.member.iter().for_each(|member| member.part()),
-                    Output::Refuse => self.member.iter().for_each(|member| member.refuse()),
+                    Output::Part => self.member.iter().for_each(|member| member.announce_shutdown()),
+                    Output::Refuse => self.member.iter().for_each(|member| member.reject_requests()),
                     Output::End(report) => {
                         self.leaving.shutdown().await;
                         return (report, served);
@@ -118,9 +118,9 @@ impl Leaver {
         ShutdownStatus {
             requests,
             grains: self.grains(),
-            questions: member.map_or(0, |member| member.questions()),
-            company: member.map_or(Company::Alone, |member| member.company()),
-            has_parted: member.is_none_or(|member| member.has_parted()),
+            questions: member.map_or(0, |member| member.requests_in_flight()),
+            company: member.map_or(Company::Alone, |member| member.peer_presence()),
+            has_parted: member.is_none_or(|member| member.is_shutdown_announced()),
         }
     }
 
@@ -145,8 +145,8 @@ impl Leaver {
         if self.draining_at.is_none_or(|at| at.elapsed() > DRAINING_HOLDS) {
             (self.draining, self.draining_at) = (member.draining().await, Some(Instant::now()));
         }
-        for shard in 0..self.catalog.steps() {
-            for driver in self.catalog.some(shard) {
+        for shard in 0..self.catalog.shard_count() {
+            for driver in self.catalog.shard_activations(shard) {
                 if self.leaving.len() >= PARALLEL {
                     return;
                 }

@@ -18,6 +18,6 @@ pub(crate) fn end_process() -> Fatal {
             reason,
             "storage failed: the host stops, since what it wrote last may not be on the disk"
         );
-        threads::end_process();
+        threads::exit_on_fault();
     })
 }

@@ -34,7 +34,7 @@ use granary_core::reply_table::ReplyTable;
 pub use self::config::StorageConfig;
 pub use self::folder::modules::read_module;
 pub use self::memory::MemoryStorage;
-pub use self::repair::GAVE_UP;
+pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::store::SledStorage;
 

@@ -35,7 +35,7 @@ use super::store::SledStorage;
 use super::{Storage, StorageError};
 
 /// A file in a cluster member's folder after a repair has given something up. The host mustn't vote again.
-pub const GAVE_UP: &str = "gave-up";
+pub const DATA_LOSS_MARKER: &str = "gave-up";
 
 /// Whose folder is repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Repair {
             // First of all: a repair that is cut off later may have given things up, too.
             Whose::Members if self.report().loses() => {
                 let report = self.report().to_string();
-                write_atomically(&*self.files, "", GAVE_UP, report.as_bytes())?;
+                write_atomically(&*self.files, "", DATA_LOSS_MARKER, report.as_bytes())?;
             }
             Whose::New => self.found.become_new(&*self.files)?,
             Whose::Alone | Whose::Members => {}

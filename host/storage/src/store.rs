@@ -90,11 +90,11 @@ pub struct SledStorage {
 impl SledStorage {
     /// Opens the data folder, or makes it, and replays the log.
     pub fn open(dir: &Path, config: StorageConfig) -> Result<Arc<SledStorage>, StorageError> {
-        SledStorage::open_showing_modules(dir, config, &mut |_, _| ())
+        SledStorage::open_with_module_visitor(dir, config, &mut |_, _| ())
     }
 
     /// [`SledStorage::open`], which shows `visit` the types' current modules on another thread while the log is read.
-    pub fn open_showing_modules(
+    pub fn open_with_module_visitor(
         dir: &Path,
         config: StorageConfig,
         visit: VisitModule<'_>,

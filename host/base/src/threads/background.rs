@@ -38,7 +38,7 @@ impl Background {
     }
 
     /// Whether this thread is one of these.
-    pub fn is_here() -> bool {
+    pub fn is_current_thread() -> bool {
         IS_BACKGROUND.get()
     }
 
@@ -52,7 +52,7 @@ impl Background {
 
 /// Does some work here until `is_wanted`, and the rest on the threads of `runtime`: nobody may wait for work that gets a
 /// processor last. This is asked whenever the work waits or yields.
-pub async fn until_wanted(
+pub async fn run_until_promoted(
     work: impl Future<Output = ()> + Send + 'static,
     is_wanted: impl Fn() -> bool,
     runtime: Handle,

@@ -13,7 +13,7 @@ use super::{ClusterMember, MembershipHandle, VIEW_PATIENCE};
 
 impl ClusterMember {
     /// Tells a stopping host whether others are there.
-    pub fn company(&self) -> Company {
+    pub fn peer_presence(&self) -> Company {
         if self.members.get().is_none() {
             return Company::Alone;
         }
@@ -36,17 +36,17 @@ impl ClusterMember {
     }
 
     /// Tells the other hosts that this process ends.
-    pub fn part(&self) {
+    pub fn announce_shutdown(&self) {
         self.members.get().inspect(|members| members.part());
     }
 
     /// Returns whether the other hosts know that this process ends.
-    pub fn has_parted(&self) -> bool {
+    pub fn is_shutdown_announced(&self) -> bool {
         self.members.get().is_none_or(MembershipHandle::has_parted)
     }
 
     /// Refuses questions of other hosts from now on: they ask elsewhere.
-    pub fn refuse(&self) {
+    pub fn reject_requests(&self) {
         self.quic.refuse();
     }
 
@@ -56,7 +56,7 @@ impl ClusterMember {
     }
 
     /// Counts the questions of other hosts that this one works on.
-    pub fn questions(&self) -> usize {
+    pub fn requests_in_flight(&self) -> usize {
         self.quic.questions()
     }
 

@@ -75,7 +75,7 @@ impl Catalog {
 
     /// `volatile` grains of a type that are in memory: storage may know none of them.
     pub(crate) fn volatile_keys(&self, kind: &GrainType) -> Vec<GrainKey> {
-        let all = (0..self.steps()).flat_map(|shard| self.some(shard));
+        let all = (0..self.shard_count()).flat_map(|shard| self.shard_activations(shard));
         let of_kind = all.filter(|driver| driver.name().kind == *kind && driver.is_volatile());
         of_kind.map(|driver| driver.name().key.clone()).collect()
     }
@@ -89,7 +89,7 @@ impl Catalog {
     }
 
     /// The activations of one shard, for going through all activations bit by bit.
-    pub fn some(&self, shard: usize) -> Vec<Arc<Driver>> {
+    pub fn shard_activations(&self, shard: usize) -> Vec<Arc<Driver>> {
         self.shards[shard % SHARDS]
             .lock()
             .expect("no panic under this lock")
@@ -98,8 +98,8 @@ impl Catalog {
             .collect()
     }
 
-    /// How many steps [`Catalog::some`] takes to go through all activations.
-    pub fn steps(&self) -> usize {
+    /// How many steps [`Catalog::shard_activations`] takes to go through all activations.
+    pub fn shard_count(&self) -> usize {
         SHARDS
     }
 

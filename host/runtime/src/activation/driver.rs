@@ -21,7 +21,7 @@ use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 pub use self::record::Recorded;
-use granary_base::threads::{Background, until_wanted};
+use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_wasm::LogLevel;
 
@@ -386,10 +386,10 @@ impl Driver {
         }
         if after.spawn {
             let work = self.clone().work();
-            if Background::is_here() {
+            if Background::is_current_thread() {
                 let driver = self.clone();
                 let is_wanted = move || driver.lock().has_calls();
-                tokio::spawn(until_wanted(work, is_wanted, parts.runtime.clone()));
+                tokio::spawn(run_until_promoted(work, is_wanted, parts.runtime.clone()));
             } else {
                 tokio::spawn(work);
             }
@@ -422,7 +422,7 @@ impl Driver {
                 Some(Job::Upgrade) => Box::pin(self.upgrade()).await,
                 Some(Job::Run(request)) => self.turn(request).await,
             }
-            if Background::is_here() {
+            if Background::is_current_thread() {
                 // The next job may be a call's.
                 tokio::task::yield_now().await;
             }

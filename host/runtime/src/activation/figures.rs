@@ -121,7 +121,7 @@ const SHARED: [Figure<Shared>; 9] = [
 
 impl Catalog {
     /// Has the metrics show what grains take.
-    pub fn show_figures(self: &Arc<Self>) {
+    pub fn register_metrics(self: &Arc<Self>) {
         let parts = &self.parts;
         let (budget, backlog) = (parts.budget.clone(), parts.backlog.clone());
         parts.metrics.watch(&MEMORY, move || budget.view());

@@ -81,7 +81,7 @@ impl HandedOver {
     }
 
     /// The records of all that are left, for the next program. Their memories stay where they are.
-    pub fn hand_on(&self, now: Time) -> Vec<EncodedGrain> {
+    pub fn remaining_records(&self, now: Time) -> Vec<EncodedGrain> {
         let mut grains = self.lock();
         grains.are_handed_on = true;
         let left = grains.by_id.values();

@@ -20,4 +20,4 @@ pub(super) mod turn;
 mod turn_calls;
 pub(super) mod upgrade;
 
-pub use self::stall::Stall;
+pub use self::stall::WriteStall;

@@ -20,7 +20,7 @@ use granary_wasm::snapshot::Tracking;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Backlog, Budget, CallRouter, HandedOver, Records, Release, Stall};
+use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, WriteStall};
 use crate::modules::Modules;
 
 /// The parts of a host that activations work with.
@@ -29,13 +29,13 @@ pub struct Parts {
     pub engine: Arc<Engine>,
     pub tracking: Arc<Tracking>,
     pub modules: Modules,
-    pub release: Arc<Release>,
+    pub release: Arc<CommitWaiters>,
     /// How much memory the host may take.
     pub budget: Arc<Budget>,
     /// All requests that wait for replies.
     pub backlog: Arc<Backlog>,
     /// Turns that wait for room in the commit log.
-    pub stall: Stall,
+    pub stall: WriteStall,
     /// How many grains may come into memory at a time.
     pub restores: Semaphore,
     /// The same for queries. Their threads may have to wait for long, and calls mustn't wait for them.

@@ -22,17 +22,17 @@ pub(crate) trait AwaitsDurable: Send + Sync {
 }
 
 /// Activations that wait, each for a place in the log.
-pub struct Release {
+pub struct CommitWaiters {
     durable: AtomicU64,
     waiting: Mutex<Vec<(Lsn, Arc<dyn AwaitsDurable>)>>,
     bell: Notify,
     backlog: Arc<Backlog>,
 }
 
-impl Release {
+impl CommitWaiters {
     /// A release for a log that is on the disk up to `durable` already.
-    pub fn new(durable: Lsn, backlog: Arc<Backlog>) -> Release {
-        Release {
+    pub fn new(durable: Lsn, backlog: Arc<Backlog>) -> CommitWaiters {
+        CommitWaiters {
             durable: AtomicU64::new(durable.0),
             waiting: Mutex::default(),
             bell: Notify::new(),
@@ -83,7 +83,7 @@ impl Release {
     }
 }
 
-impl DurableSink for Release {
+impl DurableSink for CommitWaiters {
     fn durable(&self, upto: Lsn) {
         self.durable.fetch_max(upto.0, Ordering::AcqRel);
         // An activation that registers after this look sees the new place, and rings by itself.
@@ -97,7 +97,7 @@ impl DurableSink for Release {
     }
 }
 
-impl std::fmt::Debug for Release {
+impl std::fmt::Debug for CommitWaiters {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Release").finish_non_exhaustive()
     }

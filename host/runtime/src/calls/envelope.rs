@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_base::spans;
-use granary_cluster::{Topic, question};
+use granary_cluster::{Topic, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::message::{Envelope, Once, Reply, RestsOn, Token, Work};
@@ -26,7 +26,7 @@ pub(super) enum GrainRequest<T> {
 impl GrainRequest<&SentEnvelope> {
     /// Encodes a request that is sent on.
     pub(super) fn invoke(sent: &SentEnvelope) -> Bytes {
-        question(Topic::Grains, &GrainRequest::Invoke(sent))
+        encode_request(Topic::Grains, &GrainRequest::Invoke(sent))
     }
 }
 
@@ -34,13 +34,13 @@ impl GrainRequest<()> {
     /// Encodes a search for a circle of calls.
     pub(super) fn probe_deadlock(origin: GrainId, at: GrainId, hops: u8) -> Bytes {
         let probe_deadlock: GrainRequest<()> = GrainRequest::ProbeDeadlock(origin, at, hops);
-        question(Topic::Grains, &probe_deadlock)
+        encode_request(Topic::Grains, &probe_deadlock)
     }
 
     /// Encodes the cancellation of a call.
     pub(super) fn cancel(number: u64) -> Bytes {
         let cancel: GrainRequest<()> = GrainRequest::Cancel(number);
-        question(Topic::Grains, &cancel)
+        encode_request(Topic::Grains, &cancel)
     }
 }
 

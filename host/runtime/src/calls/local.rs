@@ -67,9 +67,9 @@ impl Calls {
         };
         let name = || format!("{}.{method}", envelope.grain.kind);
         let mut span = self.parts().spans.begin(envelope.id, &mut envelope.span, kind, name)?;
-        span.note("granary.type", envelope.grain.kind.as_str());
-        span.note("granary.key", envelope.grain.key.as_str());
-        span.note("granary.method", &**method);
+        span.set_attribute("granary.type", envelope.grain.kind.as_str());
+        span.set_attribute("granary.key", envelope.grain.key.as_str());
+        span.set_attribute("granary.method", &**method);
         Some(span)
     }
 
@@ -143,7 +143,7 @@ impl Pending {
         };
         let answer = answer.unwrap_or_else(|_| (Reply::refused(CallFailure::stopped()), Lsn(0)));
         if let Some(span) = &mut self.span {
-            span.note("granary.seq", answer.0.seq.0);
+            span.set_attribute("granary.seq", answer.0.seq.0);
             span.fail_with(answer.0.result.as_ref().err().map(|failure| failure.code));
         }
         answer

@@ -15,7 +15,7 @@ const SHORT_REPLY: usize = 16 << 10;
 
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
-    pub async fn answer(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
+    pub async fn handle_rpc(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
         match decode::<GrainRequest<SentEnvelope>>(&asked)? {
             GrainRequest::Invoke(sent) => {
                 let reply = self.invoke_sent(cluster, from, sent).await;

@@ -11,7 +11,7 @@ use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::StorageError;
 use tokio::sync::MutexGuard;
 
-use super::table::{Agree, Table};
+use super::table::{Consensus, Table};
 use super::{Deployment, Modules, Shared, TypeRevisions, agree};
 use crate::description::Contract;
 
@@ -35,7 +35,7 @@ impl Shared {
     /// [`Modules::deploy`] with the other hosts' agreement, under the lock on deploys.
     pub(super) async fn deploy_agreed(
         self: &Arc<Self>,
-        by: &Arc<dyn Agree>,
+        by: &Arc<dyn Consensus>,
         kind: GrainType,
         bytes: Vec<u8>,
         allow_breaking: bool,
@@ -78,7 +78,7 @@ impl Shared {
     /// [`Modules::rollback`] with the other hosts' agreement, under the lock on deploys. `to` can run here.
     pub(super) async fn switch_agreed(
         self: &Arc<Self>,
-        by: &Arc<dyn Agree>,
+        by: &Arc<dyn Consensus>,
         revisions: &TypeRevisions,
         (from, to): (Revision, &Arc<Deployment>),
     ) -> Result<(), CallFailure> {
@@ -97,7 +97,7 @@ impl Shared {
     }
 
     /// Brings a type to the revision agreed on at this moment, with all that others have done.
-    pub(super) async fn meet(self: &Arc<Self>, by: &Arc<dyn Agree>, kind: &GrainType) -> Result<(), CallFailure> {
+    pub(super) async fn meet(self: &Arc<Self>, by: &Arc<dyn Consensus>, kind: &GrainType) -> Result<(), CallFailure> {
         self.hear(by.edit(Arc::new(|_| None)).await?);
         // A missing module may be here by now.
         self.failed().remove(kind);
@@ -106,7 +106,7 @@ impl Shared {
 
     /// Revisions in the table that no host keeps any more. Each host forgets old ones that none of its grains has, by
     /// storage's rule. As long as one host doesn't say, none is forgotten.
-    async fn forgotten(self: &Arc<Self>, by: &Arc<dyn Agree>, kind: &GrainType) -> BTreeSet<Revision> {
+    async fn forgotten(self: &Arc<Self>, by: &Arc<dyn Consensus>, kind: &GrainType) -> BTreeSet<Revision> {
         let (records, _) = self.newest().table.row(kind);
         let mut forgotten: BTreeSet<Revision> = records.iter().map(|record| record.revision).collect();
         let Ok(kept) = self.kept(kind).await else {

@@ -12,7 +12,7 @@ use granary_core::rng::Rng;
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::{Engine, WasmConfig};
 
-use super::{Agree, Agreed, Agreeing, Modules, Table, TableEdit, UpgradeFailure};
+use super::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit, UpgradeFailure};
 
 const HOSTS: usize = 3;
 const MODULES: u64 = 3;
@@ -69,8 +69,8 @@ impl Agreement {
     }
 }
 
-impl Agree for Agreement {
-    fn edit(&self, change: TableEdit) -> Agreeing<'_, Result<Agreed, CallFailure>> {
+impl Consensus for Agreement {
+    fn edit(&self, change: TableEdit) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         Box::pin(async move {
             {
                 let mut versions = self.versions.lock().unwrap();
@@ -83,14 +83,14 @@ impl Agree for Agreement {
         })
     }
 
-    fn read(&self) -> Agreeing<'_, Result<Agreed, CallFailure>> {
+    fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         if self.is_silent.load(Ordering::SeqCst) {
             return Box::pin(async { Err(CallFailure::before(Code::NoQuorum, "nobody answers")) });
         }
         self.edit(Arc::new(|_| None))
     }
 
-    fn fetch(&self, module: ModuleHash) -> Agreeing<'_, Option<Vec<u8>>> {
+    fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
             self.fetches.fetch_add(1, Ordering::SeqCst);
             let _open = self.gate.lock().await;
@@ -98,7 +98,7 @@ impl Agree for Agreement {
         })
     }
 
-    fn kept(&self, _: &GrainType) -> Agreeing<'_, Option<BTreeSet<Revision>>> {
+    fn kept(&self, _: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
         Box::pin(async move { self.kept.lock().unwrap().clone() })
     }
 }
@@ -156,7 +156,7 @@ struct Host {
 impl Host {
     async fn start(engine: &Arc<Engine>, agreement: &Arc<Agreement>, storage: Arc<MemoryStorage>, had: usize) -> Host {
         let modules = Modules::open(engine.clone(), storage.clone()).await.unwrap();
-        modules.agree_by(agreement.clone());
+        modules.set_consensus(agreement.clone());
         Host { storage, modules, had }
     }
 
@@ -328,9 +328,9 @@ async fn older_revisions_come_later_and_the_current_one_stays_current() {
     let (other, _) = Host::join(&engine, &agreement).await;
     assert_eq!(other.stored(), [2]);
     agreement.lose(0);
-    other.modules.gather().await;
+    other.modules.fetch_missing().await;
     agreement.find(0);
-    other.modules.gather().await;
+    other.modules.fetch_missing().await;
     assert_eq!(other.stored(), [1, 2, 3]);
     assert_eq!(other.storage.currents().unwrap(), [(kind(), Revision(2))]);
 }

@@ -22,7 +22,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::{ModuleRecord, StorageError};
 
-use super::table::{Agree, Agreed};
+use super::table::{Agreed, Consensus};
 use super::{Deployment, Modules, Shared, TypeRevisions, deployment};
 use crate::description::Contract;
 
@@ -47,7 +47,7 @@ pub(super) struct Following {
 
 impl Modules {
     /// Lets the cluster decide on revisions from now on. Called once, while no deploy is going on.
-    pub fn agree_by(&self, agree: Arc<dyn Agree>) {
+    pub fn set_consensus(&self, agree: Arc<dyn Consensus>) {
         let _ = self.shared.agreement.set(agree);
         self.shared.by_type().values().for_each(|revisions| revisions.doubt(1));
     }
@@ -74,7 +74,7 @@ impl Modules {
     }
 
     /// Gets missing modules of older revisions from the other hosts. Stops at the first that nobody can give now.
-    pub async fn gather(&self) {
+    pub async fn fetch_missing(&self) {
         let shared = &self.shared;
         loop {
             let Some(record) = shared.absent().pop_front() else {
@@ -129,7 +129,7 @@ impl Modules {
     }
 
     /// The revisions of a type that this host keeps.
-    pub async fn kept(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
+    pub async fn stored_revisions(&self, kind: &GrainType) -> Option<BTreeSet<Revision>> {
         self.shared.kept(kind).await.ok()
     }
 }

@@ -46,21 +46,21 @@ pub struct Agreed {
 pub type TableEdit = Arc<dyn Fn(&Table) -> Option<Table> + Send + Sync>;
 
 /// An agreement that is under way.
-pub type Agreeing<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type ConsensusFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// How hosts agree on the table and get one another's modules.
-pub trait Agree: Send + Sync {
+pub trait Consensus: Send + Sync {
     /// Changes the table. Returns the version agreed on then.
-    fn edit(&self, change: TableEdit) -> Agreeing<'_, Result<Agreed, CallFailure>>;
+    fn edit(&self, change: TableEdit) -> ConsensusFuture<'_, Result<Agreed, CallFailure>>;
 
     /// The version agreed on now.
-    fn read(&self) -> Agreeing<'_, Result<Agreed, CallFailure>>;
+    fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>>;
 
     /// A module's bytes from a host that has them.
-    fn fetch(&self, module: ModuleHash) -> Agreeing<'_, Option<Vec<u8>>>;
+    fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>>;
 
     /// The revisions of a type that the other hosts keep, all together; `None` when one doesn't say.
-    fn kept(&self, kind: &GrainType) -> Agreeing<'_, Option<BTreeSet<Revision>>>;
+    fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>>;
 }
 
 impl Table {

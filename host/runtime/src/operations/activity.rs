@@ -67,8 +67,8 @@ impl Operations {
 /// The grains of this host with the most work, the busiest first.
 async fn busiest(catalog: &Catalog, filter: &ActivityFilter) -> Vec<BusyGrain> {
     let mut busiest: Vec<(Arc<Driver>, GrainActivity)> = Vec::new();
-    for shard in 0..catalog.steps() {
-        let drivers = catalog.some(shard).into_iter();
+    for shard in 0..catalog.shard_count() {
+        let drivers = catalog.shard_activations(shard).into_iter();
         let asked = drivers.filter(|driver| filter.kind.as_ref().is_none_or(|kind| driver.name().kind == *kind));
         busiest.extend(asked.map(|driver| {
             let activity = driver.activity();

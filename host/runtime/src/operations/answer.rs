@@ -11,7 +11,7 @@ use super::{ActivityFilter, KeyPage, Operations};
 
 impl Operations {
     /// Answers another host's question; `None` when it can't be read.
-    pub async fn answer(self: &Arc<Self>, asked: &[u8]) -> Option<Bytes> {
+    pub async fn handle_rpc(self: &Arc<Self>, asked: &[u8]) -> Option<Bytes> {
         let name = |kind: &str, key: &str| Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?));
         let ask = decode::<ViewRequest>(asked)?;
         if let Some(elsewhere) = self.elsewhere(&ask).await {

@@ -180,8 +180,8 @@ impl Operations {
     /// What the grains that are called take of this host.
     async fn measure(&self) -> Vec<GrainWork> {
         let mut work = Vec::new();
-        for shard in 0..self.catalog().steps() {
-            let drivers = self.catalog().some(shard);
+        for shard in 0..self.catalog().shard_count() {
+            let drivers = self.catalog().shard_activations(shard);
             work.extend(drivers.iter().filter_map(|driver| driver.measured_work()));
             // A host with very many grains has other things to do meanwhile.
             tokio::task::yield_now().await;

@@ -252,8 +252,8 @@ async fn go_through(
     }
     // Grains only in memory aren't among the keys.
     let catalog = operations.catalog();
-    for shard in 0..catalog.steps() {
-        for driver in catalog.some(shard) {
+    for shard in 0..catalog.shard_count() {
+        for driver in catalog.shard_activations(shard) {
             let status = driver.status();
             let is_ours = driver.name().kind == *revisions.kind();
             if is_ours && status.exists && status.seq.0 == 0 && status.revision != bulk_upgrade.target {

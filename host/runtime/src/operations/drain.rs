@@ -42,8 +42,8 @@ async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<Cluster
     while catalog.len() > 0 {
         let draining = member.draining().await;
         let mut leaving = JoinSet::new();
-        for shard in 0..catalog.steps() {
-            for driver in catalog.some(shard) {
+        for shard in 0..catalog.shard_count() {
+            for driver in catalog.shard_activations(shard) {
                 let Some(to) = member.migration_target(Slot::of(driver.id()), &draining) else {
                     continue;
                 };

@@ -87,7 +87,7 @@ impl Operations {
         };
         let pause = began.elapsed();
         if let Some(ballot) = taken {
-            cluster.handed(id, ballot);
+            cluster.record_handover(id, ballot);
             self.calls.note_migration(id, to);
             driver.note(format!("migrated to host {to}, after {} ms on none", pause.as_millis()));
             // From now on that host says whether the grain is stuck.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use granary_cluster::{Handle, Route, Topic, decode, question};
+use granary_cluster::{Handle, Route, Topic, decode, encode_request};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
 use granary_core::routing::{ForwardState, HOPS_MOST};
@@ -114,7 +114,9 @@ pub(super) async fn ask_within(
 ) -> Option<ViewResponse> {
     let mut host = host;
     for _ in 0..HOPS_MOST {
-        let answer = cluster.ask(host, question(Topic::Views, asked), patience).await;
+        let answer = cluster
+            .request(host, encode_request(Topic::Views, asked), patience)
+            .await;
         match decode(&answer.ok()?)? {
             ViewResponse::Elsewhere(next) => host = next,
             told => return Some(told),

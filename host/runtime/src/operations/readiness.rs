@@ -38,7 +38,7 @@ impl Operations {
 
     async fn cluster_answers(&self) -> Result<(), &'static str> {
         match self.cluster() {
-            Some(cluster) if !cluster.answers(PATIENCE).await => Err("the cluster's task doesn't answer"),
+            Some(cluster) if !cluster.is_responsive(PATIENCE).await => Err("the cluster's task doesn't answer"),
             _ => Ok(()),
         }
     }

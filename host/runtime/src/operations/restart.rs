@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use granary_cluster::{CallError, Topic, decode, question};
+use granary_cluster::{CallError, Topic, decode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::HostId;
 use granary_core::release::ReleaseNumber;
@@ -25,16 +25,16 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The program that this host runs.
 #[derive(Debug)]
-pub struct Program {
+pub struct Executable {
     restarter: Restarter,
     started: Instant,
     /// Another program was to take over, and has failed to start.
     is_back: bool,
 }
 
-impl Program {
-    pub fn new(restarter: Restarter, is_back: bool) -> Program {
-        Program {
+impl Executable {
+    pub fn new(restarter: Restarter, is_back: bool) -> Executable {
+        Executable {
             restarter,
             started: Instant::now(),
             is_back,
@@ -50,7 +50,7 @@ impl Operations {
             return self.program.restarter.restart(program).await.map_err(refused);
         };
         let program = program.map(|program| program.to_string_lossy().into_owned());
-        let order = question(Topic::Views, &ViewRequest::Restart { program });
+        let order = encode_request(Topic::Views, &ViewRequest::Restart { program });
         // Once: a second order would restart the host a second time.
         let answer = self.cluster().ok_or_else(alone)?.call(host, order, CHECKING).await;
         match answer.map(|answer| decode(&answer)) {

@@ -52,7 +52,7 @@ impl Membership {
         let limit = Instant::now() + PATIENCE;
         let deploys = tokio::time::timeout_at(limit, parts.modules.without_deploys()).await;
         let _no_deploys = deploys.map_err(|_| "a deploy is going on".to_owned())?;
-        let closed = tokio::time::timeout_at(limit, self.operations.calls().hold_up()).await;
+        let closed = tokio::time::timeout_at(limit, self.operations.calls().pause()).await;
         let _closed = closed.map_err(|_| "requests go on without a pause".to_owned())?;
         if parts.cluster().is_some() {
             return Ok(());
@@ -73,7 +73,7 @@ impl Membership {
         if let Err(error) = self.take_part().await {
             // The attempt may have written something: only a fresh start can go on from there.
             tracing::error!(%error, "this host can't take part in its cluster; it stops");
-            threads::end_process();
+            threads::exit_on_fault();
         }
         self.member.ready().await;
         Ok(())
@@ -81,10 +81,10 @@ impl Membership {
 
     async fn take_part(&self) -> Result<(), MemberError> {
         let parts = self.operations.parts();
-        self.member.take_part()?;
+        self.member.participate()?;
         parts.cluster.get_or_init(|| self.handle.clone());
         let revisions = Revisions::new(self.handle.clone(), self.member.me());
-        parts.modules.agree_by(revisions.clone());
+        parts.modules.set_consensus(revisions.clone());
         let follower = self
             .follower
             .get_or_init(|| Follower::new(revisions, parts.modules.clone()));

@@ -17,11 +17,11 @@ use granary_core::message::Reply;
 use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
 use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, Growing, Meter, Parts, Records, Release, Stall,
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Meter, Parts, Records, WriteStall,
 };
 use granary_runtime::calls::{Calls, Deletion, Freshness, IdempotencyKey, Invocation};
 use granary_runtime::modules::Modules;
-use granary_runtime::operations::{Operations, Program, UpgradeStatus};
+use granary_runtime::operations::{Executable, Operations, UpgradeStatus};
 use granary_runtime::restart::restarter;
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::snapshot::{SnapshotConfig, Tracking};
@@ -149,7 +149,7 @@ impl World {
             bytes: 1 << 20,
         };
         let backlog = Backlog::new(waiting, metrics.clone());
-        let release = Arc::new(Release::new(storage.durable(), backlog.clone()));
+        let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
         storage.set_sink(release.clone());
         let wasm = WasmConfig {
             max_instances: 16,
@@ -171,7 +171,7 @@ impl World {
             storage: storage.clone(),
             budget: Budget::new(limits, meter, metrics.clone()),
             backlog,
-            stall: Stall::default(),
+            stall: WriteStall::default(),
             restores: Semaphore::new(4),
             query_restores: Semaphore::new(4),
             upgrades: Semaphore::new(2),
@@ -195,14 +195,14 @@ impl World {
             absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
         }));
         tokio::spawn(release.run());
-        catalog.parts.engine.set_gate(Arc::new(Growing::new(&catalog)));
+        catalog.parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));
         let calls = Calls::new(catalog.clone(), Settings::of_threads(1));
         World {
             storage,
             operations: Operations::new(
                 calls.clone(),
                 None,
-                Program::new(restarter().0, false),
+                Executable::new(restarter().0, false),
                 Background::start().unwrap(),
             ),
             calls,

@@ -18,7 +18,7 @@ use super::super::StorageError;
 use super::super::files::{File, Files, join, read_all};
 use super::super::heads::{self, current_key, grain_in_key, grain_key, split_key};
 use super::super::log::salvage::{Salvage, Seen, salvage};
-use super::GAVE_UP;
+use super::DATA_LOSS_MARKER;
 use super::report::{LostRevision, RepairReport};
 use super::state::StoreState;
 use crate::folder::identity;
@@ -134,7 +134,7 @@ impl Examination {
         self.identity = Some(Identity { host, ..known });
         // The snapshot store's copy names its host, so it is written anew.
         self.rewrite = true;
-        self.removed.extend([CLUSTER.to_owned(), GAVE_UP.to_owned()]);
+        self.removed.extend([CLUSTER.to_owned(), DATA_LOSS_MARKER.to_owned()]);
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use granary_base::clock::since_1970;
+use granary_base::clock::unix_time;
 
 pub(crate) const QUARANTINE: &str = "quarantine";
 
@@ -19,7 +19,7 @@ pub(crate) struct Quarantine {
 impl Quarantine {
     /// A new folder for this moment. The clock only names it: a clock that jumps can't make two the same.
     pub(crate) fn new(root: &Path) -> Quarantine {
-        let seconds = since_1970().as_secs();
+        let seconds = unix_time().as_secs();
         let names = (0u32..).map(|n| match n {
             0 => seconds.to_string(),
             n => format!("{seconds}-{n}"),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use granary_base::clock::since_1970;
+use granary_base::clock::unix_time;
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::HostMonotonicClock;
 
@@ -97,7 +97,7 @@ fn one(bytes: &[u8], now: u64) -> Result<Subscription, u32> {
             let is_absolute = word(40) as u16 & ABSOLUTE != 0;
             subscription.ready_at = match (word(16), is_absolute) {
                 (MONOTONIC, true) => long(24),
-                (REALTIME, true) => now.saturating_add(long(24).saturating_sub(since_1970().as_nanos() as u64)),
+                (REALTIME, true) => now.saturating_add(long(24).saturating_sub(unix_time().as_nanos() as u64)),
                 (REALTIME | MONOTONIC, false) => now.saturating_add(long(24)),
                 _ => return Err(INVAL),
             };

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use granary_base::clock::since_1970;
+use granary_base::clock::unix_time;
 use wasmtime::{Caller, Linker};
 use wasmtime_wasi::cli::{IsTerminal, StdoutStream};
 use wasmtime_wasi::p1::WasiP1Ctx;
@@ -91,7 +91,7 @@ impl HostMonotonicClock for SteadyClock {
 
     fn now(&self) -> u64 {
         static START: OnceLock<(Instant, u64)> = OnceLock::new();
-        let (start, time_of_day) = START.get_or_init(|| (Instant::now(), since_1970().as_nanos() as u64));
+        let (start, time_of_day) = START.get_or_init(|| (Instant::now(), unix_time().as_nanos() as u64));
         time_of_day + start.elapsed().as_nanos() as u64
     }
 }
@@ -105,7 +105,7 @@ impl HostWallClock for WallClock {
     }
 
     fn now(&self) -> Duration {
-        since_1970()
+        unix_time()
     }
 }
 

@@ -10,11 +10,11 @@ use granary_core::membership::Life;
 use super::allowance::Held;
 
 /// An answer on its way.
-pub type Answering = Pin<Box<dyn Future<Output = Answered> + Send>>;
+pub type HandlerFuture = Pin<Box<dyn Future<Output = RpcOutcome> + Send>>;
 
 /// Outcome of a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum RpcOutcome {
     /// The question is answered.
     With(Bytes),
     /// The question wasn't taken on: it can't be read here, or this host isn't ready for it.
@@ -27,28 +27,28 @@ pub enum Answered {
 const WITH: u8 = 0;
 const NOT_TAKEN: u8 = 1;
 
-impl Answered {
+impl RpcOutcome {
     /// Returns the bytes that go back; none mean a lost answer.
     pub(super) fn written(self) -> Vec<Bytes> {
         match self {
-            Answered::With(answer) => vec![Bytes::from_static(&[WITH]), answer],
-            Answered::NotTaken => vec![Bytes::from_static(&[NOT_TAKEN])],
-            Answered::Lost => Vec::new(),
+            RpcOutcome::With(answer) => vec![Bytes::from_static(&[WITH]), answer],
+            RpcOutcome::NotTaken => vec![Bytes::from_static(&[NOT_TAKEN])],
+            RpcOutcome::Lost => Vec::new(),
         }
     }
 
     /// Reads an outcome from the bytes that came back.
-    pub(super) fn read(bytes: &Bytes) -> Answered {
+    pub(super) fn read(bytes: &Bytes) -> RpcOutcome {
         match bytes.first() {
-            Some(&WITH) => Answered::With(bytes.slice(1..)),
-            Some(&NOT_TAKEN) => Answered::NotTaken,
-            _ => Answered::Lost,
+            Some(&WITH) => RpcOutcome::With(bytes.slice(1..)),
+            Some(&NOT_TAKEN) => RpcOutcome::NotTaken,
+            _ => RpcOutcome::Lost,
         }
     }
 }
 
 /// Ends when this host is ready for others, or says why it isn't.
-pub type Joining = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
+pub type JoinFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 /// Ends when the other hosts were told.
 pub(crate) type Telling = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -62,9 +62,9 @@ pub(crate) trait Events: Send + Sync {
     /// Notes that `host` is at a dialled address.
     fn introduced(&self, host: HostId, address: std::net::SocketAddr);
     /// Answers a question.
-    fn ask(&self, from: HostId, question: Bytes) -> Answering;
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join.
-    fn joins(&self, host: HostId, from: std::net::SocketAddr) -> Joining;
+    fn joins(&self, host: HostId, from: std::net::SocketAddr) -> JoinFuture;
     /// Ends this process before it does any harm: host `by` takes another process for this host, for good.
     fn disowned(&self, by: HostId, why: &str);
     /// Tells others that the process `life` shows the identity of `host` and lacks commits that `host` has

@@ -8,7 +8,7 @@ use granary_core::id::{HostId, Lsn};
 use quinn::{Connection, ConnectionError, Incoming, RecvStream, VarInt};
 
 use super::allowance::Allowance;
-use super::events::{Answered, Events};
+use super::events::{Events, RpcOutcome};
 use super::known::Met;
 use super::message::{FRAME_MOST, HEAD_BYTES, read_head};
 use super::strangers::{Admission, Stranger};
@@ -116,7 +116,7 @@ async fn listen(quic: &Quic, from: HostId, met: Arc<Met>, connection: &Connectio
                         let taken = desk.take();
                         let answer = match taken {
                             Some(_) => events.ask(from, question).await,
-                            None => Answered::NotTaken,
+                            None => RpcOutcome::NotTaken,
                         };
                         drop(held);
                         // The asker may have gone.

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::Quic;
 use super::allowance::Allowance;
-use super::events::Answered;
+use super::events::RpcOutcome;
 use super::known::Met;
 use super::message::{self, ANSWERED, FRAME_MOST, head_of};
 use super::redial::Redial;
@@ -145,13 +145,13 @@ impl PeerConnection {
         written.map_err(|error| unsent(error.to_string()))?;
         let answer = message::read(&mut receive, &self.answers).await;
         let (answer, _held) = answer.ok_or_else(|| unanswered(connection.close_reason()))?;
-        match Answered::read(&answer) {
-            Answered::With(answer) => Ok(answer),
-            Answered::NotTaken => {
+        match RpcOutcome::read(&answer) {
+            RpcOutcome::With(answer) => Ok(answer),
+            RpcOutcome::NotTaken => {
                 let why = "it isn't ready, or can't read the question: another release?";
                 Err(CallError::NotSent(why.to_owned()))
             }
-            Answered::Lost => Err(CallError::Unknown("it lost the question under way".to_owned())),
+            RpcOutcome::Lost => Err(CallError::Unknown("it lost the question under way".to_owned())),
         }
     }
 

@@ -52,18 +52,18 @@ impl Events for Heard {
         self.news.notify_waiters();
     }
 
-    fn ask(&self, from: HostId, question: Bytes) -> Answering {
+    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
         Box::pin(async move {
             match &question[..] {
-                b"unreadable" => Answered::NotTaken,
-                b"fatal" => Answered::Lost,
+                b"unreadable" => RpcOutcome::NotTaken,
+                b"fatal" => RpcOutcome::Lost,
                 b"endless" => std::future::pending().await,
-                _ => Answered::With([&from.0[..1], &question].concat().into()),
+                _ => RpcOutcome::With([&from.0[..1], &question].concat().into()),
             }
         })
     }
 
-    fn joins(&self, _: HostId, _: SocketAddr) -> Joining {
+    fn joins(&self, _: HostId, _: SocketAddr) -> JoinFuture {
         Box::pin(std::future::ready(Ok(())))
     }
 

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use granary_base::clock::since_1970;
+use granary_base::clock::unix_time;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -39,7 +39,7 @@ pub(super) fn check(
         provider: Arc::new(ring::default_provider()),
     };
     let name = ServerName::try_from(host_name(host, cluster)).map_err(|_| AuthorityError::Damaged)?;
-    let now = UnixTime::since_unix_epoch(since_1970());
+    let now = UnixTime::since_unix_epoch(unix_time());
     let verified = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now);
     verified.map(|_| ()).map_err(|_| AuthorityError::Damaged)
 }
@@ -50,7 +50,7 @@ pub(super) struct OwnTime;
 
 impl TimeProvider for OwnTime {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(since_1970()))
+        Some(UnixTime::since_unix_epoch(unix_time()))
     }
 }
 

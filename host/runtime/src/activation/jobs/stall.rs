@@ -21,11 +21,11 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// The line of turns that wait for room in the log.
 #[derive(Debug, Default)]
-pub struct Stall {
+pub struct WriteStall {
     first: Mutex<()>,
 }
 
-impl Stall {
+impl WriteStall {
     /// Waits until `admit` no longer says that storage is overloaded, and returns its answer. `left` is the time until
     /// the turn's deadline: a part of it is kept for the turn itself.
     pub(super) async fn wait(
@@ -74,7 +74,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_turn_goes_on_as_soon_as_there_is_room() {
         let recovered = Instant::now();
-        Stall::default().wait(full_for(10), LEFT).await.unwrap();
+        WriteStall::default().wait(full_for(10), LEFT).await.unwrap();
         assert_eq!(recovered.elapsed(), 10 * PAUSE);
     }
 
@@ -82,7 +82,7 @@ mod tests {
     async fn a_turn_is_refused_while_its_caller_can_still_be_told() {
         for (left, longest) in [(LEFT, Duration::from_millis(1500)), (Duration::from_secs(60), LONGEST)] {
             let recovered = Instant::now();
-            let refused = Stall::default().wait(full_for(u32::MAX), left).await;
+            let refused = WriteStall::default().wait(full_for(u32::MAX), left).await;
             assert!(matches!(refused, Err(StorageError::Overloaded)));
             let waited = recovered.elapsed();
             assert!(waited >= longest && waited < longest + 2 * PAUSE, "{waited:?}");
@@ -93,14 +93,14 @@ mod tests {
     async fn what_waiting_does_not_mend_is_told_at_once() {
         let recovered = Instant::now();
         let below = || Err(StorageError::DiskReserve { free: 0, reserve: 1 });
-        let refused = Stall::default().wait(below, LEFT).await;
+        let refused = WriteStall::default().wait(below, LEFT).await;
         assert!(matches!(refused, Err(StorageError::DiskReserve { .. })));
         assert_eq!(recovered.elapsed(), Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn those_that_wait_are_let_in_one_after_the_other_and_only_the_first_looks() {
-        let (stall, looks, free) = (Stall::default(), Cell::new(0), Cell::new(false));
+        let (stall, looks, free) = (WriteStall::default(), Cell::new(0), Cell::new(false));
         let admit = || {
             looks.set(looks.get() + 1);
             if free.get() {

@@ -31,7 +31,7 @@ pub use self::available::default_budget;
 pub use self::available::machine_memory;
 pub(crate) use self::charge::Charge;
 pub(crate) use self::heap::Heap;
-pub use self::meter::{Meter, Taken};
+pub use self::meter::{MemoryUsage, Meter};
 use granary_base::telemetry::Metrics;
 
 /// Percent of the limit at which grains begin to leave. The rest is room for memory that is handed out meanwhile.
@@ -88,7 +88,7 @@ pub struct Budget {
 #[derive(Clone, Copy, Debug)]
 pub struct BudgetView {
     pub limit: u64,
-    pub taken: Taken,
+    pub taken: MemoryUsage,
     pub(crate) charged: u64,
     pub(crate) waiting: usize,
 }

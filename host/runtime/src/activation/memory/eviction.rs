@@ -39,14 +39,14 @@ const OLDEST_LEAST: usize = 8;
 impl Catalog {
     /// Evicts grains that have been idle for `idle`, until the task is dropped.
     pub async fn evict_idle(self: Arc<Self>, idle: Duration) {
-        let pause = (idle / ROUNDS / self.steps() as u32).max(Duration::from_millis(1));
+        let pause = (idle / ROUNDS / self.shard_count() as u32).max(Duration::from_millis(1));
         let mut pause = tokio::time::interval(pause);
         pause.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let idle_ms = idle.as_millis() as u64;
-        for shard in (0..self.steps()).cycle() {
+        for shard in (0..self.shard_count()).cycle() {
             pause.tick().await;
             self.parts.handed_over.expire(self.parts.clock.time(), idle, SAMPLE);
-            for driver in self.some(shard) {
+            for driver in self.shard_activations(shard) {
                 match driver.idle_ms() {
                     Some(ms) if ms >= idle_ms => {
                         driver.evict();
@@ -61,8 +61,8 @@ impl Catalog {
 
     /// Evicts every grain that can leave, for a stop. Returns how many could not.
     pub fn evict_all(&self) -> usize {
-        for shard in 0..self.steps() {
-            for driver in self.some(shard) {
+        for shard in 0..self.shard_count() {
+            for driver in self.shard_activations(shard) {
                 if driver.idle_ms().is_some() {
                     driver.evict();
                     self.parts.metrics.evictions.stop.inc();
@@ -118,8 +118,8 @@ impl Catalog {
     fn sample(&self) -> Vec<Arc<Driver>> {
         let mut idle = Vec::new();
         let first = self.next_shard();
-        for shard in 0..self.steps() {
-            let drivers = self.some(first + shard).into_iter();
+        for shard in 0..self.shard_count() {
+            let drivers = self.shard_activations(first + shard).into_iter();
             idle.extend(drivers.filter_map(|driver| Some((driver.idle_ms()?, driver))));
             if idle.len() >= SAMPLE {
                 // The next sample begins behind this one.

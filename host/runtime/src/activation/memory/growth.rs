@@ -10,15 +10,15 @@ use crate::activation::Catalog;
 
 /// Asks the budget before guests grow.
 #[derive(Debug)]
-pub struct Growing(Weak<Catalog>);
+pub struct GrowthGate(Weak<Catalog>);
 
-impl Growing {
-    pub fn new(catalog: &Arc<Catalog>) -> Growing {
-        Growing(Arc::downgrade(catalog))
+impl GrowthGate {
+    pub fn new(catalog: &Arc<Catalog>) -> GrowthGate {
+        GrowthGate(Arc::downgrade(catalog))
     }
 }
 
-impl MemoryGate for Growing {
+impl MemoryGate for GrowthGate {
     fn grow(&self, bytes: u64) -> Growth {
         let catalog = self.0.upgrade();
         Box::pin(async move {

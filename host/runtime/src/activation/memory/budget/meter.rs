@@ -35,7 +35,7 @@ pub struct Meter {
 
 /// The memory that the process takes, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct MemoryUsage {
     /// Heap, stacks, copies.
     pub(crate) private: u64,
     /// Grains' memories.
@@ -44,7 +44,7 @@ pub struct Taken {
     pub(crate) tables: u64,
 }
 
-impl Taken {
+impl MemoryUsage {
     pub fn bytes(&self) -> u64 {
         self.private + self.memories + self.tables
     }
@@ -66,7 +66,7 @@ impl Meter {
         Ok(meter)
     }
 
-    pub(crate) fn taken(&self) -> Taken {
+    pub(crate) fn taken(&self) -> MemoryUsage {
         if self.count.fetch_add(1, Ordering::Relaxed).is_multiple_of(TABLES_EVERY)
             && let Some(tables) = self.tables()
         {
@@ -75,7 +75,7 @@ impl Meter {
         if let Some(private) = self.private() {
             self.private.store(private, Ordering::Relaxed);
         }
-        Taken {
+        MemoryUsage {
             private: self.private.load(Ordering::Relaxed),
             memories: fstat(&self.slab).map_or(0, |stat| stat.st_blocks.max(0) as u64 * 512),
             tables: self.tables.load(Ordering::Relaxed),
