@@ -37,7 +37,7 @@ export function call<Result>(grain: string, to: string, method: string, args: Js
   }
   const parsed = new Parser(take(reply + 4)).whole();
   const value = read<Result>(parsed ? parsed : new Parsed(""), method);
-  if (wrong) failure = new Failure(CALL_FAILED, `a reply: ${wrong!}`, "bad_reply");
+  if (wrong) failure = new Failure(CALL_FAILED, `invalid reply: ${wrong!}`, "bad_reply");
   wrong = null;
   return value;
 }
@@ -92,7 +92,7 @@ function toJson<T>(value: T): string {
     if (!changetype<usize>(value)) return "null";
   }
   if (isString<T>()) return quote(changetype<string>(value));
-  if (isFloat<T>()) assert(isFinite(value), "JSON has no infinity and no NaN");
+  if (isFloat<T>()) assert(isFinite(value), "cannot encode infinity or NaN as JSON");
   if (isInteger<T>() || isFloat<T>()) return value.toString();
   if (isArray<T>()) return `[${value.map<string>((item) => toJson<valueof<T>>(item)).join(",")}]`;
   if (value instanceof Json) return (value as Json).text;
@@ -132,7 +132,7 @@ export class Parsed {
 let wrong: string | null = null;
 
 function refuse<T>(name: string, wanted: string): T {
-  if (!wrong) wrong = `\`${name}\` has to be ${wanted}`;
+  if (!wrong) wrong = `\`${name}\` must be ${wanted}`;
   return zero<T>();
 }
 
@@ -390,7 +390,7 @@ export function abi_call(
   const method = receive(methodAt, methodLength), args = new Parser(receive(argsAt, argsLength)).whole();
   const value = args ? run(method, args) : refuse<string>("args", "at most 128 levels deep");
   if (isRefused()) return finish("");
-  if (!value.length && !failure) failure = new Failure(UNKNOWN_METHOD, `there is no method \`${method}\``, "");
+  if (!value.length && !failure) failure = new Failure(UNKNOWN_METHOD, `unknown method \`${method}\``, "");
   return finish(value);
 }
 
@@ -410,7 +410,7 @@ export function abi_load(
   const saved = new Parser(receive(savedAt, savedLength)).whole(), names = new Parser(save()).whole()!.names;
   let found = 0;
   for (let i = 0; i < names.length && saved; i++) found += i32(saved.names.includes(names[i]));
-  if (!saved || (found < names.length && found < saved.names.length)) wrong = "fields have other names";
+  if (!saved || (found < names.length && found < saved.names.length)) wrong = "saved field names do not match: was a field renamed?";
   else restore(saved);
   if (wrong) failure = new Failure(GUEST_ERROR, wrong!, "guest_error");
   return finish("");

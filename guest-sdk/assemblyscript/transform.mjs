@@ -23,7 +23,7 @@ export default class extends Transform {
       sourceKind == SourceKind.UserEntry && !normalizedPath.startsWith("~");
     const source = parser.sources.find(isEntry);
     const classes = source.statements.filter(({ kind }) => kind == NodeKind.ClassDeclaration);
-    if (!classes.length) throw Error(`${source.normalizedPath} has no class`);
+    if (!classes.length) throw Error(`${source.normalizedPath} must declare a grain class`);
 
     let text = source.text;
     for (const type of classes.toReversed()) {

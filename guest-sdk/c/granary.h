@@ -387,7 +387,7 @@ static json granary_write_text(text from) {
 
 static json granary_write_double(double number) {
     if (!isfinite(number)) {
-        fputs("fatal error: JSON has no infinity and no NaN\n", stderr);
+        fputs("fatal error: cannot encode infinity or NaN as JSON\n", stderr);
         abort();
     }
     text made = 0;
@@ -531,7 +531,7 @@ static void granary_call(text grain, text key, text method, json args, enum gran
     }
     json value = granary_parse(reply.value.at);
     if (value && granary_read(value, type, to)) return;
-    granary_fault(GRANARY_CALL, granary_format("the reply of `%s` is not %s", method, granary_types[type].name));
+    granary_fault(GRANARY_CALL, granary_format("the reply from `%s` is not %s", method, granary_types[type].name));
     granary_result.has_code = true;
     granary_result.code = granary_bytes("bad_reply");
 }
@@ -541,7 +541,7 @@ static bool granary_read_args(text method, const struct granary_field *params, v
     for (; params->name; params++) {
         if (!granary_read(value, params->type, (char *)to + params->offset)) {
             text type = granary_types[params->type].name;
-            text message = granary_format("argument `%s` of `%s` has to be %s", params->name, method, type);
+            text message = granary_format("argument `%s` of `%s` must be %s", params->name, method, type);
             return granary_fault(GRANARY_ARGUMENTS, message), false;
         }
         value = value ? granary_next(value) : 0;
@@ -584,7 +584,7 @@ static text granary_load_fields(const struct granary_field *fields, void *to, js
         if (fields->type == GRANARY_TEXT) *(text *)field = strdup(*(text *)field);
         if (fields->type == GRANARY_JSON) *(text *)field = strndup((text)value, granary_length(value));
     }
-    return missing && found < names ? granary_format("field `%s` is missing, and there are unknown ones", missing) : 0;
+    return missing && found < names ? granary_format("saved state lacks `%s` and has unknown fields", missing) : 0;
 }
 
 #define GRANARY_HANDLER "granary:grain/handler@0.1.0#"
@@ -649,7 +649,7 @@ GRANARY_EXPORT(call, text key, size_t key_length, text id, size_t id_length, tex
     }
     json parsed = granary_parse(args);
     json value = parsed ? method->run(parsed) : 0;
-    if (!parsed) granary_fault(GRANARY_ARGUMENTS, "the arguments nest too deep");
+    if (!parsed) granary_fault(GRANARY_ARGUMENTS, "the arguments are nested too deeply");
     if (!granary_result.is_fault) granary_result.value = granary_json_bytes(value);
     return &granary_result;
 }
@@ -664,7 +664,7 @@ GRANARY_EXPORT(load, text key, size_t key_length, text id, size_t id_length, uin
     (void)key_length, (void)id_length, (void)length;
     granary_begin(key, id);
     json state = granary_parse(saved);
-    text refusal = state ? granary_load(version, state) : "the saved state is not JSON";
+    text refusal = state ? granary_load(version, state) : "the saved state is not valid JSON";
     if (refusal) granary_fail(422, refusal, 0);
     return &granary_result;
 }

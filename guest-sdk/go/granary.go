@@ -67,7 +67,7 @@ func Call[Result any](grain, key, method string, args ...any) (result Result, er
 		address(text), len32(text), unsafe.Pointer(&reply))
 	if reply[0]&1 == 0 {
 		if err := json.Unmarshal(take(reply[1], reply[2]), &result); err != nil {
-			return result, &CallError{Code: "bad_reply", Message: fmt.Sprintf("the reply of %s: %v", method, err)}
+			return result, &CallError{Code: "bad_reply", Message: fmt.Sprintf("invalid reply from %s: %v", method, err)}
 		}
 		return result, nil
 	}
@@ -143,7 +143,7 @@ func run(name string, args []byte) ([]byte, error) {
 			return result(grain.Method(i).Call(values))
 		}
 	}
-	return nil, &fault{kind: unknownMethod, message: "there is no method " + name}
+	return nil, &fault{kind: unknownMethod, message: "unknown method " + name}
 }
 
 // isJSON says whether a method belongs to encoding/json.
@@ -163,7 +163,7 @@ func readArgs(name string, method reflect.Type, args []byte) ([]reflect.Value, e
 		}
 		err := json.Unmarshal(text, value.Interface())
 		if string(text) == "null" && method.In(i).Kind() != reflect.Pointer {
-			err = errors.New("it is missing") // encoding/json leaves the value as it is.
+			err = errors.New("a value is required") // encoding/json leaves the value as it is.
 		}
 		if err != nil {
 			return nil, &fault{kind: badArguments, message: fmt.Sprintf("argument %d of %s: %v", i+1, name, err)}
@@ -191,7 +191,7 @@ func result(values []reflect.Value) ([]byte, error) {
 // restore takes a saved state.
 func restore(saved []byte) error {
 	if _, isOwn := grain.Interface().(json.Unmarshaler); !isOwn && hasRenamed(saved) {
-		return errors.New("fields have other names")
+		return errors.New("saved field names do not match: was a field renamed?")
 	}
 	return json.Unmarshal(saved, grain.Interface())
 }
@@ -220,7 +220,7 @@ func describe() []byte {
 	state := grain.Elem().Type()
 	for i := range state.NumField() {
 		if field := state.Field(i); !field.IsExported() {
-			panic("field " + field.Name + " is not exported: encoding/json would not save it")
+			panic("field " + field.Name + " must be exported so that encoding/json saves it")
 		}
 	}
 	doc, methods := "", []object{}
@@ -355,7 +355,7 @@ func take(at, length uint32) []byte {
 			return bytes[:length]
 		}
 	}
-	panic("a buffer that nobody asked for")
+	panic("the host passed a buffer that cabi_realloc did not allocate")
 }
 
 // finish ends an exported function with a value or an error.

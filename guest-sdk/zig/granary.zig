@@ -61,7 +61,7 @@ pub fn call(
     invoke(grain.ptr, grain.len, to.ptr, to.len, method.ptr, method.len, json.ptr, json.len, &reply);
     const failure = if (reply.is_error) reply.content.failure else blk: {
         const wrong = if (read(Reply, turn, reply.content.value.slice())) |value| return value else |wrong| wrong;
-        const message = print("the reply of `{s}`: {t}", .{ method, wrong });
+        const message = print("invalid reply from `{s}`: {t}", .{ method, wrong });
         break :blk CallFailure{ .code = .of("bad_reply"), .message = .of(message) };
     };
     fault = .{
@@ -264,7 +264,7 @@ fn schema(comptime T: type) []const u8 {
 fn place(comptime method: []const u8) usize {
     @setEvalBranchQuota(100 * source.len);
     const line = "pub fn " ++ method ++ "(";
-    return std.mem.indexOf(u8, source, line) orelse @compileError("`" ++ line ++ "` isn't in the grain's file");
+    return std.mem.indexOf(u8, source, line) orelse @compileError("`" ++ line ++ "` not found in the grain's file");
 }
 
 /// The lines at the end of `before` that begin with `mark`.
@@ -396,7 +396,7 @@ export fn @"granary:grain/handler@0.1.0#call"(
     inline for (methods) |method| {
         if (std.mem.eql(u8, method, name[0..name_len])) return finish(run(method, args[0..args_len]));
     }
-    fault = .{ .kind = .unknown_method, .message = .of(print("there is no method `{s}`", .{name[0..name_len]})) };
+    fault = .{ .kind = .unknown_method, .message = .of(print("unknown method `{s}`", .{name[0..name_len]})) };
     return finish(error.Refused);
 }
 

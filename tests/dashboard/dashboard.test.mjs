@@ -27,8 +27,8 @@ const go = (name) => page.getByRole('navigation').getByRole('link', { name }).cl
 const row = (text) => page.getByRole('row').filter({ hasText: text });
 
 test('the overview shows all hosts and how calls do', async () => {
-  await page.getByText('All hosts serve').waitFor();
-  await page.getByText('Half answered within').waitFor();
+  await page.getByText('All hosts are healthy').waitFor();
+  await page.getByText('p50 latency').waitFor();
   assert.equal(await row('alive').count(), 3);
   await sound(page, 'overview');
 });
@@ -39,7 +39,7 @@ test('a grain is found through its type, by prefix and by page', async () => {
   await page.getByRole('link', { name: 'counter/c0', exact: true }).waitFor();
   await page.getByRole('button', { name: 'Next' }).click();
   await page.getByText('Page 2').waitFor();
-  await page.getByLabel('Keys that begin with').fill('c11');
+  await page.getByLabel('Key prefix').fill('c11');
   await page.getByRole('button', { name: 'List' }).click();
   await page.getByRole('link', { name: 'counter/c119' }).waitFor();
   assert.equal(await page.getByRole('link', { name: 'counter/c' }).count(), 11);
@@ -59,7 +59,7 @@ test('a method is called by its form, and the state follows', async () => {
   await sound(page, 'grain');
   await page.getByLabel('n', { exact: true }).fill('five');
   await page.getByRole('button', { name: 'Call add' }).click();
-  await page.getByText('n is no JSON').waitFor();
+  await page.getByText('n is not valid JSON').waitFor();
 });
 
 test('a trap is told with its place, in the turns and in the log', async () => {
@@ -78,7 +78,7 @@ test('a trap is told with its place, in the turns and in the log', async () => {
 test('the busiest grains are compared by what one likes', async () => {
   await go('Busiest');
   await row('counter/c11').first().waitFor();
-  await page.getByLabel('Most').selectOption('Failed turns');
+  await page.getByLabel('Sort by').selectOption('Failed turns');
   await row('probe/a/b').waitFor();
   assert.equal(await page.getByRole('row').count(), 2);
   await sound(page, 'busiest');
@@ -97,7 +97,7 @@ test('waits are drawn while they last, and deadlocks are remembered', async () =
 
 test('the log is followed, from a level on', async () => {
   await go('Logs');
-  await page.getByLabel('From level').selectOption('warn');
+  await page.getByLabel('Minimum level').selectOption('warn');
   await hosts[1].call('probe/a', 'log', { level: 'info', message: 'nobody asked' });
   await hosts[1].call('probe/a', 'log', { level: 'warn', message: 'somebody asked' });
   await page.getByRole('log').getByText('somebody asked').waitFor();
@@ -108,7 +108,7 @@ test('the log is followed, from a level on', async () => {
 test('keys alone lead everywhere', async () => {
   await page.reload();
   await page.keyboard.press('Tab');
-  assert.equal(await page.evaluate('document.activeElement.textContent'), 'Skip to the page');
+  assert.equal(await page.evaluate('document.activeElement.textContent'), 'Skip to content');
   for (let link = 0; link < 2; link += 1) await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
   await page.getByRole('heading', { name: 'Types' }).waitFor();
@@ -117,7 +117,7 @@ test('keys alone lead everywhere', async () => {
 
 test('a small dark screen has room for all', async () => {
   const phone = await open(browser, hosts[0].url, { viewport: { width: 360, height: 740 }, colorScheme: 'dark' });
-  for (const [address, text] of [['#/', 'Half answered within'], ['#/types/counter', 'Revisions'], ['#/grains/counter/c1', '"value": 1']]) {
+  for (const [address, text] of [['#/', 'p50 latency'], ['#/types/counter', 'Revisions'], ['#/grains/counter/c1', '"value": 1']]) {
     await phone.evaluate((hash) => { location.hash = hash; }, address);
     await phone.getByText(text).first().waitFor();
     const wider = await phone.evaluate('document.documentElement.scrollWidth - innerWidth');
@@ -129,7 +129,7 @@ test('a small dark screen has room for all', async () => {
 
 test('the death of a host is seen, and the pages go on', async () => {
   await go('Overview');
-  await page.getByText('All hosts serve').waitFor();
+  await page.getByText('All hosts are healthy').waitFor();
   await hosts[2].kill();
   await page.locator('.problems').getByText(/is (suspect|down)/).waitFor();
   await sound(page, 'death');

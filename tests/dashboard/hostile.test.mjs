@@ -78,11 +78,11 @@ test('a host with tokens asks for one, and shows what the token lets', async () 
   try {
     const page = await open(browser, host.url);
     await page.getByRole('textbox', { name: 'Token' }).fill('wrong');
-    await page.getByRole('button', { name: 'Use it' }).click();
+    await page.getByRole('button', { name: 'Sign in' }).click();
     await page.getByRole('textbox', { name: 'Token' }).fill('ops-token-0123456789');
     await sound(page, 'token');
-    await page.getByRole('button', { name: 'Use it' }).click();
-    await page.getByText('All hosts serve').waitFor();
+    await page.getByRole('button', { name: 'Sign in' }).click();
+    await page.getByText('All hosts are healthy').waitFor();
   } finally {
     await host.end();
   }

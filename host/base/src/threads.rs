@@ -27,7 +27,7 @@ impl Drop for FailStop {
         if std::thread::panicking() {
             tracing::error!(
                 name = self.0,
-                "one of the host's own threads has died: the host stops, since nobody knows what it left undone"
+                "a host thread has died; stopping the host because its state may be inconsistent"
             );
             exit_on_fault();
         }
@@ -62,7 +62,7 @@ pub fn start(name: &'static str, run: impl FnOnce() + Send + 'static) -> io::Res
             },
         }
     });
-    started.map_err(|error| io::Error::new(error.kind(), format!("the thread `{name}` can't be started: {error}")))
+    started.map_err(|error| io::Error::new(error.kind(), format!("cannot start thread `{name}`: {error}")))
 }
 
 /// Runs one of the host's own tasks.

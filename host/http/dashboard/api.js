@@ -7,7 +7,7 @@ const TOKEN = 'granary-token';
 /** The host's refusal: a problem document. */
 export class Refusal extends Error {
   constructor(status, problem) {
-    super(problem.detail ?? `the host answers with ${status}`);
+    super(problem.detail ?? `the host returned HTTP ${status}`);
     this.status = status;
     this.code = problem.code;
     this.error = problem.error;
@@ -28,7 +28,7 @@ async function send(path, options) {
     response = await fetch(path, { ...options, headers });
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    throw new Refusal(0, { detail: 'the host does not answer' });
+    throw new Refusal(0, { detail: 'cannot reach the host: check that it is running' });
   }
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));

@@ -8,7 +8,7 @@ import { keep } from './live.js';
 /** Longer than elsewhere: each answer looks at all grains in memory. */
 const PAUSE = 5000;
 const KINDS = [
-  ['cpu', 'Processor time'],
+  ['cpu', 'CPU time'],
   ['turns', 'Calls'],
   ['memory', 'Memory'],
   ['slowest', 'Slowest turn'],
@@ -22,7 +22,7 @@ export function render(place, signal) {
   const kinds = KINDS.map(([value, label]) => element('option', { value }, label));
   let stale = new AbortController();
   const choice = element('select', { id: 'by', change: () => begin() }, kinds);
-  place.append(element('form', { class: 'forms' }, element('label', { for: 'by' }, 'Most'), choice), list);
+  place.append(element('form', { class: 'forms' }, element('label', { for: 'by' }, 'Sort by'), choice), list);
   const begin = () => {
     stale.abort();
     stale = new AbortController();
@@ -38,9 +38,9 @@ export function render(place, signal) {
         grain.slowest_us > 0 ? format.micros(grain.slowest_us) : null,
         grain.failed > 0 ? grain.failed : null,
       ]);
-      const titles = ['Grain', 'Host', '#Calls/s', '#Of a processor', '#Memory', '#Slowest', '#Failed'];
-      show(list, table('Grains in memory', titles, rows, 'No grain in memory has any.'),
-        element('p', { class: 'hint' }, 'Slowest and failed are of a grain’s last eight turns that changed it, failed or took long.'));
+      const titles = ['Grain', 'Host', '#Calls/s', '#CPU', '#Memory', '#Slowest', '#Failed'];
+      show(list, table('Grains in memory', titles, rows, 'No matching grains in memory.'),
+        element('p', { class: 'hint' }, 'Slowest and Failed cover each grain’s last eight turns that changed state, failed or were slow.'));
     });
   };
   begin();

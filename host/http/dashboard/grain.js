@@ -19,9 +19,9 @@ export function render(place, signal, type, key) {
   const form = element('div');
   place.append(status,
     section('Call', form),
-    section('State', element('p', {}, element('button', { type: 'button', click: refresh }, 'Look again'),
-      ' The last commit, as the grain’s code saves it.'), state),
-    section('Last turns', turns),
+    section('State', element('p', {}, element('button', { type: 'button', click: refresh }, 'Refresh'),
+      ' The last committed state, as serialized by the grain.'), state),
+    section('Recent turns', turns),
     section('Log', records(signal, { type, key })));
   refresh();
   methods(path, signal, type, refresh).then((made) => form.append(...made));
@@ -36,32 +36,32 @@ export function render(place, signal, type, key) {
       turn.commit_bytes === null ? null : format.bytes(turn.commit_bytes),
       turn.failure && element('span', { class: 'state down' }, turn.failure),
     ]);
-    show(turns, element('p', { class: 'hint' }, 'Those that changed the grain, failed or took long since it came into memory.'),
-      table('Last turns', ['When', 'Method', '#Took', '#Commit', '#Size', 'Failure'], rows));
+    show(turns, element('p', { class: 'hint' }, 'Turns since activation that changed state, failed or were slow.'),
+      table('Recent turns', ['When', 'Method', '#Duration', '#Commit', '#Size', 'Failure'], rows));
   });
 }
 
 function known(found) {
   const failure = found.upgrade_failure;
   return facts([
-    ['Exists', found.exists ? 'yes' : 'not yet: the first call makes it'],
+    ['Exists', found.exists ? 'yes' : 'no (created on the first call)'],
     ['Host', element('code', {}, format.host(found.host))],
-    ['Copies on', found.replicas.length > 0 ? element('code', {}, found.replicas.map(format.host).join(' ')) : null],
-    ['In memory', found.memory_bytes > 0 ? format.bytes(found.memory_bytes) : 'not until its next call'],
+    ['Replicas', found.replicas.length > 0 ? element('code', {}, found.replicas.map(format.host).join(' ')) : null],
+    ['In memory', found.memory_bytes > 0 ? format.bytes(found.memory_bytes) : 'no (activated on the next call)'],
     ['Last used', found.idle_ms === null ? null : format.ago(found.idle_ms)],
     ['Commits', format.count(found.seq)],
-    ['Revision', found.revision === found.current_revision ? found.revision : `${found.revision}, the type's is ${found.current_revision}`],
-    ['Waiting calls', found.queued > 0 ? format.count(found.queued) : null],
+    ['Revision', found.revision === found.current_revision ? found.revision : `${found.revision} (current: ${found.current_revision})`],
+    ['Queued calls', found.queued > 0 ? format.count(found.queued) : null],
     ['Durability', found.durability],
     ['Last error', found.last_error],
-    ['Not upgraded', failure && `${failure.code}: ${failure.reason}`],
+    ['Upgrade failure', failure && `${failure.code}: ${failure.reason}`],
   ]);
 }
 
 async function saved(path, signal) {
   try {
     const { state } = await askExactly(`${path}?state=true`, signal);
-    return state === null ? 'There is no commit yet.' : format.pretty(state);
+    return state === null ? 'No committed state yet.' : format.pretty(state);
   } catch (error) {
     return error.message;
   }
@@ -98,7 +98,7 @@ function methodForm(path, method, afterwards) {
       const took = format.micros((performance.now() - began) * 1000);
       const shown = ['granary-host', 'granary-seq', 'granary-revision', 'granary-durability', 'granary-request-id'];
       const named = shown.map((name) => [name, headers.get(name)]);
-      reply.replaceChildren(element('pre', { class: 'fine' }, format.pretty(value)), facts([['Took', took], ...named]));
+      reply.replaceChildren(element('pre', { class: 'fine' }, format.pretty(value)), facts([['Duration', took], ...named]));
     } catch (error) {
       const code = error instanceof Refusal ? `${error.code ?? error.status}: ` : '';
       const own = error.error === undefined || error.error === null ? null : element('pre', {}, format.pretty(error.error));

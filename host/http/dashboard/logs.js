@@ -32,7 +32,7 @@ export function records(signal, filter) {
         for await (const { name, value } of events(`/v1/logs?${query}`, until)) {
           if (name === 'record') add(list, record(value, !filter.key));
           if (name === 'lost') add(list, element('p', { class: 'warn' }, `${format.count(value.records)} records were dropped.`));
-          if (name === 'silent') missing.textContent = value.hosts.length > 0 ? `Without the records of ${value.hosts.map(format.host).join(', ')}.` : '';
+          if (name === 'silent') missing.textContent = value.hosts.length > 0 ? `Logs are unavailable from ${value.hosts.map(format.host).join(', ')}.` : '';
         }
       } catch (error) {
         if (until.aborted) return;
@@ -43,7 +43,7 @@ export function records(signal, filter) {
     }
   };
   begin();
-  return element('div', {}, element('p', { class: 'forms' }, element('label', { for: 'level' }, 'From level'), level), missing, list);
+  return element('div', {}, element('p', { class: 'forms' }, element('label', { for: 'level' }, 'Minimum level'), level), missing, list);
 }
 
 /** Adds a line below. The list follows it, unless the user has scrolled up. */

@@ -49,10 +49,10 @@ function askForToken() {
   const submit = () => { useToken(token.value); dialog.remove(); open(); };
   const dialog = element('dialog', { 'aria-labelledby': 'wanted', close: () => dialog.remove() },
     element('form', { method: 'dialog', submit },
-      element('h2', { id: 'wanted' }, 'This host wants a token'),
-      element('p', {}, 'Use one from its token file. The browser forgets it when you close this tab.'),
+      element('h2', { id: 'wanted' }, 'Token required'),
+      element('p', {}, 'Enter a token from the host’s token file. It is stored until you close this tab.'),
       element('p', { class: 'field' }, element('label', { for: 'token' }, 'Token'), token),
-      element('button', {}, 'Use it')));
+      element('button', {}, 'Sign in')));
   useToken('');
   document.body.append(dialog);
   dialog.showModal();

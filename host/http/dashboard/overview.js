@@ -45,11 +45,11 @@ function problems(view, activity, modules) {
     if (member.state && member.state !== 'alive') found.push(`Host ${format.host(member.host)} is ${member.state}.`);
   }
   const few = cluster.slots_degraded ?? 0;
-  if (few > 0) found.push(`${format.count(few)} slots have fewer copies than they should.`);
+  if (few > 0) found.push(`${format.count(few)} slots are under-replicated.`);
   const cut = cluster.activations_without_quorum ?? 0;
-  if (cut > 0) found.push(`${format.count(cut)} grains of the answering host can't reach a majority of their copies: the network may be split.`);
+  if (cut > 0) found.push(`${format.count(cut)} grains on this host cannot reach a quorum of their replicas: check for a network partition.`);
   const alive = activity.silent.filter((silent) => view.members.some(({ host, state }) => host === silent && state === 'alive'));
-  for (const silent of alive) found.push(`Host ${format.host(silent)} doesn't answer.`);
+  for (const silent of alive) found.push(`Host ${format.host(silent)} is not responding.`);
   for (const module of modules.modules) {
     const stuck = module.upgrade?.stuck ?? 0;
     if (stuck > 0) found.push(element('a', { href: `#/types/${module.type}` }, `${format.count(stuck)} grains of ${module.type} could not be upgraded.`));
@@ -77,7 +77,7 @@ function hosts(view, rates) {
 export const title = () => 'Overview';
 
 export function render(place, signal) {
-  const [state, calls, members] = [section('State'), section('Calls'), section('Hosts')];
+  const [state, calls, members] = [section('Status'), section('Calls'), section('Hosts')];
   place.append(state, calls, members);
   const parts = [state, calls, members].map((part) => part.appendChild(element('div')));
   const [rates, medians] = [[], []];
@@ -89,7 +89,7 @@ export function render(place, signal) {
     const wrong = problems(view, activity, modules);
     show(parts[0], wrong.length > 0
       ? element('ul', { class: 'problems' }, wrong.map((problem) => element('li', {}, problem)))
-      : element('p', { class: 'fine' }, 'All hosts serve, and no upgrade is stuck.'));
+      : element('p', { class: 'fine' }, 'All hosts are healthy and no upgrades are stuck.'));
     const since = before && between(before, activity);
     before = activity;
     if (since) {
@@ -98,13 +98,13 @@ export function render(place, signal) {
       [rates, medians].forEach((values) => values.splice(0, values.length - POINTS));
       const [highest, longest] = [Math.max(...rates), Math.max(...medians)];
       show(parts[1], element('div', { class: 'figures' }, facts([
-        ['Calls a second', [format.rate(since.calls), line(`Up to ${format.rate(highest)} in the last two minutes`, rates, POINTS)]],
-        ['Half answered within', [format.micros(since.median) ?? '-', line(`Up to ${format.micros(longest)} in the last two minutes`, medians, POINTS)]],
-        ['99 % answered within', format.micros(since.p99) ?? '-'],
-        ['Failed a second', format.rate(since.failed)],
+        ['Calls per second', [format.rate(since.calls), line(`Peak of ${format.rate(highest)} in the last two minutes`, rates, POINTS)]],
+        ['p50 latency', [format.micros(since.median) ?? '-', line(`Peak of ${format.micros(longest)} in the last two minutes`, medians, POINTS)]],
+        ['p99 latency', format.micros(since.p99) ?? '-'],
+        ['Failures per second', format.rate(since.failed)],
       ])));
     } else {
-      show(parts[1], element('p', { class: 'empty' }, 'Counting.'));
+      show(parts[1], element('p', { class: 'empty' }, 'Collecting data…'));
     }
     show(parts[2], element('div', { class: 'cluster' }, ring(view.members), hosts(view, since?.rates)));
   });

@@ -34,5 +34,5 @@ export function ring(members) {
     return drawn;
   });
   const states = members.map((member) => `${short(member.host)} ${member.state ?? 'alive'}`).join(', ');
-  return element('svg', { class: 'ring', viewBox: '0 0 200 200', role: 'img', 'aria-label': `The hosts: ${states}` }, arcs);
+  return element('svg', { class: 'ring', viewBox: '0 0 200 200', role: 'img', 'aria-label': `Hosts: ${states}` }, arcs);
 }

@@ -46,7 +46,7 @@ export function schemaForm(method) {
         value = read(param.schema === true ? {} : param.schema, isRequired, input.value);
       } catch {
         input.focus();
-        throw new Error(`${param.name} is no JSON`);
+        throw new Error(`${param.name} is not valid JSON`);
       }
       return value === null ? [] : [`${JSON.stringify(param.name)}: ${value}`];
     });

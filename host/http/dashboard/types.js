@@ -16,11 +16,11 @@ export function render(place, signal, type) {
 }
 
 function upgrade(figures) {
-  if (!figures) return 'a host does not answer';
+  if (!figures) return 'unknown (a host is not responding)';
   if (!figures.running && figures.left === 0) return figures.stuck > 0 ? `${format.count(figures.stuck)} stuck` : 'done';
   const done = figures.moved + figures.failed;
   const text = `${format.count(done)} of ${format.count(figures.total)}`;
-  if (!figures.running) return `${format.count(figures.left)} at their next call`;
+  if (!figures.running) return `${format.count(figures.left)} will upgrade on their next call`;
   return element('span', {}, element('progress', { max: figures.total, value: done, 'aria-label': 'upgraded grains' }), ` ${text}`);
 }
 
@@ -37,7 +37,7 @@ function all(place, signal) {
       upgrade(module.upgrade),
     ]);
     const titles = ['Type', '#Revision', 'Deployed (UTC)', 'Durability', 'Methods', 'Upgrade'];
-    show(list, table('Types', titles, rows, 'No type is deployed yet. `granary deploy` deploys one.'));
+    show(list, table('Types', titles, rows, 'No types are deployed. Run `granary deploy` to add one.'));
   });
 }
 
@@ -71,9 +71,9 @@ function one(place, signal, type) {
     const stuck = progress.failures.map((failure) => [grainLink(type, failure.key), failure.revision, failure.code, failure.reason]);
     show(rest,
       progress.stuck > 0 && section('Stuck grains',
-        element('p', { class: 'hint' }, `${format.count(progress.stuck)} grains could not be upgraded and serve by their old code. The first hundred:`),
-        table('Stuck grains', ['Grain', '#On revision', 'Code', 'Why'], stuck)),
-      section('Methods', table('Methods', ['Method', 'Kind', 'What it does'], methods)),
+        element('p', { class: 'hint' }, `${format.count(progress.stuck)} grains could not be upgraded and still run their old revision. Up to 100 are listed.`),
+        table('Stuck grains', ['Grain', '#Revision', 'Code', 'Reason'], stuck)),
+      section('Methods', table('Methods', ['Method', 'Kind', 'Description'], methods)),
       section('Revisions', table('Revisions', ['Revision', 'State', 'Deployed (UTC)', 'BLAKE3'], revisions)));
   });
 }
@@ -96,7 +96,7 @@ function keys(signal, type) {
       show(list,
         found.keys.length > 0
           ? element('ul', { class: 'keys' }, found.keys.map((name) => element('li', {}, grainLink(type, name))))
-          : element('p', { class: 'empty' }, 'No grain has such a key.'),
+          : element('p', { class: 'empty' }, 'No matching keys.'),
         element('p', { class: 'pages' },
           turn('Back', pages.length > 1, () => pages.pop()),
           ` Page ${pages.length} `,
@@ -110,7 +110,7 @@ function keys(signal, type) {
   const open = (event) => { event.preventDefault(); location.hash = grainPath(type, key.value); };
   return section('Grains',
     element('div', { class: 'forms' },
-      element('form', { submit: search }, element('label', { for: 'prefix' }, 'Keys that begin with'), prefix, element('button', {}, 'List')),
-      element('form', { submit: open }, element('label', { for: 'key' }, 'Any key, new ones too'), key, element('button', {}, 'Open grain'))),
+      element('form', { submit: search }, element('label', { for: 'prefix' }, 'Key prefix'), prefix, element('button', {}, 'List')),
+      element('form', { submit: open }, element('label', { for: 'key' }, 'Key (existing or new)'), key, element('button', {}, 'Open grain'))),
     list);
 }

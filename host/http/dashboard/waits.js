@@ -52,7 +52,7 @@ function graph(waits) {
 
 export function render(place, signal) {
   const [now, deadlocks] = [element('div'), element('div')];
-  place.append(section('Now', now), section('Last deadlocks', deadlocks));
+  place.append(section('Current waits', now), section('Recent deadlocks', deadlocks));
   // Each wait by its grains, with the time at which this page first saw it.
   let since = new Map();
   keep(PAUSE, signal, async () => {
@@ -70,10 +70,10 @@ export function render(place, signal) {
       element('code', {}, format.host(host)), format.ago(Date.now() - from),
     ]);
     const drawn = waits.length > 0 && element('div', { class: 'wide', tabindex: '0', role: 'region', 'aria-label': 'Graph' }, graph(waits));
-    show(now, drawn, table('Waits', ['Grain', 'Waits for', 'On host', 'Since'], rows, 'No turn waits for another grain.'));
+    show(now, drawn, table('Waits', ['Grain', 'Waits for', 'On host', 'Since'], rows, 'No grain is waiting for another grain.'));
     const found = logs.records.filter((record) => record.source === 'host' && record.message.startsWith('deadlock'));
     const last = found.slice(-20).toReversed();
-    show(deadlocks, element('p', { class: 'hint' }, 'Calls that were refused at once, as they could never have been answered.'), table('Last deadlocks', ['When', 'Caller', 'What'],
-      last.map((record) => [format.time(record.at_ms).slice(0, 19), grainLink(record.type, record.key), record.message]), 'None that the hosts remember.'));
+    show(deadlocks, element('p', { class: 'hint' }, 'Calls rejected because they would have formed a call cycle.'), table('Recent deadlocks', ['When', 'Caller', 'Details'],
+      last.map((record) => [format.time(record.at_ms).slice(0, 19), grainLink(record.type, record.key), record.message]), 'No recent deadlocks.'));
   });
 }

@@ -69,7 +69,7 @@ pub(super) fn place(memory: usize, ptr: u32, len: usize, align: u32, what: &str)
     match start.checked_add(len) {
         Some(end) if end <= memory => Ok(start..end),
         _ => broken(format!(
-            "{what} at {ptr:#x} with {len} bytes leaves the memory of {memory} bytes"
+            "{what} at {ptr:#x} ({len} bytes) is out of bounds: the memory size is {memory} bytes"
         )),
     }
 }
@@ -84,7 +84,7 @@ impl<'a> GuestMemory<'a> {
         let range = place(self.bytes.len(), ptr, len as usize, 1, what)?;
         if range.len() > limit {
             return Err(TurnFailure::TooLarge(format!(
-                "{what} has {len} bytes, at most {limit} are allowed"
+                "size of {what} ({len} bytes) exceeds the limit of {limit} bytes"
             )));
         }
         Ok(&self.bytes[range])
@@ -94,7 +94,7 @@ impl<'a> GuestMemory<'a> {
     pub(super) fn text(&self, ptr: u32, len: u32, limit: usize, what: &str) -> Lifted<&'a str> {
         match std::str::from_utf8(self.list(ptr, len, limit, what)?) {
             Ok(text) => Ok(text),
-            Err(_) => broken(format!("{what} is not UTF-8")),
+            Err(_) => broken(format!("{what} is not valid UTF-8")),
         }
     }
 
@@ -113,7 +113,7 @@ impl<'a> GuestMemory<'a> {
                 .to_vec())),
             0 => Ok(Ok(Vec::new())),
             1 => self.fault(&record, limit).map(Err),
-            tag => broken(format!("a result with tag {tag}")),
+            tag => broken(format!("invalid result tag {tag}")),
         }
     }
 
@@ -133,7 +133,7 @@ impl<'a> GuestMemory<'a> {
     pub(super) fn calls(&self, ptr: u32, len: u32, most: usize, limit: usize) -> Lifted<Vec<GuestCall>> {
         if len as usize > most {
             return Err(TurnFailure::TooLarge(format!(
-                "{len} calls at a time, at most {most} are allowed"
+                "{len} parallel calls exceed the limit of {most}: use smaller batches"
             )));
         }
         place(self.bytes.len(), ptr, len as usize * 32, 4, "the list of calls")?;
@@ -143,7 +143,9 @@ impl<'a> GuestMemory<'a> {
                 let record = self.record::<32>(ptr + i * 32, "a call")?;
                 let call = self.call(std::array::from_fn(|field| record.word(4 * field)), left)?;
                 left = left.checked_sub(call.size()).ok_or_else(|| {
-                    TurnFailure::TooLarge(format!("parallel calls with more than {limit} bytes together"))
+                    TurnFailure::TooLarge(format!(
+                        "parallel calls exceed {limit} bytes in total: use smaller batches"
+                    ))
                 })?;
                 Ok(call)
             })
@@ -156,7 +158,7 @@ impl<'a> GuestMemory<'a> {
             1 => FaultKind::UnknownMethod,
             2 => FaultKind::GuestError,
             3 => FaultKind::CallFailed,
-            tag => return broken(format!("a fault of kind {tag}")),
+            tag => return broken(format!("invalid fault kind {tag}")),
         };
         Ok(Fault {
             kind,
@@ -187,7 +189,7 @@ impl<'a> GuestMemory<'a> {
         match tag {
             0 => Ok(false),
             1 => Ok(true),
-            tag => broken(format!("an option with tag {tag}")),
+            tag => broken(format!("invalid option tag {tag}")),
         }
     }
 

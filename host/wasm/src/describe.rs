@@ -1,6 +1,6 @@
 //! Asks a module for its description of itself: bytes that should be JSON. Calls to other grains end it.
 //!
-//! **Not here:** what the description says (`granary_runtime::description`).
+//! **Not here:** what the description says, which the runtime crate parses.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -36,7 +36,7 @@ impl std::fmt::Display for DescribeError {
         match self {
             DescribeError::Start(error) => error.fmt(f),
             DescribeError::Failure(DescribeFailure { failure, output }) => {
-                let told = format!("the module can't describe itself: {failure}");
+                let told = format!("the module's `describe` export failed: {failure}");
                 f.write_str(&told)?;
                 // A trap says itself what the guest said last.
                 let more: Vec<&str> = output
@@ -47,7 +47,7 @@ impl std::fmt::Display for DescribeError {
                 if more.is_empty() {
                     return Ok(());
                 }
-                write!(f, "; it wrote: {}", more.join(" / "))
+                write!(f, "; guest output: {}", more.join(" / "))
             }
         }
     }
@@ -85,7 +85,7 @@ impl TurnHost for Listener {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
         let refusal = GuestCallError {
             code: "not_implemented".to_owned(),
-            message: "no calls before a grain's first turn".to_owned(),
+            message: "cannot call other grains before a grain's first turn".to_owned(),
             error: None,
         };
         Box::pin(std::future::ready(vec![Err(refusal); calls.len()]))

@@ -53,7 +53,7 @@ pub enum EngineError {
     #[error("{0}: {1}")]
     Io(&'static str, io::Error),
     /// The engine refused its configuration.
-    #[error("the wasm engine can't start: {0}")]
+    #[error("cannot start the WebAssembly engine: {0}")]
     Engine(String),
 }
 
@@ -64,7 +64,7 @@ impl Engine {
         let slab = Slab::new(config.memory_limit, config.max_instances);
         Engine::over(
             config,
-            slab.map_err(|error| EngineError::Io("memories can't be reserved", error))?,
+            slab.map_err(|error| EngineError::Io("cannot reserve grain memory", error))?,
         )
     }
 
@@ -77,23 +77,25 @@ impl Engine {
     ) -> Result<(Arc<Engine>, Vec<KeptMemory>), EngineError> {
         check_limits(config)?;
         let taken = Slab::take_over(file, config.memory_limit, kept);
-        let (slab, memories) = taken.map_err(|error| EngineError::Io("the memories can't be taken over", error))?;
+        let (slab, memories) =
+            taken.map_err(|error| EngineError::Io("cannot take over grain memory from the previous process", error))?;
         Ok((Engine::over(config, slab)?, memories))
     }
 
     fn over(config: &WasmConfig, slab: Arc<Slab>) -> Result<Arc<Engine>, EngineError> {
         let io = |what| move |error| EngineError::Io(what, error);
         let stack = (config.wasm_stack + config.host_stack).next_multiple_of(4096);
-        let stacks = Stacks::new(stack, slab.slots()).map_err(io("stacks can't be reserved"))?;
+        let stacks = Stacks::new(stack, slab.slots()).map_err(io("cannot reserve guest stacks"))?;
         let engine = |error: wasmtime::Error| EngineError::Engine(format!("{error:#}"));
         let wasmtime = wasmtime::Engine::new(&engine_config(config, stack, &stacks)).map_err(engine)?;
         let mut linker = Linker::new(&wasmtime);
         add_to_linker(&mut linker).map_err(engine)?;
-        let ticker = Ticker::start(&wasmtime, config.tick).map_err(io("the interrupt tick can't start"))?;
+        let ticker = Ticker::start(&wasmtime, config.tick).map_err(io("cannot start the guest interrupt timer"))?;
         let cache = match &config.cache {
-            Some(folder) => {
-                Some(Cache::open(folder, config.cache_limit).map_err(io("the folder of compiled modules"))?)
-            }
+            Some(folder) => Some(
+                Cache::open(folder, config.cache_limit)
+                    .map_err(io("cannot open the compiled module cache in the data directory"))?,
+            ),
             None => None,
         };
         Ok(Arc::new(Engine {
@@ -238,12 +240,12 @@ impl Engine {
 fn check_limits(config: &WasmConfig) -> Result<(), EngineError> {
     if config.memory_limit == 0 || !config.memory_limit.is_multiple_of(1 << 16) || config.memory_limit > 1 << 32 {
         return Err(EngineError::Config(
-            "the memory limit is a multiple of 64 KiB, at most 4 GiB",
+            "invalid --memory-limit: expected a multiple of 64 KiB, from 64 KiB to 4 GiB",
         ));
     }
     if config.max_instances == 0 || config.wasm_stack < 1 << 14 || config.host_stack < 1 << 16 {
         return Err(EngineError::Config(
-            "at least one instance, 16 KiB of stack for the guest and 64 KiB for the host are needed",
+            "`max_instances` must be at least 1, `wasm_stack` at least 16 KiB and `host_stack` at least 64 KiB",
         ));
     }
     Ok(())

@@ -48,13 +48,15 @@ pub enum TurnFailure {
         code: &'static str,
     },
     /// The guest computed for longer than a turn may.
-    #[error("the turn computed for more than {limit_ms} ms")]
+    #[error(
+        "the turn exceeded its CPU time limit of {limit_ms} ms: do less work per turn (--turn-limit sets the limit for methods)"
+    )]
     CpuLimit {
         /// The limit in milliseconds.
         limit_ms: u64,
     },
     /// The guest trapped after it had been refused memory.
-    #[error("the grain's memory can't grow beyond {limit} bytes: {message}")]
+    #[error("the grain reached its memory limit of {limit} bytes (--memory-limit): {message}")]
     MemoryLimit {
         /// The limit in bytes.
         limit: usize,
@@ -62,7 +64,7 @@ pub enum TurnFailure {
         message: String,
     },
     /// The guest trapped after the host had no memory for it, or was stopped for that reason.
-    #[error("the host's memory budget has no more for the grain: {message}")]
+    #[error("the host's memory budget (--memory-budget) is exhausted: {message}")]
     HostMemory {
         /// How the turn ended, for a person.
         message: String,
@@ -74,16 +76,16 @@ pub enum TurnFailure {
         message: String,
     },
     /// The guest broke the canonical ABI: a pointer, a length or a text that can't be.
-    #[error("the guest broke the canonical ABI: {0}")]
+    #[error("the guest violated the canonical ABI: {0}")]
     Abi(String),
     /// The guest's answer, or something that it sends, is above a limit.
     #[error("{0}")]
     TooLarge(String),
     /// The guest slept until the turn's deadline.
-    #[error("the turn slept until its deadline")]
+    #[error("the deadline expired while the turn was sleeping")]
     Deadline,
     /// The guest called `proc_exit`.
-    #[error("the guest called exit({code}): a turn ends by returning{}", after("; it had written: ", words.as_deref()))]
+    #[error("the guest called exit({code}) instead of returning{}", after("; last output: ", words.as_deref()))]
     Exit {
         /// The exit code.
         code: i32,
@@ -91,7 +93,7 @@ pub enum TurnFailure {
         words: Option<String>,
     },
     /// No stack was free. The turn did not run, and the instance is as it was.
-    #[error("no stack is free for another turn")]
+    #[error("too many concurrent turns (all stacks are in use): retry later")]
     Overloaded,
 }
 
@@ -147,7 +149,7 @@ impl TurnFailure {
         let message = told(*trap, &place, turn.words.as_ref());
         match (trap, turn.refused) {
             (Trap::StackOverflow, _) => TurnFailure::Stack {
-                message: format!("the guest recursed too deep{place}"),
+                message: format!("guest stack overflow{place}: reduce the recursion depth"),
             },
             (_, Refused::ByHost) => TurnFailure::HostMemory { message },
             (_, Refused::ByLimit) => TurnFailure::MemoryLimit {
@@ -188,7 +190,7 @@ impl UsedUp {
         };
         TurnFailure::Stack {
             message: format!(
-                "the guest's stack{length} is used up{place}: keep what is large in a `Box` or `Vec`, recurse less deep, or link with a \
+                "the guest's stack{length} overflowed{place}: move large values into a `Box` or `Vec`, reduce recursion, or link with a \
                  larger stack (Rust: `-Clink-arg=-zstack-size={larger}`, clang: `-Wl,-z,stack-size={larger}`)"
             ),
         }
@@ -199,7 +201,7 @@ impl UsedUp {
 fn told(trap: Trap, place: &str, words: Option<&Words>) -> String {
     match words {
         Some(Words::Panic(said)) if trap == Trap::UnreachableCodeReached => format!("{said}{place}"),
-        Some(words) => format!("{trap}{place}; it had written: {}", words.text()),
+        Some(words) => format!("{trap}{place}; last output: {}", words.text()),
         None => format!("{trap}{place}"),
     }
 }
@@ -232,15 +234,15 @@ fn code(trap: Trap) -> &'static str {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// All memories are in use. Evict idle grains or try again later.
-    #[error("all {slots} memories of this host are in use")]
+    #[error("all {slots} instance slots on this host are in use: retry later")]
     Overloaded {
         /// How many memories the host has.
         slots: usize,
     },
     /// The stored state isn't one of this module's; holds the rule that it breaks.
-    #[error("the stored state does not fit the module: {0}")]
+    #[error("the stored state is incompatible with the module: {0}")]
     State(String),
     /// The system or the engine failed.
-    #[error("the instance can't be made: {0}")]
+    #[error("cannot instantiate the module: {0}")]
     Host(String),
 }

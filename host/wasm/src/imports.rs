@@ -173,7 +173,7 @@ impl GuestState {
     fn turn(&mut self) -> wasmtime::Result<&mut Turn> {
         self.turn
             .as_mut()
-            .ok_or_else(|| raise(TurnFailure::Abi("a call to the host outside of a turn".to_owned())))
+            .ok_or_else(|| raise(TurnFailure::Abi("an import was called outside a turn".to_owned())))
     }
 
     /// The turn, when the guest may call imports of the world: not from `cabi_realloc` or `cabi_post_*`.
@@ -271,7 +271,7 @@ fn memory_and_state<'a>(
     let memory = caller
         .data()
         .memory
-        .ok_or_else(|| wasmtime::Error::msg("the instance isn't complete"))?;
+        .ok_or_else(|| wasmtime::Error::msg("the instance is not fully initialized"))?;
     Ok(memory.data_and_store_mut(caller))
 }
 
@@ -281,7 +281,7 @@ fn put_buffer(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result
     let turn = state.turn()?;
     let len = memory.len();
     let fill = |bytes: &[u8]| {
-        let range = place(len, ptr, bytes.len(), 1, "what cabi_realloc returned").map_err(raise)?;
+        let range = place(len, ptr, bytes.len(), 1, "the buffer from cabi_realloc").map_err(raise)?;
         memory[range].copy_from_slice(bytes);
         Ok(())
     };
@@ -290,7 +290,7 @@ fn put_buffer(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result
     }
     match &mut turn.reply {
         Some(reply) => reply.put(memory, ptr).map_err(raise),
-        None => Err(raise(TurnFailure::Abi("a buffer that nobody asked for".to_owned()))),
+        None => Err(raise(TurnFailure::Abi("unexpected buffer".to_owned()))),
     }
 }
 

@@ -64,7 +64,7 @@ impl Instance {
         let slot = slot.map_err(|full| StartError::Overloaded { slots: full.slots })?;
         let mut instance = Instance::on(engine, module, slot, len)?;
         let written = module.facts.base.write_to(engine.memory_file(), instance.offset);
-        written.map_err(|error| StartError::Host(format!("the base image can't be written: {error}")))?;
+        written.map_err(|error| StartError::Host(format!("cannot write the base image: {error}")))?;
         let bytes = instance.memory.data_mut(&mut instance.store);
         for part in parts {
             part.patches
@@ -220,7 +220,7 @@ impl Instance {
         let answer = self
             .enter(Turn::new(host, TurnKind::Describe, Arguments::default()), &describe, ())
             .await?;
-        answer.map_err(|_| TurnFailure::Abi("describe has no fault".to_owned()))
+        answer.map_err(|_| TurnFailure::Abi("`describe` must not return a fault".to_owned()))
     }
 
     /// Gives the pages of both stacks back to the system: the one that is kept for this instance, and the dead part of the
@@ -404,13 +404,13 @@ fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Re
     if globals != facts.globals.len() {
         let expected = facts.globals.len();
         return Err(StartError::State(format!(
-            "it has {globals} globals, the module {expected}"
+            "found {globals} globals, expected {expected}"
         )));
     }
     let fits = len.is_multiple_of(PAGE_SIZE as u64 * 16) && len >= facts.memory_minimum;
     if !fits || len > most {
         return Err(StartError::State(format!(
-            "its memory has {len} bytes, the module's may have {} to {most}",
+            "its memory size is {len} bytes, expected a multiple of 64 KiB from {} to {most} bytes; check --memory-limit",
             facts.memory_minimum
         )));
     }
@@ -421,7 +421,7 @@ fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Re
 fn at_once<T>(future: impl Future<Output = T>) -> Result<T, StartError> {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => Ok(value),
-        Poll::Pending => Err(StartError::Host("making an instance had to wait".to_owned())),
+        Poll::Pending => Err(StartError::Host("instantiation blocked unexpectedly".to_owned())),
     }
 }
 

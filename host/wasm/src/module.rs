@@ -63,12 +63,10 @@ impl CheckedModule {
         if bytes.len() > limit {
             let (found, limit) = (bytes.len() as u64, limit as u64);
             return Err(ModuleError::TooLarge {
-                what: "bytes in the module".to_owned(),
+                what: "module size in bytes".to_owned(),
                 found,
                 limit,
-                remedy: debug_remedy(bytes).or(Some(
-                    "have the host started with a larger `--http-module-limit`".to_owned(),
-                )),
+                remedy: debug_remedy(bytes).or(Some("start the host with a larger `--http-module-limit`".to_owned())),
             });
         }
         let census = Census::take(bytes)?;
@@ -110,12 +108,12 @@ impl Module {
         let pre = linker
             .instantiate_pre(module)
             .map_err(|error| ModuleError::ImportType {
-                import: "of `wasi_snapshot_preview1`".to_owned(),
+                import: "from `wasi_snapshot_preview1`".to_owned(),
                 expected: format!("{error:#}"),
             })?;
         let export = |name: &str| {
             let export = module.get_export_index(name);
-            export.ok_or_else(|| ModuleError::Host(format!("the rewrite left out the export {name}")))
+            export.ok_or_else(|| ModuleError::Host(format!("the rewritten module lacks export `{name}`")))
         };
         let globals = (0..facts.globals.len())
             .map(|n| export(&global_export(n)))

@@ -94,7 +94,7 @@ impl Slab {
                             wanted = slots,
                             slots = count,
                             stride,
-                            "address space for fewer instances than configured"
+                            "not enough address space; reducing the maximum number of instances"
                         );
                     }
                     return Ok(Arc::new(slab));
@@ -119,7 +119,7 @@ impl Slab {
         if slots == 0 || bytes % stride != 0 || !is_rising || !kept.iter().all(fits) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the memories don't fit the file",
+                "the inherited memory file does not match the expected layout",
             ));
         }
         let mut released = Vec::new();
@@ -288,7 +288,7 @@ impl Drop for Slot {
             return;
         }
         let zeroed = punch_hole(self.slab.file(), self.offset(), self.used)
-            .map_err(|error| tracing::error!(%error, slot = self.index, "a released memory could not be zeroed"))
+            .map_err(|error| tracing::error!(%error, slot = self.index, "cannot zero released grain memory"))
             .is_ok();
         let mut free = self.slab.lock();
         // A slot that isn't all zeros must never become another grain's memory.
@@ -332,12 +332,10 @@ unsafe impl MemoryCreator for SlabMemories {
             reserved.unwrap_or(0) == 0 && guard == 0,
             "the engine expects reserved or guarded memory"
         );
-        let (mut slot, len) = BIRTH
-            .take()
-            .ok_or("a memory was asked for outside of Instance::start")?;
+        let (mut slot, len) = BIRTH.take().ok_or("memory was requested outside Instance::start")?;
         if len < minimum {
             return Err(format!(
-                "the image has {len} bytes, the module's memory at least {minimum}"
+                "the image is {len} bytes, but the module requires at least {minimum}"
             ));
         }
         slot.used = len;
@@ -365,7 +363,7 @@ unsafe impl LinearMemory for SlotMemory {
     fn grow_to(&mut self, new_size: usize) -> wasmtime::Result<()> {
         wasmtime::ensure!(
             new_size <= self.byte_capacity(),
-            "a grain's memory has at most {} bytes",
+            "grain memory is limited to {} bytes (--memory-limit)",
             self.byte_capacity()
         );
         self.len = self.len.max(new_size);

@@ -85,7 +85,7 @@ impl Stacks {
         let guarded = unsafe { libc::madvise(base.as_ptr().cast(), GUARD, MADV_GUARD_INSTALL) } == 0;
         if !guarded {
             tracing::info!(
-                "this kernel has no guard pages without mappings (Linux >= 6.13): stacks get headroom and a canary"
+                "lightweight guard pages require Linux >= 6.13; protecting stacks with headroom and a canary instead"
             );
         }
         Ok(Arc::new(Stacks {
@@ -142,7 +142,7 @@ impl Stacks {
         }
         assert!(
             !self.guarded,
-            "a stack can't be guarded: {}",
+            "cannot install a stack guard page: {}",
             io::Error::last_os_error()
         );
         // SAFETY: aligned to a page, inside the mapping, and nobody else's.
@@ -153,7 +153,7 @@ impl Stacks {
         // SAFETY: reads the canary that `guard` wrote; readable as there's no guard.
         let alive = self.guarded || unsafe { self.bottom(index).cast::<u64>().read_volatile() } == CANARY;
         if !alive {
-            tracing::error!("a stack overflowed into its neighbour's: memory may be damaged");
+            tracing::error!("a stack overflowed into the adjacent stack; memory may be corrupt");
             threads::abort();
         }
         self.discard(index);
@@ -197,7 +197,7 @@ unsafe impl StackCreator for SlabStacks {
         };
         assert!(
             stack.range().len() >= size,
-            "the engine wants longer stacks than it was configured for"
+            "the engine requested a stack larger than the configured size"
         );
         LAST.set(Some(index));
         Ok(Box::new(stack))

@@ -198,7 +198,7 @@ fn stop_for_memory(store: &StoreContextMut<'_, GuestState>) -> wasmtime::Result<
     let len = state.memory.map_or(0, |memory| memory.data_size(store) as u64);
     match &state.gate {
         Some(gate) if gate.must_stop(len) => Err(raise(TurnFailure::HostMemory {
-            message: "it was stopped, since the host is out of memory".to_owned(),
+            message: "the turn was interrupted because the host is out of memory".to_owned(),
         })),
         _ => Ok(()),
     }

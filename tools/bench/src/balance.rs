@@ -34,8 +34,8 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     let rate = rate()?;
     let mut panels = Vec::new();
     for (title, flags) in [
-        ("processor of each host in %, hashing alone", &["--no-balance"][..]),
-        ("processor of each host in %, balanced", &[][..]),
+        ("CPU usage per host (%), hashing alone", &["--no-balance"][..]),
+        ("CPU usage per host (%), balanced", &[][..]),
     ] {
         println!(
             "{title}: {rate:.0} calls/s to {HOSTS} hosts with {SHARE} processors each, {KEYS} keys by n^-{SKEW}\n"

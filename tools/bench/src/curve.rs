@@ -86,7 +86,7 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         points.push((rate, answered));
     }
     if !is_quick {
-        picture::save(Path::new("docs/load.svg"), "calls offered a second", &panels(&points))?;
+        picture::save(Path::new("docs/load.svg"), "offered calls per second", &panels(&points))?;
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn panels(points: &[(f64, Answered)]) -> [Panel; 2] {
     };
     [
         Panel {
-            title: "calls a second",
+            title: "calls per second",
             lines: vec![
                 line("accepted", GREEN, Answered::accepted),
                 line("refused", RED, Answered::refused),

@@ -79,12 +79,12 @@ fn panels(measured: &Measured) -> [Panel; 2] {
     };
     [
         Panel {
-            title: "replies in 50 ms",
+            title: "replies per 50 ms",
             lines: vec![line("replies", "#1b7837", |slice| f64::from(slice.replies))],
         },
         Panel {
-            title: "longest latency in ms",
-            lines: vec![line("longest", "#b2182b", |slice| f64::from(slice.longest_us) / 1000.0)],
+            title: "maximum latency in ms",
+            lines: vec![line("maximum", "#b2182b", |slice| f64::from(slice.longest_us) / 1000.0)],
         },
     ]
 }

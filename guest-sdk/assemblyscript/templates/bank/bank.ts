@@ -18,7 +18,7 @@ class Account {
     if (amount == 0) return invalidAmount();
     if (amount > this.cents) {
       const error = object("InsufficientFunds", object("balance", this.cents));
-      return fail<u64>(409, "The account holds less than that.", error);
+      return fail<u64>(409, "Insufficient funds.", error);
     }
     return this.cents -= amount;
   }
@@ -29,7 +29,7 @@ class Account {
     return this.cents;
   }
 
-  /** What left in transfers whose end is not known. */
+  /** The total of transfers whose outcome is unknown. */
   @read
   in_doubt(): u64 {
     return this.centsInDoubt;
@@ -37,7 +37,7 @@ class Account {
 
   /** Moves money to another account and returns what's left here. */
   transfer(to: string, amount: u64): u64 {
-    if (to == key) return fail<u64>(422, "Money moves between two different accounts.", json("SameAccount"));
+    if (to == key) return fail<u64>(422, "Cannot transfer to the same account.", json("SameAccount"));
     // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
     this.withdraw(amount);
     if (failed()) return 0;
@@ -50,5 +50,5 @@ class Account {
 }
 
 function invalidAmount(): u64 {
-  return fail<u64>(422, "An amount is more than nothing and not more than an account can hold.", json("InvalidAmount"));
+  return fail<u64>(422, "The amount must be positive and must not overflow the balance.", json("InvalidAmount"));
 }

@@ -1,7 +1,7 @@
 // Accounts that transfer money to one another. Amounts are in cents.
 #include "sdk/granary.h"
 
-#define INVALID_AMOUNT 422, "An amount is more than nothing and not more than an account can hold.", "InvalidAmount"
+#define INVALID_AMOUNT 422, "The amount must be positive and must not overflow the balance.", "InvalidAmount"
 
 GRAIN("bank", "One account for each key.")
 
@@ -17,7 +17,7 @@ WRITE(uint64_t, withdraw, "Takes from the balance and returns the new one.", (ui
     if (amount == 0) FAIL(INVALID_AMOUNT);
     if (amount > state.balance) {
         json error = OBJECT("InsufficientFunds", OBJECT("balance", state.balance));
-        FAIL(409, "The account holds less than that.", error);
+        FAIL(409, "Insufficient funds.", error);
     }
     return state.balance -= amount;
 }
@@ -26,13 +26,13 @@ READ(uint64_t, balance, "The balance.") {
     return state.balance;
 }
 
-READ(uint64_t, in_doubt, "What left in transfers whose end is not known.") {
+READ(uint64_t, in_doubt, "The total of transfers whose outcome is unknown.") {
     return state.in_doubt;
 }
 
 WRITE(uint64_t, transfer, "Moves money to another account and returns what's left here.", (text, to),
     (uint64_t, amount)) {
-    if (!strcmp(to, granary_key)) FAIL(422, "Money moves between two different accounts.", "SameAccount");
+    if (!strcmp(to, granary_key)) FAIL(422, "Cannot transfer to the same account.", "SameAccount");
     // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
     withdraw(amount);
     if (granary_failed()) return 0;

@@ -21,9 +21,9 @@ type Bank struct {
 
 var (
 	invalidAmount = &granary.Error{
-		Status: 422, Message: "An amount is more than nothing and not more than an account can hold.", Value: "InvalidAmount",
+		Status: 422, Message: "The amount must be positive and must not overflow the balance.", Value: "InvalidAmount",
 	}
-	sameAccount = &granary.Error{Status: 422, Message: "Money moves between two different accounts.", Value: "SameAccount"}
+	sameAccount = &granary.Error{Status: 422, Message: "Cannot transfer to the same account.", Value: "SameAccount"}
 )
 
 // InsufficientFunds is an error's value.
@@ -47,7 +47,7 @@ func (b *Bank) Withdraw(amount uint64) (uint64, error) {
 	}
 	if amount > b.Cents {
 		value := map[string]any{"InsufficientFunds": InsufficientFunds{b.Cents}}
-		return 0, &granary.Error{Status: 409, Message: "The account holds less than that.", Value: value}
+		return 0, &granary.Error{Status: 409, Message: "Insufficient funds.", Value: value}
 	}
 	b.Cents -= amount
 	return b.Cents, nil
@@ -58,7 +58,7 @@ func (b Bank) Balance() uint64 {
 	return b.Cents
 }
 
-// InDoubt says what left in transfers whose end is not known.
+// InDoubt says the total of transfers whose outcome is unknown.
 func (b Bank) InDoubt() uint64 {
 	return b.CentsInDoubt
 }

@@ -21,7 +21,7 @@ pub fn withdraw(self: *Account, amount: u64) !u64 {
     if (amount == 0) return error.InvalidAmount;
     if (amount > self.cents) {
         const value = .{ .InsufficientFunds = .{ .balance = self.cents } };
-        return granary.fail(409, "The account holds less than that.", value);
+        return granary.fail(409, "Insufficient funds.", value);
     }
     self.cents -= amount;
     return self.cents;
@@ -32,7 +32,7 @@ pub fn balance(self: *const Account) u64 {
     return self.cents;
 }
 
-/// What left in transfers whose end is not known.
+/// The total of transfers whose outcome is unknown.
 pub fn in_doubt(self: *const Account) u64 {
     return self.cents_in_doubt;
 }

@@ -27,7 +27,7 @@ pub(super) fn run(
     limit: usize,
     stopping: &AtomicBool,
 ) -> Result<Vec<u8>, ModuleError> {
-    let host = |error: io::Error| ModuleError::Host(format!("the compiler's process can't be run: {error}"));
+    let host = |error: io::Error| ModuleError::Host(format!("cannot run the compiler process: {error}"));
     let child = Command::new(program)
         .args(args)
         .env_clear()
@@ -61,7 +61,7 @@ pub(super) fn run(
             // The child's pipes close with it, and so the other threads end.
             child.kill();
             return Err(match stopping.load(Ordering::Relaxed) {
-                true => ModuleError::Host("the host stops".to_owned()),
+                true => ModuleError::Host("the host is shutting down".to_owned()),
                 false => ModuleError::CompileTime(request.config.compiler.deadline),
             });
         };
@@ -81,11 +81,11 @@ fn failure(status: io::Result<ExitStatus>, words: &[u8], request: &Request<'_>) 
     let how = match status.as_ref().map(|status| (status.signal(), status.code())) {
         // The limit on its processor time.
         Ok((Some(24), _)) => return ModuleError::CompileTime(request.config.compiler.deadline),
-        Ok((Some(signal), _)) => format!("it ended by signal {signal}"),
-        Ok((None, code)) => format!("it gave no whole answer and ended with {}", code.unwrap_or_default()),
+        Ok((Some(signal), _)) => format!("killed by signal {signal}"),
+        Ok((None, code)) => format!("incomplete output, exit code {}", code.unwrap_or_default()),
         Err(error) => error.to_string(),
     };
-    tracing::error!(%how, %words, "the compiler's process failed");
+    tracing::error!(%how, %words, "the compiler process failed");
     ModuleError::CompileCrash(how)
 }
 
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_child_ends_when_the_host_stops() {
         let stopped = outcome("exec sleep 1000", LONG, true);
-        assert!(matches!(stopped, Err(ModuleError::Host(why)) if why.contains("stops")));
+        assert!(matches!(stopped, Err(ModuleError::Host(why)) if why.contains("shutting down")));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
                     .map_err(raise)?;
                 let bytes = call.size();
                 if bytes > limit {
-                    let what = format!("a call with {bytes} bytes, at most {limit} are allowed");
+                    let what = format!("a call of {bytes} bytes exceeds the limit of {limit} bytes: send less data");
                     return Err(raise(TurnFailure::TooLarge(what)));
                 }
                 invoke(&mut caller, vec![call], result, false).await
@@ -76,7 +76,7 @@ async fn invoke(
     let turn = caller.data_mut().free_turn()?;
     turn.calls += count;
     if turn.calls > most {
-        let what = format!("more than {most} calls in one turn: give them to several");
+        let what = format!("more than {most} calls in one turn: split the work across several turns");
         return Err(raise(TurnFailure::TooLarge(what)));
     }
     if turn.kind == TurnKind::Describe {
@@ -95,7 +95,9 @@ async fn invoke(
     let limit = caller.data().config.memory_limit;
     let bytes: usize = replies.iter().flatten().map(Vec::len).sum();
     if bytes > limit {
-        let what = format!("the replies of {count} calls have {bytes} bytes, a grain's memory at most {limit}");
+        let what = format!(
+            "replies to {count} calls total {bytes} bytes, above --memory-limit ({limit}): use smaller batches"
+        );
         return Err(raise(TurnFailure::TooLarge(what)));
     }
     caller.data_mut().turn()?.reply = Some(Reply::new(result, many, replies));
@@ -109,7 +111,7 @@ pub(super) fn need(caller: &mut Caller<'_, GuestState>) -> wasmtime::Result<i64>
     let reply = turn
         .reply
         .as_mut()
-        .ok_or_else(|| raise(TurnFailure::Abi("no call is being answered".to_owned())))?;
+        .ok_or_else(|| raise(TurnFailure::Abi("no call reply is pending".to_owned())))?;
     if let Some((align, len)) = reply.next() {
         return Ok(i64::from(align) << 32 | len as i64);
     }
@@ -146,9 +148,9 @@ impl Reply {
 
     pub(super) fn put(&mut self, memory: &mut [u8], ptr: u32) -> Result<(), TurnFailure> {
         let Some((align, len)) = self.next() else {
-            return Err(TurnFailure::Abi("a buffer that nobody asked for".to_owned()));
+            return Err(TurnFailure::Abi("unexpected buffer".to_owned()));
         };
-        let range = place(memory.len(), ptr, len, align, "what cabi_realloc returned")?;
+        let range = place(memory.len(), ptr, len, align, "the buffer from cabi_realloc")?;
         match self.buffers.get(self.placed.len()) {
             Some(bytes) => memory[range].copy_from_slice(bytes),
             None => self.write_results(&mut memory[range]),
@@ -160,11 +162,11 @@ impl Reply {
     /// Writes the result to the place that the guest's result pointer names.
     fn finish(&self, memory: &mut [u8]) -> Result<(), TurnFailure> {
         if !self.many {
-            let range = place(memory.len(), self.result, CALL_RESULT, 4, "the result's place")?;
+            let range = place(memory.len(), self.result, CALL_RESULT, 4, "the return area")?;
             self.write_results(&mut memory[range]);
             return Ok(());
         }
-        let range = place(memory.len(), self.result, 8, 4, "the result's place")?;
+        let range = place(memory.len(), self.result, 8, 4, "the return area")?;
         let list = *self.placed.last().expect("the list was placed last");
         let (ptr, len) = memory[range].split_at_mut(4);
         ptr.copy_from_slice(&list.to_le_bytes());

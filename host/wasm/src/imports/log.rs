@@ -64,7 +64,7 @@ impl LogGate {
         }
         if before == self.records {
             let notice = format!(
-                "the turn wrote more than {} log records: the rest is dropped",
+                "the turn wrote more than {} log records; dropping the rest",
                 self.records
             );
             return self.host.log(LogLevel::Warn, LogSource::Log, &notice);
@@ -84,7 +84,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
                 2 => LogLevel::Info,
                 3 => LogLevel::Warn,
                 4 => LogLevel::Error,
-                tag => return Err(raise(TurnFailure::Abi(format!("a log record of level {tag}")))),
+                tag => return Err(raise(TurnFailure::Abi(format!("invalid log level {tag}")))),
             };
             let (memory, state) = memory_and_state(&mut caller)?;
             state.free_turn()?;

@@ -64,7 +64,7 @@ impl LogRate {
             drop(bucket);
             tracing::warn!(
                 records,
-                "guests write more than {limit} log records a second: those above are dropped"
+                "guests are writing more than {limit} log records per second; dropping the excess"
             );
         }
         false

@@ -66,7 +66,7 @@ fn read(
     let most = state.config.subscriptions;
     if count > most {
         return Err(raise(TurnFailure::Trap {
-            message: format!("poll_oneoff with {count} subscriptions, at most {most} are allowed"),
+            message: format!("poll_oneoff was called with {count} subscriptions; at most {most} are allowed"),
             code: "too_many_subscriptions",
         }));
     }

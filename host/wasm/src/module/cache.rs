@@ -72,7 +72,7 @@ impl Cache {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if error.raw_os_error() == Some(libc::ELOOP) => {
-                tracing::warn!(file = %path.display(), "the key of compiled modules is a link: a new one is made");
+                tracing::warn!(file = %path.display(), "the module cache key is a symlink; generating a new key");
                 return Ok(None);
             }
             Err(error) => return Err(error),
@@ -82,7 +82,7 @@ impl Cache {
         if !is_own || facts.mode() & 0o777 != 0o600 {
             tracing::warn!(
                 file = %path.display(), mode = format!("{:o}", facts.mode() & 0o777), owner = facts.uid(),
-                "the key of compiled modules wasn't this user's alone (mode 600): a new one is made"
+                "the module cache key must be a file owned by this user with mode 600; generating a new key"
             );
             return Ok(None);
         }
@@ -114,7 +114,7 @@ impl Cache {
         let path = self.path(&name);
         let bytes = fs::read(&path).ok()?;
         let Some((document, code)) = self.verify(&name, &bytes) else {
-            tracing::warn!(file = %path.display(), "a compiled module is damaged and compiled anew");
+            tracing::warn!(file = %path.display(), "a cached module is corrupt; recompiling");
             return None;
         };
         match loaded(engine, code) {
@@ -128,7 +128,7 @@ impl Cache {
                 Some(Kept { code, document })
             }
             Err(error) => {
-                tracing::warn!(file = %path.display(), %error, "a compiled module can't be loaded and is compiled anew");
+                tracing::warn!(file = %path.display(), %error, "cannot load a cached module; recompiling");
                 None
             }
         }
@@ -145,7 +145,7 @@ impl Cache {
     ) {
         let kept = self.write(&name(engine, module, wasm), document, code);
         if let Err(error) = kept.and_then(|()| self.prune()) {
-            tracing::warn!(folder = %self.folder.display(), %error, "a compiled module can't be kept");
+            tracing::warn!(folder = %self.folder.display(), %error, "cannot cache a compiled module");
         }
     }
 

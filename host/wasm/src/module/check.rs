@@ -171,7 +171,7 @@ fn check_limits(census: &Census<'_>, limits: &ModuleLimits) -> Result<(), Module
         })
     };
     limit("functions", census.bodies.len() as u64, limits.functions as u64, None)?;
-    limit("entries in tables", census.table_entries, limits.table_entries, None)?;
+    limit("table entries", census.table_entries, limits.table_entries, None)?;
     let longest = census
         .bodies
         .iter()
@@ -183,7 +183,7 @@ fn check_limits(census: &Census<'_>, limits: &ModuleLimits) -> Result<(), Module
             &format!("bytes in the body of function {name}"),
             body.range().len() as u64,
             limits.body_bytes as u64,
-            Some("split the function, or have the host started with a larger `--function-limit`"),
+            Some("split the function, or start the host with a larger `--function-limit`"),
         )?;
     }
     Ok(())
@@ -242,7 +242,7 @@ fn check_imports(census: &Census<'_>) -> Result<(), ModuleError> {
         if census.types.get(ty as usize).and_then(Option::as_ref) != Some(&expected) {
             return Err(ModuleError::ImportType {
                 import: format!("`{}` `{}`", import.module, import.name),
-                expected: format!("the world's canonical ABI gives it {}", signature(&expected)),
+                expected: format!("expected {}", signature(&expected)),
             });
         }
     }
@@ -375,7 +375,7 @@ fn check_elements(census: &Census<'_>) -> Result<(), ModuleError> {
         let length = lengths.get(table_index.unwrap_or(0) as usize).copied().unwrap_or(0);
         if end.is_none_or(|end| end > length) {
             return Err(ModuleError::Invalid(format!(
-                "element segment {segment} has to begin at a constant and end within its table of {length} entries"
+                "element segment {segment} must have a constant offset and fit in its table of {length} entries"
             )));
         }
     }
@@ -399,7 +399,7 @@ fn check_data(census: &Census<'_>, memory: u64, base_bytes: usize) -> Result<Bas
         }
         if pages.len() * PAGE_SIZE > base_bytes {
             return Err(ModuleError::TooLarge {
-                what: format!("bytes in the pages that data segments 0 to {segment} lie in"),
+                what: format!("bytes in the pages covered by data segments 0 to {segment}"),
                 found: (pages.len() * PAGE_SIZE) as u64,
                 limit: base_bytes as u64,
                 remedy: None,

@@ -18,8 +18,8 @@ pub fn debug_remedy(module: &[u8]) -> Option<String> {
     let debug = debug_bytes(module);
     (debug > module.len() / 20).then(|| {
         format!(
-            "{debug} of the {} bytes are debug information, which a host doesn't read: strip it, in Rust by `-Cstrip=debuginfo` or a release \
-             build, with clang by `-Wl,--strip-debug`, else by `wasm-tools strip`",
+            "{debug} of the {} bytes are debug information, which the host does not use: strip it with `-Cstrip=debuginfo` or a release \
+             build (Rust), `-Wl,--strip-debug` (clang) or `wasm-tools strip`",
             module.len()
         )
     })

@@ -6,25 +6,25 @@ use crate::failure::after;
 
 /// Advice for a module that was linked as a command.
 const REACTOR: &str =
-    "link as a reactor, by `-mexec-model=reactor` with clang, by `-Clink-arg=--export=__wasm_call_ctors` in Rust";
+    "link as a reactor with `-mexec-model=reactor` (clang) or `-Clink-arg=--export=__wasm_call_ctors` (Rust)";
 
 /// Why a module is refused, and what would be right. Nothing is registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ModuleError {
     /// The bytes don't begin like wasm.
-    #[error("this is not WebAssembly: a module begins with the bytes `\\0asm`")]
+    #[error("the file is not WebAssembly: a module must start with the bytes `\\0asm`")]
     NotWasm,
     /// A component, not a core module.
     #[error(
-        "this is a component; a grain is a core module: build it for wasm32-wasip1 (not wasip2) and don't run `wasm-tools component new` on it"
+        "the file is a component, but a grain must be a core module: build it for wasm32-wasip1 (not wasip2) and don't run `wasm-tools component new` on it"
     )]
     Component,
     /// Not valid wasm, or of a proposal that isn't supported; holds the validator's words.
-    #[error("the module is not valid WebAssembly, or uses a proposal that grains don't have: {0}")]
+    #[error("the module is not valid WebAssembly, or uses an unsupported proposal: {0}")]
     Invalid(String),
     /// Exports of the world are missing.
     #[error(
-        "the module does not implement the world `granary:grain@0.1.0`: it does not export {}. A Rust guest does by `granary_sdk::export!(Type)`",
+        "the module does not implement the world `granary:grain@0.1.0`: it does not export {}. In Rust, add `granary_sdk::export!(Type)`",
         list(missing)
     )]
     NoWorld {
@@ -32,7 +32,7 @@ pub enum ModuleError {
         missing: Vec<String>,
     },
     /// An export of the world has another type.
-    #[error("the export `{name}` has the type {found}, the world's canonical ABI gives it {expected}")]
+    #[error("export `{name}` has type {found}, expected {expected}")]
     ExportType {
         /// The export's name.
         name: String,
@@ -43,8 +43,8 @@ pub enum ModuleError {
     },
     /// An import that no host has.
     #[error(
-        "the module imports `{module}` `{name}`, which no host has: a grain may import `granary:grain/calls@0.1.0`, `granary:grain/log@0.1.0` and \
-         the functions of `wasi_snapshot_preview1`"
+        "the module imports `{module}` `{name}`, which the host does not provide: a grain may import only \
+         `granary:grain/calls@0.1.0`, `granary:grain/log@0.1.0` and the functions of `wasi_snapshot_preview1`"
     )]
     UnknownImport {
         /// The import's module name.
@@ -53,7 +53,7 @@ pub enum ModuleError {
         name: String,
     },
     /// An import of ours or of WASI with another type.
-    #[error("the import {import} has a wrong type: {expected}")]
+    #[error("import {import} has the wrong type: {expected}")]
     ImportType {
         /// The import, as `module` `name`.
         import: String,
@@ -61,23 +61,23 @@ pub enum ModuleError {
         expected: String,
     },
     /// Not exactly one memory.
-    #[error("the module has {}: a grain's state is its one linear memory", memories(*.0))]
+    #[error("the module has {}: a grain must have exactly one linear memory", memories(*.0))]
     Memories(usize),
     /// The memory is imported.
-    #[error("the module imports its memory: it has to define it (link without --import-memory)")]
+    #[error("the module imports its memory instead of defining it: link without --import-memory")]
     ImportedMemory,
     /// The memory is shared between threads.
-    #[error("the memory is shared: grains have one thread (link without --shared-memory)")]
+    #[error("shared memory is not supported because grains are single-threaded: link without --shared-memory")]
     SharedMemory,
     /// The memory has 64-bit addresses.
-    #[error("the memory has 64-bit addresses: build for wasm32")]
+    #[error("64-bit memory is not supported: build for wasm32")]
     Memory64,
     /// The memory has pages of another size than 64 KiB.
-    #[error("the memory has a custom page size: grains have pages of 64 KiB")]
+    #[error("custom page sizes are not supported: use 64 KiB pages")]
     PageSize,
     /// The memory begins longer than a grain's memory may become.
     #[error(
-        "the memory begins with {bytes} bytes, a grain's memory may have {limit}: look at large statics and at -zstack-size"
+        "the initial memory of {bytes} bytes exceeds --memory-limit ({limit} bytes): reduce large statics or -zstack-size"
     )]
     MemoryMinimum {
         /// Bytes that the module asks for.
@@ -87,7 +87,7 @@ pub enum ModuleError {
     },
     /// An instruction that changes what a saved memory doesn't hold: a table or a segment.
     #[error(
-        "the function {function} uses `{name}`: tables and segments can't change at run time, as they aren't in the memory that is saved"
+        "function {function} uses `{name}`: tables and segments must not change at run time because they are not persisted"
     )]
     Instruction {
         /// The instruction's name, as `table.set`.
@@ -96,18 +96,16 @@ pub enum ModuleError {
         function: String,
     },
     /// A passive data segment.
-    #[error(
-        "data segment {0} is passive: segments have to be active, as what is left of one isn't in the memory that is saved"
-    )]
+    #[error("data segment {0} is passive: only active segments are supported because segment state is not persisted")]
     PassiveSegment(usize),
     /// A mutable global that holds a reference.
-    #[error("the mutable global {0} holds a reference, which can't be saved: mutable globals are numbers")]
+    #[error("mutable global {0} holds a reference, which cannot be persisted: use a numeric type")]
     ReferenceGlobal(String),
     /// A data segment whose place isn't a constant number.
     #[error("the offset of data segment {0} is not an i32.const")]
     SegmentOffset(usize),
     /// A data segment that reaches behind the end of the initial memory.
-    #[error("data segment {segment} ends at byte {end}, behind the end of the initial memory at {memory}")]
+    #[error("data segment {segment} ends at byte {end}, beyond the initial memory size of {memory} bytes")]
     SegmentBounds {
         /// The segment's index.
         segment: usize,
@@ -117,7 +115,7 @@ pub enum ModuleError {
         memory: u64,
     },
     /// A part of the module is above a limit.
-    #[error("{what}: {found}, at most {limit} are allowed{}", after(": ", remedy.as_deref()))]
+    #[error("{what}: {found} exceeds the limit of {limit}{}", after(": ", remedy.as_deref()))]
     TooLarge {
         /// The part that is above its limit.
         what: String,
@@ -129,42 +127,40 @@ pub enum ModuleError {
         remedy: Option<String>,
     },
     /// An export under a name that the host needs for itself.
-    #[error("the export `{0}` has a name that is reserved: those with `granary:host/`")]
+    #[error("export `{0}` uses the reserved prefix `granary:host/`: rename it")]
     ReservedExport(String),
     /// Every export runs the constructors anew, as the linker makes it for a module that doesn't mention them.
     #[error(
-        "the linker wrapped the exports ({0}), so that constructors and destructors would run with every call and the state begin anew each time: \
+        "the linker wrapped the exports ({0}), so constructors and destructors would run on every call and reset the state: \
          {REACTOR}"
     )]
     CommandExports(String),
     /// Constructors run in `_start`, which is no function of the world.
-    #[error("the module is a command: its constructors run in `_start`, which nobody calls in a grain: {REACTOR}")]
+    #[error("the module is a command: its constructors run in `_start`, which the host never calls: {REACTOR}")]
     CommandStart,
     /// The compiler refused the module.
-    #[error("the module does not compile: {0}")]
+    #[error("the module failed to compile: {0}")]
     Compile(String),
     /// Compiling took longer than it may.
-    #[error(
-        "compiling the module takes longer than {0:?}: split large functions, or have the host's limit raised (--compile-deadline)"
-    )]
+    #[error("module compilation timed out after {0:?}: split large functions or raise --compile-deadline on the host")]
     CompileTime(Duration),
     /// Compiling took more memory than these bytes.
     #[error(
-        "compiling the module takes more memory than {} MiB: split large functions, or have the host's limit raised (--compile-memory)",
+        "module compilation needs more than {} MiB of memory: split large functions or raise --compile-memory on the host",
         .0 >> 20
     )]
     CompileMemory(u64),
     /// The compiler's process failed: how it ended.
-    #[error("the compiler's process failed on this module ({0}); the host is unharmed, and its log says more")]
+    #[error("the compiler process failed on this module ({0}); the host is unaffected: see its log for details")]
     CompileCrash(String),
     /// `describe` failed, or returned what is no description.
     #[error("{0}")]
     Describe(String),
     /// Too many modules wait to be compiled. Nothing is wrong with this one: ask again.
-    #[error("too many modules wait to be compiled: deploy again in a moment")]
+    #[error("the compilation queue is full: retry the deployment shortly")]
     Busy,
     /// The system failed; it's not the module's fault.
-    #[error("the module can't be compiled now: {0}")]
+    #[error("the host could not compile the module: {0}")]
     Host(String),
 }
 

@@ -52,7 +52,7 @@ impl fmt::Display for Method {
 /// The host asked for userfaultfd, and this system lacks a part of it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "dirty tracking by userfaultfd wants Linux >= 6.7 and permission for it: {missing}; `compare` works everywhere"
+    "userfaultfd dirty tracking requires Linux >= 6.7 and permission to use it: {missing}; use `--dirty-tracking compare` instead"
 )]
 pub struct TrackingError {
     /// The missing part.
@@ -79,7 +79,7 @@ impl Tracking {
                 Ok(userfaultfd) => (Box::new(userfaultfd), Method::Userfaultfd, None),
                 Err(missing) if choice == Choice::Userfaultfd => return Err(TrackingError { missing }),
                 Err(missing) => {
-                    tracing::warn!(%missing, "no dirty tracking by userfaultfd: memories are compared with copies");
+                    tracing::warn!(%missing, "userfaultfd is unavailable; dirty tracking falls back to page comparison");
                     (Box::new(Compare), Method::Compare, Some(missing))
                 }
             },

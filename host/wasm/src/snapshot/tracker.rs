@@ -95,7 +95,10 @@ impl Tracker {
     ) -> io::Result<Tracker> {
         let pages = span.bytes.len() / PAGE_SIZE;
         if left.last().is_some_and(|last| *last as usize >= pages) || !left.is_sorted() {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "pages behind the memory"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "pages beyond the end of memory",
+            ));
         }
         let mut written = left.clone();
         written_ever(span, 0..pages, &mut written)?;

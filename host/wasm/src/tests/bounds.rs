@@ -186,7 +186,7 @@ fn a_stack_that_is_used_up_is_named_with_its_length_and_the_way_to_a_longer_one(
         assert!(matches!(failure, TurnFailure::Stack { .. }), "{failure:?}");
         let said = failure.to_string();
         assert!(
-            said.starts_with("the guest's stack of 65536 bytes is used up"),
+            said.starts_with("the guest's stack of 65536 bytes overflowed"),
             "{said}"
         );
         assert!(said.contains("-zstack-size=131072"), "{said}");
@@ -198,7 +198,7 @@ fn a_stack_that_is_used_up_is_named_with_its_length_and_the_way_to_a_longer_one(
     };
     let failure = call(&mut guest.start(&engine), &65_540u32.to_le_bytes()).unwrap_err();
     assert!(
-        failure.to_string().starts_with("the guest's stack is used up"),
+        failure.to_string().starts_with("the guest's stack overflowed"),
         "{failure}"
     );
 }

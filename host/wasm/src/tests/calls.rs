@@ -325,10 +325,10 @@ fn a_trap_tells_what_the_guest_said_before_it_and_in_which_of_its_functions_it_w
     );
     assert_eq!(
         failure("(call $write) (call $proc_exit (i32.const 2)) unreachable"),
-        "the guest called exit(2): a turn ends by returning; it had written: panic: no stock"
+        "the guest called exit(2) instead of returning; last output: panic: no stock"
     );
     assert_eq!(
         failure("(call $write) (i32.store (i32.const -1) (i32.const 0)) unreachable"),
-        "the guest trapped: wasm trap: out of bounds memory access, in call; it had written: panic: no stock"
+        "the guest trapped: wasm trap: out of bounds memory access, in call; last output: panic: no stock"
     );
 }

@@ -136,11 +136,11 @@ fn a_post_that_traps_or_calls_an_import() {
 #[test]
 fn results_that_cannot_be() {
     for (body, what) in [
-        ("(i32.const 131064)", "leaves the memory"),
-        ("(i32.const -4)", "leaves the memory"),
+        ("(i32.const 131064)", "is out of bounds"),
+        ("(i32.const -4)", "is out of bounds"),
         ("(i32.const 65537)", "aligned"),
-        ("(call $ok (i32.const 131000) (i32.const 100))", "leaves the memory"),
-        ("(call $ok (i32.const -1) (i32.const -1))", "leaves the memory"),
+        ("(call $ok (i32.const 131000) (i32.const 100))", "is out of bounds"),
+        ("(call $ok (i32.const -1) (i32.const -1))", "is out of bounds"),
         (
             "(i32.store8 (i32.const 65536) (i32.const 2)) (i32.const 65536)",
             "tag 2",

@@ -269,7 +269,7 @@ fn limits_name_what_is_too_large() {
     );
     assert_eq!(
         too_large("(table 6 funcref) (table 5 externref)"),
-        ("entries in tables".to_owned(), 11, 10)
+        ("table entries".to_owned(), 11, 10)
     );
     assert_eq!(
         too_large("(global (mut i64) (i64.const 0)) (global (mut v128) (v128.const i64x2 0 0))").0,
@@ -280,11 +280,11 @@ fn limits_name_what_is_too_large() {
     assert_eq!(too_large(body).0, "bytes in the body of function `long`");
     let told = engine.check(&extra(body).wasm()).unwrap_err().to_string();
     assert!(
-        told.contains("at most 500 are allowed") && told.contains("`--function-limit`"),
+        told.contains("exceeds the limit of 500") && told.contains("`--function-limit`"),
         "{told}"
     );
     let data: &'static str = Box::leak(format!("(data (i32.const 0) \"{}\")", "x".repeat(3000)).into_boxed_str());
-    assert_eq!(too_large(data).0, "bytes in the module");
+    assert_eq!(too_large(data).0, "module size in bytes");
     let told = |wasm: &[u8]| engine.check(wasm).unwrap_err().to_string();
     let whole = extra(data).wasm();
     assert!(told(&whole).contains("`--http-module-limit`"), "{}", told(&whole));

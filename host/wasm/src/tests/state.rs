@@ -193,7 +193,7 @@ fn a_state_that_is_not_the_modules_is_refused() {
             globals: vec![1],
             ..good.clone()
         })
-        .contains("1 globals, the module 2")
+        .contains("1 globals, expected 2")
     );
     assert!(
         refused(Delta {
@@ -331,7 +331,7 @@ fn describe_has_its_own_limits() {
     assert!(
         describe("(call $list (i32.const 131071) (i32.const 2))")
             .unwrap_err()
-            .contains("leaves the memory")
+            .contains("is out of bounds: the memory size")
     );
     assert!(describe("unreachable").unwrap_err().contains("unreachable"));
 }

@@ -121,7 +121,7 @@ impl Userfaultfd {
             ioctls: 0,
         };
         control(&fd, UFFDIO_REGISTER, &mut register)
-            .map_err(|error| format!("memories can't be registered: {error}"))?;
+            .map_err(|error| format!("cannot register grain memory: {error}"))?;
         let pagemap = File::open("/proc/self/pagemap").map_err(|error| format!("/proc/self/pagemap: {error}"))?;
         let start = start as usize;
         Ok(Userfaultfd {
@@ -193,7 +193,7 @@ impl Dirty for Userfaultfd {
                 found.extend(page(region.start)..page(region.end));
             }
             if scan.walk_end <= at {
-                return Err(io::Error::other("the kernel's list of written pages makes no progress"));
+                return Err(io::Error::other("PAGEMAP_SCAN made no progress"));
             }
             at = scan.walk_end;
         }
@@ -227,7 +227,8 @@ fn control_count<T>(fd: &impl AsRawFd, request: libc::Ioctl, argument: &mut T) -
 /// Tries writes, a dropped entry and protecting again on a few pages like those of guests.
 fn probe() -> Result<(), String> {
     const PAGES: usize = 8;
-    let mut mapping = Mapping::new(PAGES * PAGE_SIZE).map_err(|error| format!("a memory file: {error}"))?;
+    let mut mapping =
+        Mapping::new(PAGES * PAGE_SIZE).map_err(|error| format!("cannot create a memory file: {error}"))?;
     let userfaultfd = Userfaultfd::register(mapping.range())?;
     let scan = |mapping: &Mapping, expected: &[u32]| -> Result<(), String> {
         let mut found = Vec::new();
@@ -243,7 +244,7 @@ fn probe() -> Result<(), String> {
     let arm = |mapping: &Mapping, pages| {
         userfaultfd
             .arm(&mapping.span(), pages)
-            .map_err(|error| format!("write protection: {error}"))
+            .map_err(|error| format!("cannot write-protect memory: {error}"))
     };
     mapping.bytes_mut()[PAGE_SIZE] = 1;
     arm(&mapping, 0..PAGES)?;
