@@ -70,7 +70,7 @@ pub enum StartError {
     #[error("{0}")]
     Refused(String),
     /// The address can't be listened on.
-    #[error("can't listen for HTTP on {0}: {1}; --listen names another address")]
+    #[error("cannot listen for HTTP on {0}: {1}; choose another address with --listen")]
     Listen(SocketAddr, io::Error),
     /// Storage doesn't open.
     #[error(transparent)]
@@ -79,7 +79,7 @@ pub enum StartError {
     #[error("{}: {}", .0.display(), .1)]
     Folder(PathBuf, io::Error),
     /// The system has no more threads.
-    #[error("the host's threads can't be started: {0}")]
+    #[error("cannot start the host's threads: {0}")]
     Threads(io::Error),
     /// Guests can't run here.
     #[error("{0}")]
@@ -228,7 +228,10 @@ impl Host {
     pub fn invitation(&self) -> HostFuture<Result<String, String>> {
         let member = self.running.member.clone();
         Box::pin(async move {
-            let member = member.ok_or("this host is alone: there is no token with which others could join")?;
+            let member = member.ok_or(
+                "a standalone host cannot issue join tokens: start it without --alone (and with --cluster-advertise \
+                 if it listens on all addresses)",
+            )?;
             member.token(INVITATION).await
         })
     }
@@ -311,6 +314,12 @@ pub fn is_member(data: &Path) -> bool {
     granary_cluster::was_cluster_member(data)
 }
 
+/// Fails if a newer release wrote any part of a data directory. Writes nothing.
+pub fn check_formats(data: &Path) -> Result<(), StorageError> {
+    granary_storage::check_formats(data)?;
+    granary_cluster::check_journal_format(data)
+}
+
 /// Refuses settings with which no host may start here. Returns the bytes of the memory budget.
 fn check(config: &HostConfig) -> Result<u64, StartError> {
     config
@@ -319,7 +328,10 @@ fn check(config: &HostConfig) -> Result<u64, StartError> {
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let memory_bytes = config.memory.budget.unwrap_or_else(default_budget);
     if memory_bytes < BUDGET_LEAST {
-        let detail = format!("a memory budget of {memory_bytes} bytes is too small: a host needs {BUDGET_LEAST}");
+        let detail = format!(
+            "a memory budget of {memory_bytes} bytes is too small: set --memory-budget to at least {BUDGET_LEAST} \
+             bytes"
+        );
         return Err(StartError::Refused(detail));
     }
     check_member(config)?;
@@ -335,18 +347,21 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
     let data = config.data.display();
     let detail = if config.data.join(DATA_LOSS_MARKER).exists() {
         format!(
-            "a repair of {data} has given up a part of what this host had acknowledged in its cluster ({DATA_LOSS_MARKER} says what): its vote would \
-             make others lose it, too. Other hosts have copies: start a new host on an empty folder with a token of one of them \
-             (`granary token`, `granary up --data NEW --join TOKEN`). If none has, `granary repair --as-new` makes of this folder a host of \
-             its own with what is left"
+            "a repair of {data} discarded data that this host had acknowledged to its cluster (see the file \
+             `{DATA_LOSS_MARKER}`), so its vote could make other hosts lose that data too. If other hosts have \
+             replicas, start a new host on an empty directory (`granary token`, then `granary up --data NEW --join \
+             TOKEN`). Otherwise, `granary repair --as-new` turns the remaining data into a new standalone host"
         )
     } else if config.cluster.is_none() {
         format!(
-            "{data} is of a host in a cluster: start it without --alone, as before (with --cluster-advertise, if it listens on all addresses)"
+            "{data} belongs to a cluster member: start it without --alone (and with --cluster-advertise if it listens \
+             on all addresses)"
         )
     } else {
         return Ok(());
     };
+    // This release's advice does not apply to the directory of a newer one.
+    check_formats(&config.data).map_err(StartError::Storage)?;
     Err(StartError::Cluster(detail))
 }
 
@@ -369,15 +384,13 @@ async fn open_member(
     parts: &Arc<Parts>,
 ) -> Result<Option<(Arc<ClusterMember>, Handle)>, StartError> {
     let Some(cluster) = &config.cluster else {
-        tracing::info!(
-            "this host is alone, by --alone or for lack of an address that others could reach: nobody can join"
-        );
+        tracing::info!("running standalone (--alone, or no address to advertise); other hosts cannot join");
         return Ok(None);
     };
     let (handle, inbox) = channel_to_task();
     let opened = membership::open(config, cluster, parts, (handle.clone(), inbox)).await;
     let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
-    tracing::info!(address = %member.address(), "other hosts reach this one here");
+    tracing::info!(address = %member.address(), "listening for other hosts");
     Ok(Some((Arc::new(member), handle)))
 }
 
@@ -465,7 +478,7 @@ fn open_budget(
     metrics: &Arc<Metrics>,
 ) -> Result<Arc<Budget>, StartError> {
     let meter = Meter::new(engine.slab().file())
-        .map_err(|error| StartError::Wasm(format!("the process' memory can't be measured: {error}")))?;
+        .map_err(|error| StartError::Wasm(format!("cannot measure the process's memory usage: {error}")))?;
     let limits = BudgetLimits {
         bytes,
         wait: config.memory.wait,
@@ -500,6 +513,8 @@ async fn open_storage(
 ) -> Result<(Arc<dyn Storage>, HashMap<ModuleHash, CheckedModule>), StartError> {
     let (data, storage, guests) = (config.data.clone(), config.storage.clone(), config.guests());
     let open = tokio::task::spawn_blocking(move || {
+        // Opening storage writes to the directory, after checking only storage's own formats.
+        granary_cluster::check_journal_format(&data)?;
         let mut checked = HashMap::new();
         let storage = SledStorage::open_with_module_visitor(&data, storage, &mut |hash, bytes| {
             // A module that fails is checked again when its type is loaded, which says why.

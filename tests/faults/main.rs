@@ -14,4 +14,5 @@ mod hostile_callers;
 mod hostile_guests;
 mod hostile_modules;
 mod memory;
+mod newer_formats;
 mod upgrades;

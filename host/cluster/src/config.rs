@@ -58,13 +58,13 @@ impl ClusterConfig {
     pub fn check(&self) -> Result<(), String> {
         if self.zone.len() > ZONE_LIMIT {
             return Err(format!(
-                "zone: a name of at most {ZONE_LIMIT} bytes, not {}",
+                "invalid --zone: expected at most {ZONE_LIMIT} bytes, got {}",
                 self.zone.len()
             ));
         }
         if !(1..=WEIGHT_LIMIT).contains(&self.weight) {
             return Err(format!(
-                "weight: a number from 1 to {WEIGHT_LIMIT}, not {}",
+                "invalid --weight: expected a number from 1 to {WEIGHT_LIMIT}, got {}",
                 self.weight
             ));
         }

@@ -51,7 +51,11 @@ impl Events for Dispatch {
 
     fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture {
         let ready = self.runtime.spawn(self.answerer.joins(host, from));
-        Box::pin(async move { ready.await.unwrap_or_else(|_| Err("it stops".to_owned())) })
+        Box::pin(async move {
+            ready
+                .await
+                .unwrap_or_else(|_| Err("the host is shutting down".to_owned()))
+        })
     }
 
     fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
@@ -71,7 +75,7 @@ impl Events for Dispatch {
     }
 
     fn disowned(&self, by: HostId, why: &str) {
-        disowned(&format!("host {by} says: {why}"));
+        disowned(&format!("rejected by host {by}: {why}"));
     }
 
     fn rewound(&self, host: HostId, life: Life, durable: Lsn) -> Telling {

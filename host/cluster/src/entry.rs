@@ -28,10 +28,10 @@ pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Sto
         (Some(identity), None) => return Ok(identity),
         (Some(identity), Some(token)) if token.cluster == identity.cluster => {
             if identity.believes(&token.fingerprint) || identity.was_let_in_by(&token) {
-                tracing::info!(cluster = %identity.cluster, "this host is in the cluster already: the join token isn't used");
+                tracing::info!(cluster = %identity.cluster, "ignoring the join token: this host is already a member of the cluster");
                 return Ok(identity);
             }
-            tracing::info!(cluster = %identity.cluster, "the cluster has a new authority: this host is let in again");
+            tracing::info!(cluster = %identity.cluster, "rejoining the cluster because its certificate authority was rotated");
             join(&token, me).await.map_err(MemberError::Join)?
         }
         // This host was started without a token before, and nobody has joined it.
@@ -39,7 +39,7 @@ pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Sto
             join_with(&token, storage).await?
         }
         (Some(identity), Some(_)) => {
-            tracing::warn!(cluster = %identity.cluster, "this host is in another cluster than the token's: the token isn't used");
+            tracing::warn!(cluster = %identity.cluster, "ignoring the join token: this host belongs to a different cluster");
             return Ok(identity);
         }
     };
@@ -67,9 +67,9 @@ fn found(folder: &Path, me: HostId) -> Result<Identity, MemberError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|error| {
         let error = std::io::Error::other(error.to_string());
-        MemberError::System("random bytes", error)
+        MemberError::System("cannot get random bytes from the operating system", error)
     })?;
-    tracing::info!(cluster = %ClusterId(id), "a new cluster");
+    tracing::info!(cluster = %ClusterId(id), "created a new cluster");
     let authority = Authority::found(ClusterId(id))?;
     authority.keep(folder)?;
     Ok(Identity::of(&authority, me, Origin::Founded)?)
@@ -92,6 +92,11 @@ fn has_state(storage: &dyn Storage) -> Result<bool, StorageError> {
 pub fn was_cluster_member(data: &Path) -> bool {
     let folder = data.join(FOLDER);
     folder.join(journal::NAME).exists() || !read_book(&folder).is_empty()
+}
+
+/// Fails if a newer release wrote the cluster journal of a data directory. Writes nothing.
+pub fn check_journal_format(data: &Path) -> Result<(), StorageError> {
+    journal::check_format(&data.join(FOLDER))
 }
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ pub enum MemberError {
     Token(String),
     /// The host has state of its own, so that it can't become part of another cluster.
     #[error(
-        "the data folder has grains or modules of a host that was alone, and clusters don't merge: join with an empty folder"
+        "cannot join: the data directory contains grains or modules from a standalone host, and clusters cannot be \
+         merged; use --join with an empty --data directory"
     )]
     HasState,
     #[error(transparent)]
@@ -37,6 +38,6 @@ pub enum MemberError {
 /// Ends this process, as another one is this host: nothing more may be acknowledged. An orderly stop would still write,
 /// promise and hand over.
 pub(super) fn disowned(why: &str) {
-    tracing::error!(why, "this process isn't taken for its host any more, and stops");
+    tracing::error!(why, "the cluster no longer accepts this process as this host; exiting");
     threads::exit_on_fault();
 }

@@ -35,7 +35,6 @@ use super::persistence::reader::Reader;
 use super::task::ClusterTask;
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
-use super::wire;
 
 /// How many frames from peers may wait for the cluster task. Further ones are dropped, and a sender that wants an
 /// answer sends again.
@@ -133,31 +132,20 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
 /// Opens the journal and hands each of its records to `visit`.
 fn open_journal(data: &Path, handle: &Handle, visit: &mut dyn FnMut(ClusterRecord)) -> Result<Journal, StorageError> {
     let told = handle.commands.clone();
-    let mut unreadable = false;
-    let journal = Journal::open(
-        &data.join(FOLDER),
-        &mut |record| {
-            match wire::decode::<ClusterRecord>(record) {
-                Some(record) => visit(record),
-                None => unreadable = true,
-            }
-            Ok(())
-        },
+    let dir = data.join(FOLDER);
+    Journal::open(
+        &dir,
+        &mut |record| journal::decode(&dir, record).map(&mut *visit),
         move |marks| {
             // The cluster task may have closed.
             let _ = told.send(ClusterCommand::Tell(Input::Journaled(marks.to_vec())));
         },
         |why| {
-            tracing::error!(why, "the host stops");
+            tracing::error!(why, "cluster journal failed; exiting");
             threads::exit_on_fault();
         },
     )
-    .map_err(|error| in_journal(data, error))?;
-    if unreadable {
-        let what = "the cluster's journal holds records that this release can't read: start it with the newer one that wrote them";
-        return Err(StorageError::Corrupt(what.to_owned()));
-    }
-    Ok(journal)
+    .map_err(|error| in_journal(data, error))
 }
 
 /// Adds the journal's path to a bare error of the system.
@@ -316,7 +304,7 @@ impl Handle {
 
     fn transport(&self) -> Result<&dyn Transport, CallError> {
         let transport = self.transport.get().map(|transport| &**transport);
-        transport.ok_or_else(|| CallError::NotSent("this host isn't in its cluster yet".to_owned()))
+        transport.ok_or_else(|| CallError::NotSent("this host has not joined its cluster yet".to_owned()))
     }
 
     /// Returns the configuration that is in force here.

@@ -73,7 +73,7 @@ impl Keys {
     pub(super) fn answer(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
         let ask: KeyRequest = decode(asked)?;
         let told = self.cluster_task.config().map_or_else(
-            || KeyResponse::Refused("no configuration is known".to_owned()),
+            || KeyResponse::Refused("the cluster configuration is not known yet".to_owned()),
             |config| self.tell(&config, from, ask).unwrap_or_else(KeyResponse::Refused),
         );
         Some(encode(&told))
@@ -82,22 +82,29 @@ impl Keys {
     fn tell(&self, config: &Config, from: HostId, ask: KeyRequest) -> Result<KeyResponse, String> {
         let quic = &self.quic;
         if config.member(from).is_none() {
-            return Err("only members may ask that".to_owned());
+            return Err("only members may send this request".to_owned());
         }
         if !matches!(ask, KeyRequest::Token { .. } | KeyRequest::Rewound { .. }) && !config.is_voter(from) {
-            return Err("only voters may ask that".to_owned());
+            return Err("only voters may send this request".to_owned());
         }
         match ask {
             KeyRequest::Token { valid_ms } => {
                 let token = quic.token(Duration::from_millis(valid_ms)).map_err(failed)?;
-                Ok(KeyResponse::Token(token.ok_or("it has no authority")?.to_string()))
+                Ok(KeyResponse::Token(
+                    token
+                        .ok_or("the host does not hold the certificate authority")?
+                        .to_string(),
+                ))
             }
             KeyRequest::Rewound { host, life, durable } => {
-                tracing::warn!(%host, by = %from, "a process on an old copy of a host's data folder was found out");
+                tracing::warn!(%host, by = %from, "detected a process running on an outdated copy of a host's data directory");
                 quic.warn(host, life, durable);
                 Ok(KeyResponse::Done)
             }
-            KeyRequest::Authority => Ok(KeyResponse::Authority(quic.authority().ok_or("it has no authority")?)),
+            KeyRequest::Authority => Ok(KeyResponse::Authority(
+                quic.authority()
+                    .ok_or("the host does not hold the certificate authority")?,
+            )),
             KeyRequest::Believe { root } => {
                 let shown = quic.change_identity(|identity| {
                     identity.believe(root);
@@ -121,7 +128,7 @@ impl Keys {
         });
         changed.map_err(failed)?;
         self.quic.part_from(|host| config.member(host).is_none());
-        tracing::info!("this host believes the cluster's new authority only");
+        tracing::info!("this host now trusts only the new certificate authority");
         Ok(())
     }
 
@@ -138,10 +145,12 @@ impl Keys {
             for voter in config.voters.iter().filter(|voter| **voter != me) {
                 match self.fetch(*voter).await {
                     Ok(()) => {
-                        tracing::info!(from = %voter, "this host can let others in: it's a voter, and has the authority");
+                        tracing::info!(from = %voter, "received the certificate authority; this voter can now admit hosts");
                         break;
                     }
-                    Err(why) => tracing::debug!(from = %voter, why, "no authority from there"),
+                    Err(why) => {
+                        tracing::debug!(from = %voter, why, "cannot fetch the certificate authority from a voter")
+                    }
                 }
             }
         }
@@ -149,7 +158,7 @@ impl Keys {
 
     async fn fetch(&self, from: HostId) -> Result<(), String> {
         let KeyResponse::Authority(authority) = self.ask(from, &KeyRequest::Authority).await? else {
-            return Err("no answer to that".to_owned());
+            return Err("unexpected response".to_owned());
         };
         let quic = self.quic.clone();
         on_disk(move || quic.take_authority(authority)).await
@@ -163,21 +172,27 @@ impl Keys {
             return Ok(own.to_string());
         }
         let valid_ms = u64::try_from(valid.as_millis()).unwrap_or(u64::MAX);
-        let mut why = "no configuration is known yet".to_owned();
+        let mut why = "the cluster configuration is not known yet".to_owned();
         for voter in self.cluster_task.config().iter().flat_map(|config| &config.voters) {
             match self.ask(*voter, &KeyRequest::Token { valid_ms }).await {
                 Ok(KeyResponse::Token(token)) => return Ok(token),
-                Ok(_) => why = format!("host {voter} answers something else"),
+                Ok(_) => why = format!("unexpected response from host {voter}"),
                 Err(error) => why = format!("host {voter}: {error}"),
             }
         }
-        Err(format!("only the voters can let hosts in, and none does: {why}"))
+        Err(format!(
+            "no voter could issue a join token: {why}; check `granary status` and try again"
+        ))
     }
 
     /// Moves the cluster to a new authority. Returns how many hosts have it.
     pub(super) async fn rotate(&self, me: HostId) -> Result<usize, String> {
         if self.quic.authority().is_none() {
-            return Err("this host hasn't the authority: ask a voter, one of the cluster's oldest hosts".to_owned());
+            return Err(
+                "this host does not hold the certificate authority: run the command on a voter, one of the cluster's \
+                 oldest hosts"
+                    .to_owned(),
+            );
         }
         let config = self.cluster_task.config();
         let members = config.iter().flat_map(|config| &config.members);
@@ -198,7 +213,8 @@ impl Keys {
         }
         if !behind.is_empty() {
             return Err(format!(
-                "hosts that don't show the new authority's certificate yet: {}. Both authorities are believed; rotate again",
+                "these hosts do not use a certificate from the new authority yet: {}. Both authorities remain \
+                 trusted; rotate again",
                 behind.join(", ")
             ));
         }
@@ -215,7 +231,7 @@ impl Keys {
             return Ok(others.len() + 1);
         }
         Err(format!(
-            "hosts that still believe the old authority: {}; rotate again",
+            "these hosts still trust the old certificate authority: {}; rotate again",
             behind.join(", ")
         ))
     }
@@ -227,11 +243,15 @@ impl Keys {
             let root = next.certificate().to_vec();
             match self.ask(*host, &KeyRequest::Believe { root }).await {
                 Ok(KeyResponse::PublicKey(key)) => keys.push((*host, key)),
-                Ok(_) => return Err(format!("nothing has changed: host {host} is of another release")),
+                Ok(_) => {
+                    return Err(format!(
+                        "nothing has changed: host {host} runs a different release; finish the upgrade and rotate again"
+                    ));
+                }
                 Err(why) => {
                     return Err(format!(
-                        "nothing has changed: host {host} has to answer, since it would be shut out ({why}); start it, or wait until it's \
-                         out of the configuration"
+                        "nothing has changed: host {host} did not respond and would be locked out ({why}); start it, \
+                         or wait until it is removed from the configuration"
                     ));
                 }
             }
@@ -271,7 +291,7 @@ impl Keys {
         match decode(&answer) {
             Some(KeyResponse::Refused(why)) => Err(why),
             Some(told) => Ok(told),
-            None => Err("it answers something that can't be read".to_owned()),
+            None => Err("cannot decode the response".to_owned()),
         }
     }
 }

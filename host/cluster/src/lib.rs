@@ -27,7 +27,7 @@ mod wire;
 
 pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opened, Route};
 pub use config::ClusterConfig;
-pub use entry::was_cluster_member;
+pub use entry::{check_journal_format, was_cluster_member};
 pub use error::MemberError;
 pub use handle::{Handle, Inbox, channel_to_task};
 pub use member::{ClusterMember, MemberCounts, MemberSettings};

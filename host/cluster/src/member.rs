@@ -250,7 +250,7 @@ impl ClusterMember {
         };
         let cluster_task = handle::open(start, &self.handle, inbox).map_err(|error| match error {
             // The error's text names the file or the thread, and the disk needn't be at fault.
-            StorageError::Io(error) => MemberError::System("this host can't take part in its cluster", error),
+            StorageError::Io(error) => MemberError::System("cannot start this host as a cluster member", error),
             other => MemberError::Storage(other),
         })?;
         let (members, prober) = MembershipHandle::start(membership_thread::MembershipSettings {
@@ -266,7 +266,7 @@ impl ClusterMember {
             clock,
             load_report,
         })
-        .map_err(|error| MemberError::System("the thread that probes other hosts", error))?;
+        .map_err(|error| MemberError::System("cannot start the membership thread", error))?;
         self.members.get_or_init(|| members);
         self.spawn("keys", self.keys().keep_up(self.me));
         *self.running.lock().expect("no panic under this lock") = Some((cluster_task, prober));
@@ -287,11 +287,11 @@ impl ClusterMember {
             }
             if said.elapsed() > Duration::from_secs(3) {
                 said = Instant::now();
-                tracing::info!("waiting to be taken into the cluster's configuration");
+                tracing::info!("waiting to be added to the cluster configuration");
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        tracing::warn!("this host isn't in the cluster's configuration yet: calls are answered when it is");
+        tracing::warn!("this host is not in the cluster configuration yet; it will serve calls once it is added");
     }
 
     /// Returns the address that others dial.
@@ -307,7 +307,8 @@ impl ClusterMember {
     /// Moves the cluster to a new authority, to the end, also when the caller has gone. Returns how many hosts have it.
     pub async fn rotate(&self) -> Result<usize, String> {
         let one = self.rotation.clone().try_lock_owned();
-        let one = one.map_err(|_| "the cluster goes over to a new authority already".to_owned())?;
+        let one = one
+            .map_err(|_| "a certificate authority rotation is already in progress; wait for it to finish".to_owned())?;
         let (keys, me) = (self.keys(), self.me);
         let (told, rotated) = oneshot::channel();
         self.spawn("rotation", async move {
@@ -315,7 +316,9 @@ impl ClusterMember {
             let _ = told.send(keys.rotate(me).await);
             drop(one);
         });
-        rotated.await.unwrap_or_else(|_| Err("the host stops".to_owned()))
+        rotated
+            .await
+            .unwrap_or_else(|_| Err("the host is shutting down".to_owned()))
     }
 
     /// Answers another host's question about the cluster's authority; `None` when it can't be read.
@@ -502,7 +505,7 @@ fn drawn() -> Result<u64, MemberError> {
     let mut drawn = [0; 8];
     getrandom::fill(&mut drawn).map_err(|error| {
         let error = std::io::Error::other(error.to_string());
-        MemberError::System("random bytes", error)
+        MemberError::System("cannot get random bytes from the operating system", error)
     })?;
     Ok(u64::from_le_bytes(drawn))
 }

@@ -235,7 +235,7 @@ impl MembershipThread {
                 Output::Dial { seed } => self.transport.dial(seed),
                 Output::Changed(change) => {
                     let (host, address) = (change.now.host, change.now.address);
-                    tracing::info!(%host, %address, standing = ?change.now.status, "a host is seen otherwise");
+                    tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
                     *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
                     self.cluster_task.seen(change);
                     if change.now.status.is_active() && self.book.note(host, address) {
@@ -244,15 +244,15 @@ impl MembershipThread {
                     }
                 }
                 Output::Renewed { renewal } => {
-                    tracing::warn!(renewal, "the others had called this host dead");
+                    tracing::warn!(renewal, "other hosts had declared this host dead");
                 }
                 Output::Superseded { by } => disowned(&format!(
-                    "start {by} of this host was seen, later than this one: its data folder was copied; go on with the newest folder, or \
-                     wipe this one and join with a token"
+                    "a later incarnation ({by}) of this host exists, so its data directory was copied; use the newest \
+                     directory, or wipe this one and rejoin with --join"
                 )),
-                Output::Refused { from, reason } => tracing::warn!(%from, %reason, "a datagram was dropped"),
+                Output::Refused { from, reason } => tracing::warn!(%from, %reason, "dropped a datagram"),
                 Output::Gone => {
-                    tracing::info!("the others know that this host goes");
+                    tracing::info!("notified the other hosts that this host is leaving");
                     self.shared.has_parted.store(true, Ordering::Release);
                 }
             }

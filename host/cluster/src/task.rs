@@ -186,7 +186,7 @@ impl ClusterTask {
             let took_ms = took_nanos / 1_000_000;
             tracing::warn!(
                 took_ms,
-                "the cluster task was stuck: other hosts may have taken this one for dead"
+                "the cluster task stalled; other hosts may have declared this host dead"
             );
         }
     }
@@ -224,7 +224,7 @@ impl ClusterTask {
     fn take_frame(&mut self, now: Time, from: HostId, frame: &[u8]) {
         self.counts.frames.fetch_sub(1, Ordering::Relaxed);
         let Some(messages) = wire::unframe(frame) else {
-            return tracing::warn!(%from, bytes = frame.len(), "a frame can't be read: another release?");
+            return tracing::warn!(%from, bytes = frame.len(), "cannot decode a frame; the peer may run a different release");
         };
         for message in messages {
             self.step(now, Input::Received { from, message });
@@ -334,17 +334,18 @@ impl ClusterTask {
                 tracing::info!(
                     n = config.n.0,
                     hosts = config.members.len(),
-                    "a configuration is in force"
+                    "applied a cluster configuration"
                 );
                 *self.config.lock().expect("no panic under this lock") = Some(config);
             }
             Output::Unsound { from } => {
-                tracing::error!(%from, "a peer sends a commit that isn't what it is said to be: it isn't taken");
+                tracing::error!(%from, "rejected a commit from a peer: it does not match its metadata");
             }
             Output::Forked { n, host, is_odd } => {
-                tracing::error!(n = n.0, %host, "two configurations of one number: a copied data folder, or a fault; that host isn't listened to");
+                tracing::error!(n = n.0, %host, "ignoring a host with a conflicting configuration of the same number; its data directory may have \
+                     been copied");
                 if is_odd {
-                    tracing::error!("most of this host's voters have another configuration: it stops");
+                    tracing::error!("a majority of voters have a conflicting configuration; exiting");
                     threads::exit_on_fault();
                 }
             }

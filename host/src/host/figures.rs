@@ -7,17 +7,15 @@ use granary_storage::StorageStats;
 /// Figures in `/metrics` of this process' own log.
 pub(super) const LOG_FIGURES: [Figure<u64>; 1] = [(
     "granary_log_records_dropped_total",
-    "Records of the host's own log that were dropped: it couldn't be written, or its reader was too slow.",
+    "Log records dropped because the log output failed or was read too slowly.",
     |dropped| *dropped,
 )];
 
 /// Figures in `/metrics` of storage.
 pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [
-    (
-        "granary_log_bytes",
-        "Bytes of the commit log that aren't free.",
-        |stats| stats.log_bytes,
-    ),
+    ("granary_log_bytes", "Bytes in use in the commit log.", |stats| {
+        stats.log_bytes
+    }),
     ("granary_log_appends_total", "Commits appended to the log.", |stats| {
         stats.appends
     }),
@@ -33,12 +31,12 @@ pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [
     ),
     (
         "granary_checkpoints_total",
-        "Checkpoints into the snapshot store.",
+        "Checkpoints written to the snapshot store.",
         |stats| stats.checkpoints,
     ),
     (
         "granary_dirty_grains",
-        "Grains whose last commits are in the log only.",
+        "Grains with commits that are not checkpointed yet.",
         |stats| stats.dirty_grains,
     ),
     (
@@ -51,17 +49,17 @@ pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [
     }),
     (
         "granary_snapshot_copies_total",
-        "Times that the snapshot store was copied into a shorter one.",
+        "Compactions of the snapshot store.",
         |stats| stats.snapshot_copies,
     ),
     (
         "granary_before_images",
-        "Grains whose state from before an upgrade is kept.",
+        "Grains whose pre-upgrade state is retained for rollback.",
         |stats| stats.before_images,
     ),
     (
         "granary_snapshot_syncs_total",
-        "Real syncs made for the snapshot store.",
+        "Disk syncs performed for the snapshot store.",
         |stats| stats.snapshot_syncs,
     ),
 ];
@@ -69,7 +67,7 @@ pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [
 /// Figures in `/metrics` of grains that could not be upgraded.
 pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
     "granary_upgrade_stuck_grains",
-    "Grains that are known to be on an older revision because upgrading them failed.",
+    "Grains known to be on an older revision because their upgrade failed.",
     |stuck| *stuck,
 )];
 
@@ -77,60 +75,62 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 12] = [
     (
         "granary_cluster_sent_bytes_total",
-        "Bytes of UDP sent to other hosts.",
+        "UDP bytes sent to other hosts.",
         |counts| counts.sent,
     ),
     (
         "granary_cluster_received_bytes_total",
-        "Bytes of UDP received from other hosts.",
+        "UDP bytes received from other hosts.",
         |counts| counts.received,
     ),
     (
         "granary_cluster_refused_connections_total",
-        "Connections of strangers, or of hosts that aren't who they say, that were refused.",
+        "Peer connections refused because the peer was unauthenticated or failed an identity check.",
         |counts| counts.refused,
     ),
     (
         "granary_cluster_half_open_connections",
-        "Connections of which it isn't known yet whose they are.",
+        "Peer connections that are not authenticated yet.",
         |counts| counts.half_open,
     ),
     (
         "granary_cluster_held_bytes",
-        "Bytes of other hosts' frames, questions and answers that are in memory.",
+        "Bytes of frames, requests and responses from other hosts held in memory.",
         |counts| counts.held_bytes,
     ),
     (
         "granary_cluster_waiting_bytes",
-        "Bytes of frames that wait to be sent to other hosts.",
+        "Bytes of frames queued for sending to other hosts.",
         |counts| counts.waiting_bytes,
     ),
     (
         "granary_cluster_dropped_frames_total",
-        "Frames to or from other hosts that were dropped since too many waited; they are asked for again.",
+        "Frames to or from other hosts dropped because a queue was full; they are retried.",
         |counts| counts.dropped_frames,
     ),
     (
         "granary_cluster_journal_waiting_bytes",
-        "Bytes of promises and votes that aren't on the disk yet.",
+        "Bytes of cluster journal records that are not synced yet.",
         |counts| counts.journal_bytes,
     ),
     (
         "granary_cluster_busy_total",
-        "Times that the thread which decides on this host's part in its cluster was busy for more than 100 ms.",
+        "Times the cluster task was busy for more than 100 ms.",
         |counts| counts.busy,
     ),
-    ("granary_cluster_other_hosts", "Other hosts that answer.", |counts| {
-        counts.others
-    }),
+    (
+        "granary_cluster_other_hosts",
+        "Other hosts that are reachable.",
+        |counts| counts.others,
+    ),
     (
         "granary_cluster_configuration",
-        "The number of the configuration in force.",
+        "Number of the current cluster configuration.",
         |counts| counts.configuration,
     ),
     (
         "granary_cluster_degraded_slots",
-        "Slots that have fewer copies than they should.",
+        "Slots with fewer replicas than required.",
         |counts| counts.degraded,
     ),
 ];

@@ -124,7 +124,7 @@ impl Membership {
         let written = tokio::task::spawn_blocking(write)
             .await
             .map_err(|error| error.to_string())?;
-        written.map_err(|error| format!("the audit log can't be written: {error}"))
+        written.map_err(|error| format!("cannot write the audit log: {error}"))
     }
 
     /// Ends the tasks that keep up with other hosts.
@@ -165,7 +165,7 @@ impl RpcHandler for Membership {
     fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture {
         let membership = self.this.upgrade();
         Box::pin(async move {
-            let membership = membership.ok_or("it stops")?;
+            let membership = membership.ok_or("the host is shutting down")?;
             membership.found().await?;
             membership.write_down(host, from).await
         })

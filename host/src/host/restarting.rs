@@ -21,7 +21,7 @@ use granary_storage::read_module;
 use granary_wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Ended, StartError, check};
+use super::{Ended, StartError, check, check_formats};
 use crate::config::HostConfig;
 
 /// How long turns may go on once all requests have ended. What isn't done then is lost, unacknowledged, as in a crash.
@@ -66,7 +66,7 @@ pub(super) async fn settle(catalog: &Catalog) {
         if Instant::now() > limit {
             tracing::warn!(
                 busy,
-                "turns are cut off by the restart: callers may not know what came of their calls"
+                "the restart is aborting running turns; their callers may not learn the outcome"
             );
             return;
         }
@@ -146,7 +146,7 @@ pub(super) fn ended(catalog: &Arc<Catalog>, next: Option<(Checked, Sockets)>, gr
             _catalog: catalog.clone(),
         }),
         Err(error) => {
-            tracing::error!(%error, "the next program can't be given what it needs: the host stops");
+            tracing::error!(%error, "cannot hand over to the new binary; shutting down");
             Ended::Stopped
         }
     }
@@ -178,7 +178,7 @@ fn handover(catalog: &Catalog, sockets: Sockets, grains: Vec<EncodedGrain>) -> i
 pub(super) fn manifest(before: &Handover) -> Option<Manifest> {
     let manifest = before.manifest();
     manifest
-        .inspect_err(|why| tracing::warn!(%why, "grains are read from the disk after this restart"))
+        .inspect_err(|why| tracing::warn!(%why, "cannot read the restart manifest; grains will be restored from disk"))
         .ok()
 }
 
@@ -202,11 +202,17 @@ pub(super) fn engine(
     };
     match take_over(config, host, handover, &manifest) {
         Ok((engine, memories)) => {
-            tracing::info!(grains = memories.len(), "grains go on with their memories");
+            tracing::info!(
+                grains = memories.len(),
+                "took over grain memories from the previous binary"
+            );
             Ok((engine, HandedOver::new(manifest.grains, memories, now)))
         }
         Err(why) => {
-            tracing::warn!(why, "grains' memories can't be taken over: they're read from the disk");
+            tracing::warn!(
+                why,
+                "cannot take over grain memories; grains will be restored from disk"
+            );
             Ok((Engine::new(config)?, HandedOver::default()))
         }
     }
@@ -219,11 +225,11 @@ fn take_over(
     manifest: &Manifest,
 ) -> Result<(Arc<Engine>, Vec<KeptMemory>), String> {
     if manifest.host != host {
-        return Err(format!("they're of the host {}", manifest.host));
+        return Err(format!("the memories belong to host {}", manifest.host));
     }
     let limits = (config.memory_limit as u64, config.max_instances as u64);
     if (manifest.memory_limit, manifest.instances) != limits {
-        return Err("the memory limit or the number of grains in memory is another one now".to_owned());
+        return Err("--memory-limit or --max-resident has changed".to_owned());
     }
     let slots: Result<Vec<(u32, usize)>, _> = manifest
         .grains
@@ -270,13 +276,14 @@ pub(super) fn connections(before: &Handover, address: SocketAddr, unread: Vec<Ve
 /// code of another release is of no use to it.
 pub async fn prepare(config: &HostConfig, modules: Vec<String>) -> Result<(), StartError> {
     check(config)?;
+    check_formats(&config.data).map_err(StartError::Storage)?;
     let engine = Engine::new(&config.guests()).map_err(|error| StartError::Wasm(error.to_string()))?;
     let modules = modules.iter().filter_map(|name| name.parse::<ModuleHash>().ok());
     for module in modules {
         if let Ok(Some(bytes)) = read_module(&config.data, &module)
             && let Err(error) = engine.prepare(module, bytes).await
         {
-            tracing::warn!(%module, %error, "a module that is in use doesn't run in this release");
+            tracing::warn!(%module, %error, "this release cannot load a module that is in use");
         }
     }
     Ok(())

@@ -158,7 +158,7 @@ impl Consensus for Revisions {
                 committed: Committed::Unknown,
                 ..CallFailure::before(
                     Code::NoQuorum,
-                    "too few hosts have answered to agree on the types' revisions; whether it's done shows in `granary ls`",
+                    "no quorum to update the revision table; run `granary ls` to see whether the change took effect",
                 )
             })?;
             if self.hear(version, bytes.clone()) {
@@ -175,7 +175,7 @@ impl Consensus for Revisions {
             let (version, bytes) = read.ok_or_else(|| {
                 CallFailure::before(
                     Code::NoQuorum,
-                    "too few hosts have answered to say whether this type is deployed",
+                    "no quorum to determine whether this type is deployed; try again when more hosts are reachable",
                 )
             })?;
             self.hear(version, bytes.clone());
@@ -242,10 +242,7 @@ impl Follower {
     /// Brings this host's earlier revisions into the table, then keeps up with the others until the task is dropped.
     pub(super) async fn run(self: Arc<Self>) {
         while let Err(failure) = self.begin().await {
-            tracing::warn!(
-                why = failure.detail,
-                "the types' revisions aren't agreed on yet: asking again"
-            );
+            tracing::warn!(why = failure.detail, "no agreement on the revision table yet; retrying");
             tokio::time::sleep(CATCH_UP).await;
         }
         // Older revisions may take long to get here, and newer ones don't wait for them.
@@ -256,7 +253,7 @@ impl Follower {
         let mine = match self.modules.table() {
             Ok(mine) => mine,
             Err(error) => {
-                tracing::error!(%error, "this host's revisions can't be read");
+                tracing::error!(%error, "cannot read this host's revisions");
                 return Ok(());
             }
         };
@@ -301,7 +298,11 @@ impl Follower {
         match followed {
             Ok(()) => true,
             Err(failure) => {
-                tracing::warn!(version, why = failure.detail, "a revision isn't ready here yet");
+                tracing::warn!(
+                    version,
+                    why = failure.detail,
+                    "a revision is not ready on this host yet"
+                );
                 false
             }
         }
@@ -316,8 +317,7 @@ fn changed(bytes: &[u8], change: &TableEdit) -> Option<Vec<u8>> {
 
 fn agreed(version: u64, bytes: &[u8]) -> Result<Agreed, CallFailure> {
     let table = table(bytes).ok_or_else(|| {
-        let detail =
-            "this host can't read the table of the types' revisions: another one, of a newer release, has written it";
+        let detail = "cannot read the revision table because a newer release wrote it: upgrade this host";
         CallFailure::before(Code::Internal, detail)
     })?;
     Ok(Agreed { version, table })

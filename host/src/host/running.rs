@@ -64,7 +64,7 @@ impl Running {
                 grains,
                 requests,
                 questions,
-                "stopped before everything had ended: turns were cut off, and callers may not know what came of their calls"
+                "shutdown timed out and aborted running turns; their callers may not learn the outcome"
             );
         }
         sockets

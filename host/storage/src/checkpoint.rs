@@ -239,14 +239,14 @@ impl Checkpointer {
                 self.wait_for_space(Vec::new())
             }
             Err(StorageError::Io(error)) if error.kind() == io::ErrorKind::StorageFull => {
-                tracing::warn!(%error, "no checkpoint for want of space, will try again");
+                tracing::warn!(%error, "not enough disk space for a checkpoint; will retry");
                 listed
                     .iter()
                     .for_each(|(grain, segment)| self.index.enlist(grain, *segment));
                 self.wait_for_space(grains)
             }
             Err(error) => {
-                (self.fatal)(&format!("a checkpoint failed: {error}"));
+                (self.fatal)(&format!("checkpoint failed: {error}"));
                 false
             }
         }
@@ -284,7 +284,7 @@ impl Checkpointer {
                 give_way();
                 match self.write_grain(grain, &gathered, durable, &mut chunk) {
                     Err(StorageError::Corrupt(what)) => {
-                        tracing::error!(%grain, what, "a grain can't be checkpointed: `granary repair` says what is damaged");
+                        tracing::error!(%grain, what, "cannot checkpoint a grain; stop the host and run `granary repair`");
                         stuck.push(*grain);
                     }
                     written => written?,
@@ -315,7 +315,7 @@ impl Checkpointer {
                 Err(StorageError::Corrupt(what)) => {
                     tracing::error!(
                         what,
-                        "an image file can't be emptied: `granary repair` says what is damaged"
+                        "cannot compact an image file; stop the host and run `granary repair`"
                     );
                     self.images.leave(sparse);
                 }
@@ -480,7 +480,8 @@ impl Checkpointer {
         let mut values: BTreeMap<GrainName, HeadValue> = BTreeMap::new();
         for (key, place) in self.images.entries(number)? {
             let grain = grain_in_key(&key);
-            let grain = grain.ok_or_else(|| StorageError::Corrupt("an image file names no grain".into()))?;
+            let grain =
+                grain.ok_or_else(|| StorageError::Corrupt("an image file entry has an invalid grain key".into()))?;
             let mut read;
             let value = match values.get_mut(&grain) {
                 Some(value) => value,
@@ -494,7 +495,7 @@ impl Checkpointer {
             };
             if let Some(found) = value.place_mut(&place) {
                 let packed = self.images.read(&place)?;
-                let packed = packed.ok_or_else(|| StorageError::Corrupt("a live image file is gone".into()))?;
+                let packed = packed.ok_or_else(|| StorageError::Corrupt("a live image file is missing".into()))?;
                 // Not into the value: the grain's other image may have taken the room there.
                 let moved = self.images.append(&key, &packed)?;
                 *found = ImagePlace::File(moved);
@@ -512,7 +513,7 @@ impl Checkpointer {
         self.images.remove_doomed()?;
         if self.images.has_live(number) {
             // A key or a hash there has changed, so the value that refers to the image wasn't found.
-            let what = format!("a live image isn't where image file {number} has one");
+            let what = format!("a live image is missing from image file {number}");
             return Err(StorageError::Corrupt(what));
         }
         Ok(())

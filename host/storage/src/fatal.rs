@@ -16,7 +16,7 @@ pub(crate) fn end_process() -> Fatal {
     Arc::new(|reason| {
         tracing::error!(
             reason,
-            "storage failed: the host stops, since what it wrote last may not be on the disk"
+            "storage failed; exiting because the latest writes may not be durable"
         );
         threads::exit_on_fault();
     })

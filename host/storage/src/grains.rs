@@ -134,7 +134,7 @@ impl Sources<'_> {
         let fresh = &entries[copy.unwrap_or(covered)..];
         if copy.is_none() && fresh.first().is_some_and(|first| first.seq != image_seq.next()) {
             return Err(StorageError::Corrupt(format!(
-                "commits of {grain} are missing: its image is of commit {}, and the log goes on with {}",
+                "commits of {grain} are missing: its image is at commit {}, but the log continues at commit {}",
                 image_seq.0, fresh[0].seq.0
             )));
         }
@@ -207,7 +207,7 @@ impl Sources<'_> {
                         visit(grain, value.stored_head());
                     }
                 }
-                _ => damaged = Some("the snapshot store's value of a grain".to_owned()),
+                _ => damaged = Some("invalid grain record in the snapshot store".to_owned()),
             }
             damaged.is_none()
         })?;
@@ -258,9 +258,9 @@ impl Sources<'_> {
             return Ok(None);
         };
         let value = HeadValue::decode(&bytes);
-        value
-            .map(Some)
-            .map_err(|error| StorageError::Corrupt(format!("the snapshot store's value of {grain}: {error}")))
+        value.map(Some).map_err(|error| {
+            StorageError::Corrupt(format!("invalid record for {grain} in the snapshot store: {error}"))
+        })
     }
 
     /// A grain's state in the snapshot store; `None` when the image's file is gone.
@@ -299,21 +299,24 @@ fn last_deletion(entries: &[Entry]) -> Option<usize> {
 
 fn unpacked(grain: &GrainName, packed: &PackedImage) -> Result<(Delta, ReplyTable), StorageError> {
     let unpacked = packed.unpack();
-    unpacked.map_err(|error| StorageError::Corrupt(format!("an image of {grain}: {error}")))
+    unpacked.map_err(|error| StorageError::Corrupt(format!("invalid image of {grain}: {error}")))
 }
 
 fn missing_parts(grain: &GrainName) -> StorageError {
-    StorageError::Corrupt(format!("parts of {grain} that its head or the index name aren't there"))
+    StorageError::Corrupt(format!(
+        "an image or commit of {grain} is missing; stop the host and run `granary repair`"
+    ))
 }
 
 /// Decodes a commit and checks that it is the indexed one.
 fn decode(grain: &GrainName, entry: &Entry, body: &[u8]) -> Result<Commit, StorageError> {
     let seq = entry.seq.0;
     let commit = Commit::decode(body);
-    let commit = commit.map_err(|error| StorageError::Corrupt(format!("commit {seq} of {grain}: {error}")))?;
+    let commit =
+        commit.map_err(|error| StorageError::Corrupt(format!("cannot decode commit {seq} of {grain}: {error}")))?;
     if commit.grain != *grain || commit.seq != entry.seq {
         return Err(StorageError::Corrupt(format!(
-            "where commit {seq} of {grain} should be there is commit {} of {}",
+            "expected commit {seq} of {grain}, found commit {} of {}",
             commit.seq.0, commit.grain
         )));
     }
@@ -327,7 +330,7 @@ fn check_chain(commit: &Commit, before: Option<&Stored>) -> Result<(), StorageEr
         return Ok(());
     }
     Err(StorageError::Corrupt(format!(
-        "commit {} of {} was made on top of another commit than the one before it",
+        "commit {} of {} does not match the hash of the previous commit",
         commit.seq.0, commit.grain
     )))
 }

@@ -27,6 +27,7 @@ use super::StorageError;
 use super::files::{File, Files, list_finished};
 use super::heads::value::ImageRef;
 use super::heads::{HeadChange, Heads, Table, image_file_key};
+use super::version::{NewerFormat, read_header};
 
 pub(crate) const IMAGE_DIR: &str = "images";
 const ENTRY_HEADER_LEN: usize = 56;
@@ -80,7 +81,8 @@ impl ImageFiles {
                     let file = files.open(&path(&name))?;
                     if file.len()? < len {
                         return Err(StorageError::Corrupt(format!(
-                            "{} is shorter than the {len} bytes that were synced; `granary repair` would give up what was in the rest",
+                            "{} is shorter than the {len} bytes that were synced; restore it, or run `granary repair` \
+                             to discard the missing images",
                             path(&name)
                         )));
                     }
@@ -91,7 +93,7 @@ impl ImageFiles {
         if let Some(missing) = records.keys().find(|number| !state.known.contains_key(number)) {
             let name = path(&file_name(*missing));
             return Err(StorageError::Corrupt(format!(
-                "{name} is missing: images of grains were in it; put it back, or let `granary repair` give them up"
+                "the image file {name} is missing; restore it, or run `granary repair` to discard its images"
             )));
         }
         state.next_number = state.known.last_key_value().map_or(0, |(number, _)| number + 1);
@@ -253,7 +255,7 @@ impl ImageFiles {
             let Some(header) = EntryHeader::decode(&header) else {
                 let name = path(&file_name(number));
                 return Err(StorageError::Corrupt(format!(
-                    "byte {offset} of {name} starts no image"
+                    "invalid image header at byte {offset} of {name}"
                 )));
             };
             let mut key = vec![0; header.key_len];
@@ -288,7 +290,7 @@ impl ImageFiles {
 pub(crate) fn read_entry(file: &dyn File, place: &ImageRef) -> Result<PackedImage, StorageError> {
     let damaged = || {
         StorageError::Corrupt(format!(
-            "the image at byte {} of {} isn't what was written there; `granary repair` would give it up",
+            "the image at byte {} of {} fails its checksum; run `granary repair` to discard it",
             place.offset,
             path(&file_name(place.file))
         ))
@@ -392,7 +394,7 @@ fn file_records(heads: &dyn Heads) -> Result<BTreeMap<u64, (u64, u64)>, StorageE
     })?;
     if damaged {
         return Err(StorageError::Corrupt(
-            "the snapshot store's record of an image file".into(),
+            "invalid image file record in the snapshot store".into(),
         ));
     }
     Ok(records)
@@ -423,6 +425,20 @@ impl EntryHeader {
     pub(super) fn entry_len(&self) -> u64 {
         (ENTRY_HEADER_LEN + self.key_len + self.image_len).next_multiple_of(8) as u64
     }
+}
+
+/// Returns the format of a file's first entry if it is newer than ours.
+pub(crate) fn newer_format(file: &dyn File) -> Option<NewerFormat> {
+    let matches_hash = |header: &[u8]| {
+        let file_len = file.len().ok()?;
+        let header = EntryHeader::decode(header).filter(|header| header.entry_len() <= file_len)?;
+        let mut image = vec![0; header.image_len];
+        file.read_at(&mut image, (ENTRY_HEADER_LEN + header.key_len) as u64)
+            .ok()?;
+        Some(blake3::hash(&image) == header.hash)
+    };
+    let header = read_header::<ENTRY_HEADER_LEN>(file)?;
+    NewerFormat::in_magic("image", header, &MAGIC, |ours| matches_hash(ours) == Some(true))
 }
 
 pub(crate) fn encode_entry(key: &[u8], image: &PackedImage, hash: &[u8; 32]) -> Vec<u8> {

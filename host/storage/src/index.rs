@@ -71,7 +71,7 @@ impl Chain {
             return Ok(());
         }
         let (next, last) = (seq.0, self.last.seq.0);
-        Err(format!("commit {next} of {grain} doesn't follow commit {last}"))
+        Err(format!("commit {next} of {grain} does not follow commit {last}"))
     }
 }
 

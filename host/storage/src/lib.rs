@@ -11,6 +11,7 @@ pub mod config;
 mod fatal;
 mod files;
 mod folder;
+mod formats;
 pub mod fuzzing;
 mod grains;
 mod heads;
@@ -23,6 +24,7 @@ mod repair;
 mod store;
 #[cfg(test)]
 mod tests;
+mod version;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,10 +35,12 @@ use granary_core::reply_table::ReplyTable;
 
 pub use self::config::StorageConfig;
 pub use self::folder::modules::read_module;
+pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::store::SledStorage;
+pub use self::version::NewerFormat;
 
 /// The snapshot store's folder.
 const SNAPSHOT_DIR: &str = "snapshots";
@@ -136,22 +140,28 @@ pub enum StorageError {
         reserve: u64,
     },
     /// Commits come faster than the disk or the checkpoints can take. Try again later.
-    #[error("the commit log is full until the next checkpoint is done")]
+    #[error("the commit log is full until the next checkpoint completes; try again later")]
     Overloaded,
     /// A revision names a module that isn't stored. Store it first.
-    #[error("module {0} has to be stored before a revision names it")]
+    #[error("module {0} must be stored before a revision can refer to it")]
     NoModule(ModuleHash),
     /// A type has no such revision. See [`Storage::revisions`].
     #[error("`{}` has no revision {}", .0, .1.0)]
     NoRevision(GrainType, Revision),
     /// Another host has the data folder.
-    #[error("another host uses the data folder {}: stop it or give this one a folder of its own", .0.display())]
+    #[error("the data directory {} is in use by another host: stop that host, or choose another directory with --data", .0.display())]
     InUse(PathBuf),
     /// Stored bytes are damaged: the text says what, where, and what an operator can do.
-    #[error("stored bytes are damaged: {0}")]
+    #[error("stored data is damaged: {0}")]
     Corrupt(String),
+    /// A file has a format that only a newer release reads; the text names the file. This is not damage.
+    #[error(
+        "the data directory was written by a newer release of Granary: {0}. Nothing was changed; use that release or a \
+         later one"
+    )]
+    NewerRelease(String),
     /// The operating system failed.
-    #[error("the disk failed: {0}")]
+    #[error("storage I/O error: {0}")]
     Io(#[from] std::io::Error),
 }
 

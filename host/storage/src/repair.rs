@@ -31,6 +31,7 @@ pub use self::report::{LostGrain, LostRevision, RepairReport};
 use super::config::{Sabotage, StorageConfig};
 use super::files::{Files, RealFiles, write_atomically};
 use super::folder::identity::lock_folder;
+use super::formats::check_formats;
 use super::store::SledStorage;
 use super::{Storage, StorageError};
 
@@ -60,7 +61,10 @@ impl Repair {
     /// Examines a data folder; changes nothing in it. Refused while a host runs there.
     pub fn examine(dir: &Path) -> Result<Repair, StorageError> {
         if !dir.is_dir() {
-            let what = format!("there is no folder {}: name a host's data folder", dir.display());
+            let what = format!(
+                "there is no directory {}: set --data to a host's data directory",
+                dir.display()
+            );
             return Err(StorageError::Io(std::io::Error::new(
                 std::io::ErrorKind::NotFound,
                 what,
@@ -74,6 +78,7 @@ impl Repair {
                 what,
             )));
         }
+        check_formats(dir)?;
         let lock = lock_folder(dir)?;
         panics::watch();
         let files: Arc<dyn Files> = Arc::new(RealFiles::new(dir, Sabotage::default()));

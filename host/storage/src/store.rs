@@ -40,6 +40,7 @@ use super::folder::identity::{Identity, lock_folder};
 use super::folder::modules::{ModuleFiles, read_module};
 use super::folder::revisions::Revisions;
 use super::folder::space::Room;
+use super::formats::check_formats;
 use super::grains::Sources;
 use super::heads::value::HeadValue;
 use super::heads::{HeadChange, Heads, Table, grain_in_key, grain_key, type_key};
@@ -99,6 +100,7 @@ impl SledStorage {
         config: StorageConfig,
         visit: VisitModule<'_>,
     ) -> Result<Arc<SledStorage>, StorageError> {
+        check_formats(dir)?;
         opening::enter(dir)?;
         let lock = lock_folder(dir)?;
         let files = Arc::new(RealFiles::new(dir, config.sabotage));
@@ -130,8 +132,8 @@ impl SledStorage {
         files.make_dir(LOG_DIR)?;
         if !identity.is_new() && register::read(&*files)?.is_none() && files.list(LOG_DIR)?.is_empty() {
             return Err(StorageError::Corrupt(format!(
-                "the folder `{LOG_DIR}` is missing or empty: the last commits were in it; put it back, or let `granary repair` \
-                 go on without them"
+                "the commit log directory `{LOG_DIR}` is missing or empty; restore it, or run `granary repair` to \
+                 continue without the latest commits"
             )));
         }
         let modules = ModuleFiles::open(Arc::clone(&files))?;
@@ -227,7 +229,7 @@ impl SledStorage {
         let mut used = self.index.modules(kind);
         // After the drain a crash takes no grain back behind this look. Later commits have the current module.
         if !self.log.drain() {
-            return Err(StorageError::Io(io::Error::other("the disk failed")));
+            return Err(StorageError::Io(io::Error::other("cannot write the commit log")));
         }
         let within = type_key(Table::Grain, kind, "");
         let mut damaged = false;
@@ -242,7 +244,9 @@ impl SledStorage {
             !damaged
         })?;
         if damaged {
-            return Err(StorageError::Corrupt("the snapshot store's value of a grain".into()));
+            return Err(StorageError::Corrupt(
+                "invalid grain record in the snapshot store".into(),
+            ));
         }
         Ok(used)
     }
@@ -453,22 +457,22 @@ fn check_config(config: &StorageConfig) -> Result<(), StorageError> {
     let wrong = |what: String| Err(StorageError::Io(io::Error::new(io::ErrorKind::InvalidInput, what)));
     if config.segment_bytes < 1 << 14 {
         return wrong(format!(
-            "log segments of {} bytes are too short: at least 16 KiB",
+            "a log segment size of {} bytes is too small: `segment_bytes` must be at least 16 KiB",
             config.segment_bytes
         ));
     }
     if config.log_limit_bytes < 4 * u64::from(config.segment_bytes) {
         let least = 4 * u64::from(config.segment_bytes);
         return wrong(format!(
-            "a log of {} bytes is too short: at least four segments, {least} bytes",
+            "a log limit of {} bytes is too small: `log_limit_bytes` must be at least four segments ({least} bytes)",
             config.log_limit_bytes
         ));
     }
     if config.log_grains == 0 {
-        return wrong("the log holds commits of at least one grain".into());
+        return wrong("`log_grains` must be at least 1".into());
     }
     if config.checkpoint_batch_grains == 0 {
-        return wrong("a checkpoint's batch holds at least one grain".into());
+        return wrong("`checkpoint_batch_grains` must be at least 1".into());
     }
     Ok(())
 }
@@ -477,8 +481,11 @@ fn check_config(config: &StorageConfig) -> Result<(), StorageError> {
 fn enter_replayed(index: &Index, replayed: &Replayed<'_>) -> Result<Option<GrainName>, StorageError> {
     let lsn = replayed.position.lsn.0;
     let summary = Commit::summary(replayed.body);
-    let summary = summary
-        .map_err(|error| StorageError::Corrupt(format!("record {lsn} of the log is sound but no commit: {error}")))?;
+    let summary = summary.map_err(|error| {
+        StorageError::Corrupt(format!(
+            "log record {lsn} has a valid checksum but is not a commit: {error}"
+        ))
+    })?;
     let entry = Entry {
         seq: summary.seq,
         position: replayed.position,

@@ -61,7 +61,7 @@ impl Book {
         let (folder, hosts) = (self.folder.clone(), self.hosts());
         self.writing = Some(self.runtime.spawn_blocking(move || {
             if let Err(error) = keep_book(&folder, hosts.into_iter()) {
-                tracing::warn!(%error, "the other hosts' addresses can't be kept");
+                tracing::warn!(%error, "cannot save peer addresses to cluster/hosts");
             }
         }));
     }

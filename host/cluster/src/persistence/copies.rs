@@ -48,7 +48,7 @@ pub(crate) fn commit_in(body: &Body, seq: Seq) -> Result<Commit, DecodeError> {
     let commit = Commit::decode(body.as_bytes())?;
     if commit.seq != seq {
         return Err(DecodeError {
-            expected: "the commit of the number that it is sent for",
+            expected: "a commit with the announced sequence number",
             bytes_left: 0,
         });
     }

@@ -28,7 +28,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use granary_base::threads;
-use granary_storage::StorageError;
+use granary_core::cluster::ClusterRecord;
+use granary_storage::{NewerFormat, StorageError};
+
+use crate::wire;
 
 /// Name of the journal's file in the cluster's folder.
 pub(crate) const NAME: &str = "journal";
@@ -109,7 +112,7 @@ impl Journal {
         };
         let thread = threads::start("cluster-journal", move || {
             if let Err(error) = write(&folder, file, &ordered, &durable) {
-                fatal(&format!("the cluster's journal can't be written: {error}"));
+                fatal(&format!("cannot write cluster/journal: {error}"));
             }
         })?;
         Ok(Journal {
@@ -165,6 +168,28 @@ impl Drop for Journal {
             let _ = thread.join();
         }
     }
+}
+
+/// Fails if a newer release wrote the journal in `dir`. Writes nothing, and leaves damage and I/O errors for
+/// [`Journal::open`] to report.
+pub(crate) fn check_format(dir: &Path) -> Result<(), StorageError> {
+    let path = dir.join(NAME);
+    let bytes = std::fs::read(&path).unwrap_or_default();
+    match replay(&path, &bytes, &mut |record| decode(dir, record).map(drop)) {
+        Err(newer @ StorageError::NewerRelease(_)) => Err(newer),
+        _ => Ok(()),
+    }
+}
+
+/// Decodes a record of the journal in `dir`. Its checksum has matched, so an unknown record is newer, not damaged.
+pub(crate) fn decode(dir: &Path, record: &[u8]) -> Result<ClusterRecord, StorageError> {
+    wire::decode(record).ok_or_else(|| {
+        let path = dir.join(NAME);
+        StorageError::NewerRelease(format!(
+            "{} contains records that this release cannot read",
+            path.display()
+        ))
+    })
 }
 
 /// Encodes records as one group.
@@ -253,10 +278,13 @@ fn replay(
         if FIRST_LINE.starts_with(bytes) {
             return Ok(Found::Nothing);
         }
-        return Err(damaged(path, "its first line isn't one that this release writes"));
+        if let Some(newer) = NewerFormat::in_first_line("cluster journal", bytes, FIRST_LINE) {
+            return Err(newer.error(path));
+        }
+        return Err(damaged(path, "invalid header line"));
     };
     let end = each_sound(path, rest, &mut |body| {
-        let records = records(body).ok_or_else(|| damaged(path, "a group isn't made of records"))?;
+        let records = records(body).ok_or_else(|| damaged(path, "invalid record lengths in a group"))?;
         records.into_iter().try_for_each(&mut *visit)
     })?;
     Ok(Found::Sound(FIRST_LINE.len() + end))
@@ -272,7 +300,7 @@ fn each_sound(
     while !rest.is_empty() {
         let Some(body) = sound(rest) else {
             if (1..rest.len()).any(|at| sound(&rest[at..]).is_some()) {
-                return Err(damaged(path, "something sound follows what isn't"));
+                return Err(damaged(path, "checksum mismatch before the end of the journal"));
             }
             break;
         };
@@ -284,7 +312,8 @@ fn each_sound(
 
 fn damaged(path: &Path, what: &str) -> StorageError {
     StorageError::Corrupt(format!(
-        "{}: {what}; this host must not vote with a part of its memory: wipe its data folder and let it join as a new host",
+        "{}: {what}; this host cannot vote safely with an incomplete journal: wipe its data directory and join it as \
+         a new host with --join",
         path.display()
     ))
 }
@@ -322,7 +351,7 @@ fn write(dir: &Path, mut file: File, ordered: &mpsc::Receiver<Order>, durable: &
                 let took_ms = began.elapsed().as_millis() as u64;
                 tracing::warn!(
                     took_ms,
-                    "the disk is slow: promises and votes of this host waited for it"
+                    "slow disk: syncing the cluster journal delayed this host's votes"
                 );
             }
         }
@@ -432,7 +461,40 @@ mod tests {
             bytes[at] ^= 1;
             std::fs::write(&path, &bytes).unwrap();
             let error = open(dir.path()).err().expect("a damaged journal").to_string();
-            assert!(error.contains("wipe its data folder"), "{error}");
+            assert!(error.contains("wipe its data directory"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_newer_format_or_record_is_refused_and_left_unchanged() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, path) = (dir.path(), dir.path().join(NAME));
+        let unknown_record = [FIRST_LINE, &group(&[vec![127]]), b"torn tail"].concat();
+        for bytes in [
+            &b"granary cluster journal 3\n\xff"[..],
+            b"granary cluster journal 10\n",
+            &unknown_record,
+        ] {
+            std::fs::write(&path, bytes).unwrap();
+            let opened = Journal::open(dir, &mut |record| decode(dir, record).map(drop), |_| (), |_| ());
+            for error in [check_format(dir).err(), opened.err()] {
+                assert!(matches!(error, Some(StorageError::NewerRelease(_))), "{error:?}");
+            }
+            assert_eq!(std::fs::read(&path).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn an_invalid_version_is_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        for line in [
+            "granary cluster journal 0\n",
+            "granary cluster journal r\n",
+            "granary cluster jovrnal 3\n",
+        ] {
+            std::fs::write(dir.path().join(NAME), line).unwrap();
+            check_format(dir.path()).unwrap();
+            assert!(matches!(open(dir.path()), Err(StorageError::Corrupt(_))), "{line}");
         }
     }
 

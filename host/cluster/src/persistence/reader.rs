@@ -50,7 +50,7 @@ fn read(storage: &dyn Storage, name: &GrainName) -> Option<GrainState> {
     match storage.load(name) {
         Ok(stored) => stored.map(|stored| state_of(name, &stored)),
         Err(error) => {
-            tracing::error!(grain = %name, %error, "a copy of a grain can't be read");
+            tracing::error!(grain = %name, %error, "cannot read a grain's replica");
             None
         }
     }

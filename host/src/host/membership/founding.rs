@@ -51,16 +51,16 @@ impl Membership {
         let parts = self.operations.parts();
         let limit = Instant::now() + PATIENCE;
         let deploys = tokio::time::timeout_at(limit, parts.modules.without_deploys()).await;
-        let _no_deploys = deploys.map_err(|_| "a deploy is going on".to_owned())?;
+        let _no_deploys = deploys.map_err(|_| "a deploy is in progress".to_owned())?;
         let closed = tokio::time::timeout_at(limit, self.operations.calls().pause()).await;
-        let _closed = closed.map_err(|_| "requests go on without a pause".to_owned())?;
+        let _closed = closed.map_err(|_| "timed out pausing requests".to_owned())?;
         if parts.cluster().is_some() {
             return Ok(());
         }
         self.operations.stop_bulk_upgrades().await;
         while self.operations.catalog().evict_all() > 0 {
             if Instant::now() >= limit {
-                return Err("calls that began before take long".to_owned());
+                return Err("timed out waiting for running calls".to_owned());
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -69,10 +69,10 @@ impl Membership {
         if !settle.await.is_ok_and(|is_durable| is_durable) {
             return Err("its disk failed".to_owned());
         }
-        tracing::info!("another host is about to join: this one founds its cluster");
+        tracing::info!("switching to cluster mode because another host is joining");
         if let Err(error) = self.take_part().await {
             // The attempt may have written something: only a fresh start can go on from there.
-            tracing::error!(%error, "this host can't take part in its cluster; it stops");
+            tracing::error!(%error, "cannot switch to cluster mode; exiting");
             threads::exit_on_fault();
         }
         self.member.ready().await;

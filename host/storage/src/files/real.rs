@@ -80,11 +80,11 @@ impl Files for RealFiles {
         let mut names = Vec::new();
         for entry in fs::read_dir(self.path(path))? {
             let name = entry?.file_name();
-            names.push(
-                name.into_string().map_err(|name| {
-                    io::Error::other(format!("{name:?} in {path} is not a name that this host gives"))
-                })?,
-            );
+            names.push(name.into_string().map_err(|name| {
+                io::Error::other(format!(
+                    "unexpected file name {name:?} in {path}: move the file out of the data directory"
+                ))
+            })?);
         }
         names.sort_unstable();
         Ok(names)

@@ -18,15 +18,14 @@ use granary_core::id::HostId;
 
 use super::private;
 use crate::StorageError;
-use crate::files::{Files, read_all, write_atomically};
+use crate::files::{File, Files, read_all, write_atomically};
 use crate::repair::copy;
+use crate::version::{NewerFormat, read_header};
 
-const IDENTITY: &str = "identity";
+/// The identity file in the data directory.
+pub(crate) const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
 const FIRST_LINE: &str = "granary data folder 1";
-/// The first line without the form's number, and the number (`FORM`).
-const FOLDER: &str = "granary data folder ";
-const FORM: u32 = 1;
 
 /// The host of a data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +58,7 @@ impl Identity {
 pub(crate) fn next(files: &dyn Files) -> Result<Identity, StorageError> {
     match read_all(files, IDENTITY) {
         Ok(bytes) => {
-            let old = parse(&bytes).ok_or_else(|| StorageError::Corrupt(wrong(&bytes)))?;
+            let old = parse(&bytes).ok_or_else(|| unreadable(&bytes))?;
             Ok(Identity {
                 incarnation: old.incarnation + 1,
                 ..old
@@ -75,20 +74,19 @@ pub(crate) fn next(files: &dyn Files) -> Result<Identity, StorageError> {
 }
 
 /// Describes the fault of an identity file.
-fn wrong(bytes: &[u8]) -> String {
-    match newer_form(bytes) {
-        Some(form) => format!(
-            "the data folder has form {form}, and this host knows forms up to {FORM}: start it with the newer host that made it"
-        ),
-        _ => format!(
-            "the file `{IDENTITY}` isn't what a host wrote: put it back from a copy, or let `granary repair` make another"
-        ),
+fn unreadable(bytes: &[u8]) -> StorageError {
+    match newer_first_line(bytes) {
+        // A newer release may have written it while this process waited for the lock.
+        Some(newer) => newer.error(Path::new(IDENTITY)),
+        None => StorageError::Corrupt(format!(
+            "the file `{IDENTITY}` is invalid: restore it from a backup, or run `granary repair` to recreate it"
+        )),
     }
 }
 
-/// Whether the folder was made by a newer host.
-pub(crate) fn is_newer(files: &dyn Files) -> bool {
-    read_all(files, IDENTITY).is_ok_and(|bytes| newer_form(&bytes).is_some())
+/// Returns the data directory's format if it is newer than ours.
+pub(crate) fn newer_format(file: &dyn File) -> Option<NewerFormat> {
+    newer_first_line(&read_header::<64>(file)?)
 }
 
 /// An identity that no host has had.
@@ -99,16 +97,15 @@ pub(crate) fn fresh() -> io::Result<Identity> {
     })
 }
 
-fn newer_form(bytes: &[u8]) -> Option<u32> {
-    let first = std::str::from_utf8(bytes).ok()?.lines().next()?;
-    let form = first.strip_prefix(FOLDER)?.parse().ok()?;
-    (form > FORM).then_some(form)
+fn newer_first_line(bytes: &[u8]) -> Option<NewerFormat> {
+    NewerFormat::in_first_line("data directory", bytes, FIRST_LINE.as_bytes())
 }
 
 /// The error for a folder with content but without an identity.
 pub(crate) fn missing() -> StorageError {
     StorageError::Corrupt(format!(
-        "the file `{IDENTITY}` is missing, but grains are stored here: put it back, or let `granary repair` make another"
+        "the file `{IDENTITY}` is missing from a directory that contains grains: restore it, or run `granary repair` \
+         to recreate it"
     ))
 }
 
@@ -126,7 +123,8 @@ fn parse(bytes: &[u8]) -> Option<Identity> {
 
 fn new_host() -> io::Result<HostId> {
     let mut id = [0; 16];
-    getrandom::fill(&mut id).map_err(|error| io::Error::other(format!("the system has no random bytes: {error}")))?;
+    getrandom::fill(&mut id)
+        .map_err(|error| io::Error::other(format!("cannot get random bytes from the operating system: {error}")))?;
     Ok(HostId(id))
 }
 
@@ -190,7 +188,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let first = lock_folder(dir.path()).unwrap();
         let second = lock_within(dir.path(), Duration::ZERO).unwrap_err().to_string();
-        assert!(second.contains("another host uses"), "{second}");
+        assert!(second.contains("in use by another host"), "{second}");
         drop(first);
         lock_within(dir.path(), Duration::ZERO).unwrap();
     }

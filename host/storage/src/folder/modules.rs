@@ -46,7 +46,7 @@ impl ModuleFiles {
                 continue;
             }
             if !named.contains(&name) {
-                tracing::info!(module = name, "removed a module that no revision names");
+                tracing::info!(module = name, "removed an unreferenced module");
                 self.files.remove(&join(MODULE_DIR, &name))?;
             }
         }
@@ -79,7 +79,8 @@ impl ModuleFiles {
         };
         if blake3::hash(&bytes).as_bytes() != &module.0 {
             return Err(StorageError::Corrupt(format!(
-                "{} doesn't hold the module that it's named for: deploy that module again, or let `granary repair` give the revision up",
+                "{} does not match its hash: deploy that module again, or run `granary repair` to discard the \
+                 revision",
                 path(module)
             )));
         }

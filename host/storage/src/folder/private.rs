@@ -13,7 +13,7 @@ pub(crate) fn keep(dir: &Path) -> io::Result<()> {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     fs::set_permissions(dir, Permissions::from_mode(0o700)).map_err(|error| {
         let what = format!(
-            "{} can't be closed to other users: {error}. It has to belong to the user who runs the host",
+            "cannot restrict the permissions of {}: {error}. It must be owned by the user who runs the host",
             dir.display()
         );
         io::Error::new(error.kind(), what)

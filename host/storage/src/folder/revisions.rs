@@ -96,9 +96,9 @@ impl Revisions {
     /// All revisions, see [`Storage::revisions`](crate::Storage::revisions).
     pub(crate) fn records(&self) -> Result<Vec<ModuleRecord>, StorageError> {
         let mut records = Vec::new();
-        self.each(Table::Revision, "record of a revision", &mut |kind, rest, reader| {
+        self.each(Table::Revision, "revision record", &mut |kind, rest, reader| {
             let Ok(revision) = <[u8; 4]>::try_from(rest) else {
-                return Err(reader.error("a revision of four bytes"));
+                return Err(reader.error("a four-byte revision number"));
             };
             let revision = Revision(u32::from_be_bytes(revision));
             let module = ModuleHash(reader.array()?);
@@ -144,7 +144,7 @@ impl Revisions {
             !damaged
         })?;
         if damaged {
-            return Err(StorageError::Corrupt(format!("the snapshot store's {what}")));
+            return Err(StorageError::Corrupt(format!("invalid {what} in the snapshot store")));
         }
         Ok(())
     }
@@ -154,7 +154,7 @@ impl Revisions {
     fn write(&self, changes: Vec<HeadChange>) -> Result<(), StorageError> {
         let written = self.heads.apply(changes).and_then(|()| self.heads.flush());
         if let Err(error) = &written {
-            (self.fatal)(&format!("a revision couldn't be made durable: {error}"));
+            (self.fatal)(&format!("cannot persist a revision: {error}"));
         }
         written
     }

@@ -61,7 +61,7 @@ impl Room {
             stopped = self.stop.wait_timeout(stopped, self.interval).expect(UNPOISONED).0;
             match self.files.space() {
                 Ok(space) => self.tell(space),
-                Err(error) => tracing::warn!(%error, "the disk's free space couldn't be looked up"),
+                Err(error) => tracing::warn!(%error, "cannot determine free disk space"),
             }
         }
     }
@@ -71,7 +71,7 @@ impl Room {
         self.note(space);
         match self.check() {
             Err(error) if !was_short => tracing::warn!("{error}"),
-            Ok(()) if was_short => tracing::info!(free = space.free, "the disk has room again: writes are accepted"),
+            Ok(()) if was_short => tracing::info!(free = space.free, "disk space is available again; accepting writes"),
             _ => {}
         }
     }

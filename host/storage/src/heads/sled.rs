@@ -133,7 +133,7 @@ impl SledHeads {
         let copied = match self.copy(&db) {
             Ok(copied) => copied,
             Err(error) => {
-                tracing::warn!(%error, "the snapshot store couldn't be copied into a shorter one, will try again");
+                tracing::warn!(%error, "cannot compact the snapshot store; will retry");
                 return Ok(self.place.remove_unfinished()?);
             }
         };
@@ -150,7 +150,7 @@ impl SledHeads {
         drop(db);
         self.place.remove_old()?;
         self.copies.fetch_add(1, Ordering::Relaxed);
-        tracing::info!(bytes, now, "the snapshot store was copied into a shorter one");
+        tracing::info!(bytes, now, "compacted the snapshot store");
         Ok(())
     }
 
@@ -188,10 +188,10 @@ fn open_db(dir: &Path, cache_bytes: u64, segment_size: usize) -> Result<sled::Db
     let given_up = Instant::now() + LOCK_PATIENCE;
     let db = loop {
         let opened = catch_unwind(AssertUnwindSafe(|| config.open()));
-        match opened.map_err(|_| damaged(dir, "it stopped while it was read"))? {
+        match opened.map_err(|_| damaged(dir, "sled panicked while reading it"))? {
             Ok(db) => break db,
             Err(error) if is_locked(&error) && Instant::now() < given_up => std::thread::sleep(LOCK_POLL),
-            Err(sled::Error::Corruption { .. }) => return Err(damaged(dir, "its checksums don't fit")),
+            Err(sled::Error::Corruption { .. }) => return Err(damaged(dir, "checksum mismatch")),
             Err(sled::Error::ReportableBug(what)) => return Err(damaged(dir, &what)),
             Err(other) => return Err(failed(other)),
         }
@@ -217,8 +217,8 @@ fn sync_names(dir: &Path) -> io::Result<()> {
 
 fn damaged(dir: &Path, what: &str) -> StorageError {
     StorageError::Corrupt(format!(
-        "the snapshot store in {} can't be read: {what}. The host doesn't start, since grains would be missing; put back a \
-         copy of the whole data folder",
+        "cannot read the snapshot store in {}: {what}. Starting without it would lose grains; restore the whole data \
+         directory from a backup",
         dir.display()
     ))
 }
@@ -226,7 +226,7 @@ fn damaged(dir: &Path, what: &str) -> StorageError {
 fn failed(error: sled::Error) -> StorageError {
     match error {
         sled::Error::Io(error) => StorageError::Io(error),
-        sled::Error::Corruption { .. } => StorageError::Corrupt(format!("the snapshot store: {error}")),
+        sled::Error::Corruption { .. } => StorageError::Corrupt(format!("snapshot store: {error}")),
         sled::Error::Unsupported(_) => StorageError::Io(io::Error::new(io::ErrorKind::Unsupported, error)),
         other => StorageError::Io(io::Error::other(other)),
     }
@@ -314,8 +314,8 @@ pub(crate) fn probe_syncs(dir: &Path) -> Result<(), StorageError> {
     remove_probe(&probe)?;
     if calls == 0 {
         return Err(StorageError::Io(io::Error::other(
-            "the snapshot store's syncs don't reach the disk in this build: `sync_file_range` must be linked from granary-host, \
-             not from the C library",
+            "snapshot store syncs do not reach the disk in this build: `sync_file_range` must be linked from \
+             granary-storage, not from the C library",
         )));
     }
     REAL.get_or_init(|| ());

@@ -6,6 +6,7 @@ use granary_core::id::{Ballot, HostId, ModuleHash, Revision, Seq};
 
 use crate::StoredHead;
 use crate::images::compression::PackedImage;
+use crate::version::NewerFormat;
 
 /// The form's version, the first byte of a value.
 const FORM: u8 = 1;
@@ -107,7 +108,7 @@ impl ImagePlace {
                 entry_len: reader.varint()?,
                 hash: reader.array()?,
             }),
-            _ => return Err(reader.error("0 to 2: where an image is")),
+            _ => return Err(reader.error("an image location tag from 0 to 2")),
         }))
     }
 }
@@ -165,16 +166,21 @@ impl HeadValue {
         out
     }
 
+    /// Returns the format of an encoded value if it is newer than ours.
+    pub(crate) fn newer_format(bytes: &[u8]) -> Option<NewerFormat> {
+        NewerFormat::of("head", *bytes.first()?, FORM_MOVED)
+    }
+
     /// Reads the stored form.
     pub(crate) fn decode(bytes: &[u8]) -> Result<HeadValue, DecodeError> {
         let mut reader = Reader::new(bytes);
         let form = reader.byte()?;
         if ![FORM, FORM_MOVED].contains(&form) {
-            return Err(reader.error("a head of form 1 or 2"));
+            return Err(reader.error("a head in format 1 or 2"));
         }
         let (tag, before_tag) = split(reader.byte()?);
         if form == FORM && before_tag != NOWHERE {
-            return Err(reader.error("nothing from before an upgrade, in form 1"));
+            return Err(reader.error("no pre-upgrade image in format 1"));
         }
         let head = Head {
             ballot: Ballot {
@@ -190,13 +196,13 @@ impl HeadValue {
         let vacant = tag & VACANT != 0;
         let image = ImagePlace::decode(tag & !VACANT, &mut reader)?;
         if vacant && image.is_none() {
-            return Err(reader.error("where the replies of a vacancy are"));
+            return Err(reader.error("the location of a vacant grain's cached replies"));
         }
         let mut before = None;
         if form == FORM_MOVED {
             let (module, revision) = (ModuleHash(reader.array()?), Revision(reader.varint()?));
             let place = ImagePlace::decode(before_tag, &mut reader)?;
-            let place = place.ok_or_else(|| reader.error("where the image from before an upgrade is"))?;
+            let place = place.ok_or_else(|| reader.error("the location of the pre-upgrade image"))?;
             before = Some(BeforeImage {
                 module,
                 revision,

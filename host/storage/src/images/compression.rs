@@ -37,7 +37,7 @@ impl PackedImage {
             bytes_left: self.bytes.len(),
         };
         if self.raw_len > (self.bytes.len() as u64 + 1) * BEST_RATIO {
-            return Err(wrong("a length that LZ4 can reach"));
+            return Err(wrong("a length within LZ4's maximum compression ratio"));
         }
         let raw = lz4_flex::block::decompress(&self.bytes, self.raw_len as usize)
             .map_err(|_| wrong("an LZ4 block of the given length"))?;

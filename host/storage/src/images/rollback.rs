@@ -21,7 +21,7 @@ impl RollbackImages {
             None => 0,
             Some(value) => Reader::new(&value).varint().map_err(|error| {
                 StorageError::Corrupt(format!(
-                    "the snapshot store's count of images from before an upgrade: {error}"
+                    "invalid count of pre-upgrade images in the snapshot store: {error}"
                 ))
             })?,
         };

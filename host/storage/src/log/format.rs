@@ -20,13 +20,15 @@ use granary_core::id::Lsn;
 
 /// Where groups start: the header has a page of its own, so that rewriting it can't tear a group.
 pub(super) const BODY_START: u32 = 4096;
-const SEGMENT_HEADER_LEN: usize = 64;
+/// Bytes of a segment's header, without padding.
+pub(super) const SEGMENT_HEADER_LEN: usize = 64;
 /// Bytes of a group before its records.
 pub(super) const GROUP_HEADER_LEN: usize = 56;
 /// Bytes of a record before its body.
 pub(super) const RECORD_HEADER_LEN: usize = 16;
 
-const SEGMENT_MAGIC: [u8; 8] = *b"GRANLOG1";
+/// The first bytes of a segment; the digit is the format version.
+pub(super) const SEGMENT_MAGIC: [u8; 8] = *b"GRANLOG1";
 const GROUP_MAGIC: [u8; 4] = *b"GRP1";
 
 /// The number of a segment file's use, counted over all files of a log. Segments are used in this order.

@@ -151,7 +151,7 @@ fn checked<'a>(segment: &Segment, position: &Position, bytes: &'a [u8]) -> Resul
     let checked = record.and_then(|record| Some((record.body, record.checked_hash()?)));
     checked.ok_or_else(|| {
         StorageError::Corrupt(format!(
-            "the record at byte {} of {} isn't what was written there",
+            "the record at byte {} of {} fails its checksum; stop the host and run `granary repair`",
             position.offset,
             segment.path()
         ))

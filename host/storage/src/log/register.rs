@@ -17,7 +17,8 @@ use std::sync::{Arc, Mutex};
 
 use super::LOG_DIR;
 use crate::StorageError;
-use crate::files::{Files, read_all, write_atomically};
+use crate::files::{File, Files, read_all, write_atomically};
+use crate::version::{NewerFormat, read_header};
 
 /// The register's file in the log's folder.
 pub(crate) const REGISTER: &str = "segments";
@@ -66,8 +67,8 @@ pub(crate) fn read(files: &dyn Files) -> Result<Option<BTreeSet<u64>>, StorageEr
     };
     parse(&bytes).map(Some).ok_or_else(|| {
         StorageError::Corrupt(format!(
-            "{LOG_DIR}/{REGISTER}, the list of the log's files, is damaged; `granary repair` makes another of the files that \
-             are there"
+            "the segment list {LOG_DIR}/{REGISTER} is damaged; run `granary repair` to rebuild it from the existing \
+             segments"
         ))
     })
 }
@@ -78,6 +79,16 @@ pub(crate) fn write(files: &dyn Files, numbers: &BTreeSet<u64>) -> io::Result<()
     numbers.iter().for_each(|number| text.push_str(&format!("{number}\n")));
     let end = format!("end {}\n", blake3::hash(text.as_bytes()).to_hex());
     write_atomically(files, LOG_DIR, REGISTER, (text + &end).as_bytes())
+}
+
+/// Returns the register's format if it is newer than ours.
+pub(crate) fn newer_format(file: &dyn File) -> Option<NewerFormat> {
+    let newer = NewerFormat::in_first_line("segment list", &read_header::<64>(file)?, FIRST_LINE.as_bytes())?;
+    let mut bytes = vec![0; file.len().ok()? as usize];
+    file.read_at(&mut bytes, 0).ok()?;
+    // If the checksum matches with our first line, that line is damaged.
+    let ours = [FIRST_LINE.as_bytes(), b"\n", bytes.get(FIRST_LINE.len() + 1..)?].concat();
+    parse(&ours).is_none().then_some(newer)
 }
 
 fn parse(bytes: &[u8]) -> Option<BTreeSet<u64>> {

@@ -95,11 +95,7 @@ pub(super) fn replay(files: &dyn Files, config: &StorageConfig, visit: Visit<'_>
     if let (Some(next), Some(floor), Some((name, offset))) = (walk.next_lsn, floor, &walk.gap)
         && next < floor
     {
-        return Err(damaged(
-            name,
-            *offset,
-            "the header of a segment that was prepared later",
-        ));
+        return Err(damaged(name, *offset, "the header of a later segment"));
     }
     let next_lsn = walk.next_lsn.or(floor).unwrap_or(Lsn(1));
     let whole = |segment: &Segment| segment.header.file_len == u64::from(config.segment_bytes);
@@ -139,7 +135,7 @@ fn candidates(files: &dyn Files, registered: Option<&BTreeSet<u64>>) -> Result<(
         }
         let Some(number) = file_number(&name) else {
             return Err(StorageError::Corrupt(format!(
-                "{} is no segment of the log: move it elsewhere",
+                "{} is not a log segment: move it out of the data directory",
                 path(&name)
             )));
         };
@@ -147,8 +143,8 @@ fn candidates(files: &dyn Files, registered: Option<&BTreeSet<u64>>) -> Result<(
         match registered {
             None => {
                 return Err(StorageError::Corrupt(format!(
-                    "{LOG_DIR}/{REGISTER}, the list of the log's files, is missing, so it isn't known whether all of them \
-                     are there; `granary repair` makes another of those that are"
+                    "the segment list {LOG_DIR}/{REGISTER} is missing, so the log may be incomplete; run `granary \
+                     repair` to rebuild it from the existing segments"
                 )));
             }
             // The file was made or freed at the moment of a crash: nothing in it counts.
@@ -166,8 +162,7 @@ fn candidates(files: &dyn Files, registered: Option<&BTreeSet<u64>>) -> Result<(
             Some(header) if header.file_len == len => candidates.push(Candidate { name, header, file }),
             _ => {
                 return Err(StorageError::Corrupt(format!(
-                    "the header of {} is damaged, so it isn't known which records are in it; `granary repair` would leave \
-                     out its records and all later ones",
+                    "the header of {} is damaged; `granary repair` would discard its commits and all later ones",
                     path(&name)
                 )));
             }
@@ -175,7 +170,8 @@ fn candidates(files: &dyn Files, registered: Option<&BTreeSet<u64>>) -> Result<(
     }
     if let Some(number) = missing.first() {
         return Err(StorageError::Corrupt(format!(
-            "{} is missing: commits were in it; `granary repair` would leave them out, and all later ones",
+            "the log segment {} is missing; restore it, or run `granary repair` to discard its commits and all later \
+             ones",
             path(&file_name(*number))
         )));
     }
@@ -185,7 +181,7 @@ fn candidates(files: &dyn Files, registered: Option<&BTreeSet<u64>>) -> Result<(
         .find(|pair| pair[0].header.incarnation == pair[1].header.incarnation);
     match twice {
         Some(pair) => Err(StorageError::Corrupt(format!(
-            "{} and {} say that they are the same segment: one is a copy that should be moved elsewhere",
+            "{} and {} are the same log segment: move the duplicate out of the data directory",
             path(&pair[0].name),
             path(&pair[1].name)
         ))),
@@ -236,7 +232,7 @@ impl Walk {
     fn end(&mut self, name: &str, end: &End) -> Result<u64, StorageError> {
         let at = end.at as u64;
         if let Some(later) = end.later {
-            return Err(damaged(name, at, &format!("byte {later} of it")));
+            return Err(damaged(name, at, &format!("a later group at byte {later}")));
         }
         let gap = (name.to_owned(), at);
         if at > u64::from(BODY_START) {
@@ -250,12 +246,18 @@ impl Walk {
     /// Checks that a group that starts with `lsn` may come here.
     fn expect(&mut self, lsn: Lsn, name: &str, at: usize) -> Result<(), StorageError> {
         match (self.next_lsn, &self.gap) {
-            (Some(next), Some((file, offset))) if next != lsn => {
-                Err(damaged(file, *offset, &format!("byte {at} of {}", path(name))))
-            }
-            (Some(next), None) if next != lsn => Err(damaged(name, at as u64, "the same byte")),
+            (Some(next), Some((file, offset))) if next != lsn => Err(damaged(
+                file,
+                *offset,
+                &format!("a later group at byte {at} of {}", path(name)),
+            )),
+            (Some(next), None) if next != lsn => Err(damaged(name, at as u64, "a later group at the same offset")),
             // A start wipes first groups that were never durable, so this one had been.
-            (None, Some((file, offset))) => Err(damaged(file, *offset, &format!("byte {at} of {}", path(name)))),
+            (None, Some((file, offset))) => Err(damaged(
+                file,
+                *offset,
+                &format!("a later group at byte {at} of {}", path(name)),
+            )),
             _ => Ok(()),
         }
     }
@@ -285,8 +287,8 @@ fn hand_on(
 
 fn damaged(name: &str, offset: u64, proof: &str) -> StorageError {
     StorageError::Corrupt(format!(
-        "the commit log is damaged at byte {offset} of {}: a later group at {proof} proves that what was there had been \
-         durable; `granary repair` would cut the log there and lose what follows",
+        "the commit log is damaged at byte {offset} of {}: {proof} shows that the data had been durable; `granary \
+         repair` would truncate the log there and discard all later commits",
         path(name)
     ))
 }

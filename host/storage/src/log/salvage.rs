@@ -87,7 +87,7 @@ pub(crate) fn salvage(files: &dyn Files) -> Result<Salvage, StorageError> {
         walk.found.register = true;
         walk.found.more_may_be_lost = true;
         walk.found.problems.push(format!(
-            "{LOG_DIR}/{REGISTER} can't say whether all files of the log are there"
+            "the segment list {LOG_DIR}/{REGISTER} is damaged or missing, so the log may be incomplete"
         ));
     }
     let (segments, floor) = walk.segments(files, registered.as_ref())?;
@@ -99,7 +99,7 @@ pub(crate) fn salvage(files: &dyn Files) -> Result<Salvage, StorageError> {
         walk.broken = true;
         walk.found.more_may_be_lost = true;
         walk.found.problems.push(format!(
-            "commits up to place {} of the log were durable, and those from {} on are gone",
+            "the log was durable up to LSN {}, but commits from LSN {} onward are missing",
             floor.0 - 1,
             walk.next.map_or(0, |next| next.0)
         ));
@@ -135,7 +135,7 @@ impl Walk {
             let Some(number) = file_number(&name) else {
                 self.found
                     .problems
-                    .push(format!("{} is no segment of the log", path(&name)));
+                    .push(format!("{} is not a log segment", path(&name)));
                 self.found.removed.push(name);
                 continue;
             };
@@ -167,7 +167,7 @@ impl Walk {
     fn headless(&mut self, name: String, bytes: &[u8]) {
         let seen = loose_commits(bytes);
         self.found.problems.push(format!(
-            "the header of {} is damaged, or the file was cut: {} bytes are there",
+            "{} has a damaged header or was truncated (its size is {} bytes)",
             path(&name),
             bytes.len()
         ));
@@ -249,7 +249,7 @@ impl Walk {
 
     fn commit(&mut self, body: &[u8]) {
         let Ok(commit) = Commit::decode(body) else {
-            self.stop("a record of the log is sound but no commit".into());
+            self.stop("a log record has a valid checksum but is not a commit".into());
             return;
         };
         if self.broken {

@@ -187,7 +187,7 @@ impl Nonces {
     pub(super) fn draw() -> io::Result<Nonces> {
         let mut key = [0; 32];
         getrandom::fill(&mut key)
-            .map_err(|error| io::Error::other(format!("the system has no random bytes: {error}")))?;
+            .map_err(|error| io::Error::other(format!("cannot get random bytes from the operating system: {error}")))?;
         Ok(Nonces { key })
     }
 

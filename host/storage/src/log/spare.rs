@@ -25,7 +25,7 @@ pub(super) fn run(shared: &Shared) {
         let made = shared.make_spare();
         state = shared.lock();
         if let Err(error) = made {
-            tracing::warn!(%error, "no spare log segment could be made, will try again");
+            tracing::warn!(%error, "cannot create a spare log segment; will retry");
             if !state.stopping {
                 state = shared.taken.wait_timeout(state, RETRY).expect(UNPOISONED).0;
             }

@@ -280,7 +280,7 @@ fn a_lost_tail_that_a_newer_segment_knew_of_is_corruption() {
     bytes[positions[29].offset as usize + 20] ^= 1;
     files.set_bytes(&name, &bytes);
     let message = corrupt(&files);
-    assert!(message.contains("prepared later"), "{message}");
+    assert!(message.contains("header of a later segment"), "{message}");
 }
 
 #[test]

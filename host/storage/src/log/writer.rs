@@ -23,7 +23,7 @@ pub(super) fn run(shared: &Shared) {
         }
         if let Err(error) = write(shared, &group) {
             let path = group.segment.path();
-            shared.die(&format!("writing the commit log to {path} failed: {error}"));
+            shared.die(&format!("cannot write the commit log to {path}: {error}"));
             return;
         }
         publish(shared, group);

@@ -26,7 +26,9 @@ use granary_core::id::HostId;
 
 use super::super::StorageError;
 use super::super::files::{File, Files, UNFINISHED, join, list_finished};
-use super::super::heads::HeadChange;
+use super::super::heads::{HeadChange, Table};
+use crate::heads::value::HeadValue;
+use crate::version::{NewerFormat, read_header};
 
 pub(crate) const COPY_DIR: &str = "copy";
 const MAGIC: [u8; 8] = *b"GRANCPY1";
@@ -95,8 +97,8 @@ impl From<CopyError> for StorageError {
     fn from(error: CopyError) -> StorageError {
         match error {
             CopyError::Missing => StorageError::Corrupt(format!(
-                "the folder `{COPY_DIR}` has no copy of the snapshot store, so it isn't known whether the store is whole; \
-                 `granary repair` makes one"
+                "the mirror in `{COPY_DIR}` is missing, so the snapshot store cannot be verified; run `granary \
+                 repair` to rebuild the mirror"
             )),
             CopyError::Damaged(what) => StorageError::Corrupt(what),
             CopyError::Io(error) => StorageError::Io(error),
@@ -120,7 +122,7 @@ impl Copy {
         files.sync_dir("")?;
         let mut salt = [0; 16];
         getrandom::fill(&mut salt)
-            .map_err(|error| io::Error::other(format!("the system has no random bytes: {error}")))?;
+            .map_err(|error| io::Error::other(format!("cannot get random bytes from the operating system: {error}")))?;
         let file = files.create(&format!("{}{UNFINISHED}", path(number)))?;
         file.write_at(&encode_header(&salt, host), 0)?;
         Ok(Copy {
@@ -254,8 +256,8 @@ pub(crate) fn read_front(files: &dyn Files, visit: &mut dyn FnMut(CopiedChange<'
     }
     if let Some(at) = later_end(&*file, &salt, contents.len, file_len)? {
         contents.damage = Some(format!(
-            "{}, the copy of the snapshot store, is damaged at byte {}: what's at byte {at} was written later; `granary \
-             repair` makes another from the store",
+            "the snapshot store mirror {} is damaged at byte {} (valid data follows at byte {at}); run `granary \
+             repair` to rebuild it from the store",
             path(number),
             contents.len
         ));
@@ -263,6 +265,27 @@ pub(crate) fn read_front(files: &dyn Files, visit: &mut dyn FnMut(CopiedChange<'
     contents.clean = open.is_empty() && contents.len == file_len;
     open.iter().for_each(|payload| hand_on(false, payload, visit));
     Ok(contents)
+}
+
+/// Returns the format of a copy, or of a head in it, if it is newer than ours.
+pub(crate) fn newer_format(file: &dyn File) -> Option<NewerFormat> {
+    let header = read_header::<HEADER_LEN>(file)?;
+    let Some((salt, _)) = decode_header(&header) else {
+        return NewerFormat::in_magic("mirror", header, &MAGIC, |ours| decode_header(ours).is_some());
+    };
+    let (mut at, file_len) = (HEADER_LEN as u64, file.len().ok()?);
+    while let Some((_, _, payload, len)) = read_block(file, &salt, at, file_len).ok()? {
+        let mut reader = Reader::new(&payload);
+        while let Some((key, value)) = read_record(&mut reader) {
+            if key.first() == Some(&Table::Grain.prefix())
+                && let Some(newer) = value.and_then(HeadValue::newer_format)
+            {
+                return Some(newer);
+            }
+        }
+        at += len;
+    }
+    None
 }
 
 /// The newest copy of the snapshot store.
@@ -280,7 +303,7 @@ fn newest(files: &dyn Files) -> Result<Newest, CopyError> {
         let number = file_number(&name);
         let foreign = || {
             CopyError::Damaged(format!(
-                "{COPY_DIR}/{name} is no copy of the snapshot store: move it elsewhere"
+                "{COPY_DIR}/{name} is not a snapshot store mirror: move it out of the data directory"
             ))
         };
         newest = newest.max(Some(number.ok_or_else(foreign)?));
@@ -293,7 +316,7 @@ fn newest(files: &dyn Files) -> Result<Newest, CopyError> {
     }
     let (salt, host) = decode_header(&header).ok_or_else(|| {
         CopyError::Damaged(format!(
-            "the header of {}, the copy of the snapshot store, is damaged; `granary repair` makes another from the store",
+            "the header of the snapshot store mirror {} is damaged; run `granary repair` to rebuild it from the store",
             path(number)
         ))
     })?;

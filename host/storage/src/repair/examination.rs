@@ -68,7 +68,7 @@ pub(super) fn examine(dir: &Path, files: &dyn Files) -> Result<Examination, Stor
     {
         report
             .problems
-            .push("`identity` names another host than the copy of the snapshot store".into());
+            .push("`identity` and the snapshot store mirror belong to different hosts".into());
         identity = Some(stored);
     }
     let log = salvage(files)?;
@@ -114,7 +114,6 @@ fn read_identity(files: &dyn Files, report: &mut RepairReport) -> Result<Option<
             Ok(Some(identity))
         }
         Ok(_) => Ok(None),
-        Err(StorageError::Corrupt(what)) if identity::is_newer(files) => Err(StorageError::Corrupt(what)),
         Err(StorageError::Corrupt(what)) => {
             report.problems.push(what);
             Ok(Some(identity::fresh()?))
@@ -197,7 +196,7 @@ impl Examination {
             self.thin(grain, &key, value, has_image, images)?;
         }
         if !readable {
-            self.report.problems.push(format!("the image of {grain} can't be read"));
+            self.report.problems.push(format!("cannot read the image of {grain}"));
             self.report.lose(grain, None, known);
             self.bury(grain, last.as_ref());
         } else if !follows && !deleted_since {
@@ -263,8 +262,8 @@ impl Examination {
         if !has_before {
             value.before = None;
             self.report.problems.push(format!(
-                "the image of {grain} from before its last upgrade can't be read: a rollback will go through \
-                 its code's `save` and `load`"
+                "cannot read the pre-upgrade image of {grain}: a rollback will use the grain's `save` and `load` \
+                 instead"
             ));
         }
         if !has_image || !has_before {
@@ -427,7 +426,10 @@ impl Images<'_> {
             };
             if !whole {
                 self.damaged.insert(number);
-                found.report.problems.push(format!("{name} is damaged, cut or missing"));
+                found
+                    .report
+                    .problems
+                    .push(format!("{name} is damaged, truncated or missing"));
             }
         }
         for (_, place) in found.places() {

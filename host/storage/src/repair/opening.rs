@@ -25,8 +25,8 @@ use crate::heads::sled::{SledHeads, probe_syncs};
 pub(crate) fn enter(dir: &Path) -> Result<(), StorageError> {
     let told = |error: io::Error| {
         let what = format!(
-            "the data folder {} can't be written: {error}. It has to belong to the user who runs the host, on a file system \
-             that isn't read-only",
+            "cannot write to the data directory {}: {error}. --data must be owned by the user who runs the host and \
+             be on a writable file system",
             dir.display()
         );
         StorageError::Io(io::Error::new(error.kind(), what))
@@ -122,10 +122,10 @@ fn judge(opened: Result<Arc<dyn Heads>, StorageError>, files: &dyn Files) -> Res
     let before = panics::seen();
     let compared = catch_unwind(AssertUnwindSafe(|| copied_heads::compare(&*inner, files)));
     if panics::seen() > before {
-        return Ok(Judged::Damaged("a thread of it stopped".into()));
+        return Ok(Judged::Damaged("a snapshot store thread panicked".into()));
     }
     match compared {
-        Err(_) => Ok(Judged::Damaged("it stopped while it was read".into())),
+        Err(_) => Ok(Judged::Damaged("sled panicked while reading it".into())),
         Ok(Err(StorageError::Corrupt(why))) => {
             copy::read(files, &mut |_| ())?;
             Ok(Judged::Damaged(why))
@@ -133,13 +133,13 @@ fn judge(opened: Result<Arc<dyn Heads>, StorageError>, files: &dyn Files) -> Res
         Ok(Err(StorageError::Io(error))) if is_sleds(&error) => Ok(Judged::Damaged(error.to_string())),
         Ok(Err(other)) => Err(other),
         Ok(Ok((contents, compared))) if compared.newest > contents.ended + 1 => Err(StorageError::Corrupt(format!(
-            "the copy of the snapshot store ends with round {}, and the store has values of round {}: the end of the copy is \
-             missing; `granary repair` makes another from the store",
+            "the mirror in `copy` is truncated: it ends at round {}, but the snapshot store has values from round {}; \
+             run `granary repair` to rebuild it from the store",
             contents.ended, compared.newest
         ))),
         Ok(Ok((contents, compared))) if compared.store_is_whole() => Ok(Judged::Whole(inner, contents, compared)),
         Ok(Ok((_, compared))) => Ok(Judged::Damaged(format!(
-            "{} of its values are missing or out of date, {} should be gone",
+            "{} values are missing or outdated, and {} deleted values are still present",
             compared.stale, compared.risen
         ))),
     }
@@ -154,7 +154,7 @@ fn is_sleds(error: &io::Error) -> bool {
 fn unopened(error: StorageError) -> StorageError {
     match error {
         StorageError::Io(error) => {
-            let what = format!("the snapshot store in the folder `{SNAPSHOT_DIR}`: {error}");
+            let what = format!("cannot open the snapshot store in `{SNAPSHOT_DIR}`: {error}");
             io::Error::new(error.kind(), what).into()
         }
         other => other,
@@ -176,14 +176,13 @@ fn renew(
     let (_, compared) = copied_heads::compare(&*inner, &*files)?;
     if !compared.store_is_whole() {
         return Err(StorageError::Corrupt(
-            "the snapshot store that was made anew from its copy isn't what the copy says: the disk may be failing"
-                .into(),
+            "the rebuilt snapshot store does not match its mirror: check the disk for hardware faults".into(),
         ));
     }
     tracing::warn!(
         why,
         quarantine = %quarantine.folder().display(),
-        "the snapshot store was damaged: it was put into the quarantine and made anew from its copy, nothing is missing"
+        "quarantined the damaged snapshot store and rebuilt it from its mirror; no data was lost"
     );
     CopiedHeads::resume(inner, files, reserve_file, &contents, &compared)
 }
@@ -192,7 +191,7 @@ fn open_sled(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Heads>, Stora
     let before = panics::seen();
     let heads = SledHeads::open(&dir.join(SNAPSHOT_DIR), config.cache_bytes)?;
     if panics::seen() > before {
-        return Err(StorageError::Corrupt("a thread of the snapshot store stopped".into()));
+        return Err(StorageError::Corrupt("a snapshot store thread panicked".into()));
     }
     Ok(Arc::new(heads))
 }
@@ -209,8 +208,9 @@ pub(crate) fn is_empty(heads: &dyn Heads) -> Result<bool, StorageError> {
 
 fn of_another(identity: &Identity) -> StorageError {
     StorageError::Corrupt(format!(
-        "`identity` says that this is host {}, and the copy of the snapshot store is of another: files of two data folders \
-         were mixed, or the file is damaged; put back those that belong together, or let `granary repair` go by the copy",
+        "`identity` belongs to host {}, but the snapshot store mirror belongs to another host: the file is damaged, \
+         or two data directories were mixed; restore matching files, or run `granary repair` to use the mirror's host \
+         ID",
         identity.host
     ))
 }

@@ -33,7 +33,7 @@ pub(crate) fn watch() {
                 SEEN.fetch_add(1, Ordering::SeqCst);
                 // Tests damage stores on purpose, many in one process.
                 if !cfg!(test) && SERVING.load(Ordering::SeqCst) > 0 {
-                    end_process()(&format!("the thread {name} stopped: {info}"));
+                    end_process()(&format!("thread {name} panicked: {info}"));
                 }
             }
         }));

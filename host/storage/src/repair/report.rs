@@ -72,9 +72,9 @@ impl fmt::Display for LostGrain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let LostGrain { kind, key, .. } = self;
         match (self.kept_seq, self.known_seq) {
-            (Some(kept), Some(known)) => write!(f, "{kind}/{key} goes back from commit {known} to commit {kept}"),
+            (Some(kept), Some(known)) => write!(f, "{kind}/{key} reverts from commit {known} to commit {kept}"),
             (None, Some(known)) => write!(f, "{kind}/{key} loses its state (the last known commit is {known})"),
-            (Some(kept), None) => write!(f, "{kind}/{key} goes back to commit {kept}"),
+            (Some(kept), None) => write!(f, "{kind}/{key} reverts to commit {kept}"),
             (None, None) => write!(f, "{kind}/{key} loses its state"),
         }
     }
@@ -83,14 +83,14 @@ impl fmt::Display for LostGrain {
 impl fmt::Display for RepairReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_sound() {
-            return writeln!(f, "nothing is damaged");
+            return writeln!(f, "no damage found");
         }
         writeln!(f, "damaged:")?;
         self.problems
             .iter()
             .try_for_each(|problem| writeln!(f, "  {problem}"))?;
         if !self.loses() {
-            return writeln!(f, "a repair loses nothing");
+            return writeln!(f, "a repair would lose no data");
         }
         writeln!(f, "a repair would lose:")?;
         if !self.grains.is_empty() {
@@ -100,14 +100,14 @@ impl fmt::Display for RepairReport {
             }
             if self.grains.len() > NAMES_SHOWN {
                 let more = self.grains.len() - NAMES_SHOWN;
-                writeln!(f, "    and {more} more; --json names them all")?;
+                writeln!(f, "    and {more} more; use --json to list them all")?;
             }
         }
         for LostRevision { kind, revision, module } in &self.revisions {
             writeln!(f, "  revision {revision} of {kind}: deploy the module {module} again")?;
         }
         if self.more_may_be_lost {
-            writeln!(f, "  perhaps commits that nothing names any more")?;
+            writeln!(f, "  possibly other commits that can no longer be identified")?;
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ impl ReserveFile {
             tracing::warn!(
                 free,
                 ballast = self.bytes,
-                "the disk is nearly full: the reserve file was removed"
+                "the disk is nearly full; removed the reserve file"
             );
         }
     }
@@ -53,7 +53,7 @@ impl ReserveFile {
             Err(error) => Err(error),
         };
         if let Err(error) = done {
-            tracing::warn!(%error, "no reserve file could be made");
+            tracing::warn!(%error, "cannot create the reserve file");
         }
     }
 

@@ -63,9 +63,7 @@ impl StoreState {
                         }
                         return Ok(state);
                     }
-                    None => state
-                        .problems
-                        .push("the end of the snapshot store's copy is missing".into()),
+                    None => state.problems.push("the snapshot store mirror is truncated".into()),
                     Some(damage) => state.problems.push(damage),
                 }
             }
@@ -84,9 +82,7 @@ impl StoreState {
                 state.incomplete = true;
             }
             Err(other) => {
-                state
-                    .problems
-                    .push(format!("the snapshot store can't be read: {other}"));
+                state.problems.push(format!("cannot read the snapshot store: {other}"));
                 state.incomplete = true;
             }
         }
@@ -114,7 +110,9 @@ fn read_store(dir: &Path, files: &dyn Files) -> Result<Store, StorageError> {
     let [now, next] = &places;
     let from = if now.exists() { now } else { next };
     if !from.exists() {
-        return Err(StorageError::Corrupt(format!("the folder `{SNAPSHOT_DIR}` is missing")));
+        return Err(StorageError::Corrupt(format!(
+            "the directory `{SNAPSHOT_DIR}` is missing"
+        )));
     }
     let found = copy_folder(from, &scratch).map_err(StorageError::from).and_then(|()| {
         let read = catch_unwind(AssertUnwindSafe(|| {
@@ -134,7 +132,7 @@ fn read_store(dir: &Path, files: &dyn Files) -> Result<Store, StorageError> {
         }));
         read.unwrap_or_else(|_| {
             Err(StorageError::Corrupt(
-                "the snapshot store stopped while it was read".into(),
+                "sled panicked while reading the snapshot store".into(),
             ))
         })
     });

@@ -154,7 +154,7 @@ impl World {
             Err(error) => {
                 let said = error.to_string();
                 assert!(
-                    said.contains("granary repair") || said.contains("move it elsewhere"),
+                    said.contains("granary repair") || said.contains("move it out of the data directory"),
                     "{what}: {said}"
                 );
                 return Outcome::Refused;
@@ -503,11 +503,11 @@ fn a_folder_of_a_newer_form_is_refused_and_left_alone() {
     fs::write(&identity, text).unwrap();
     let refused = SledStorage::open(world.dir.path(), config()).err().unwrap().to_string();
     assert!(
-        refused.contains("form 2") && refused.contains("newer host"),
+        refused.contains("format 2") && refused.contains("newer release"),
         "{refused}"
     );
     let refused = Repair::examine(world.dir.path()).err().unwrap().to_string();
-    assert!(refused.contains("newer host"), "{refused}");
+    assert!(refused.contains("newer release"), "{refused}");
     assert_eq!(fs::read_to_string(&identity).unwrap(), text);
 }
 
@@ -529,7 +529,7 @@ fn foreign_files_are_left_alone_or_named() {
             Err(error) => {
                 let said = error.to_string();
                 assert!(
-                    refused && said.contains(name) && said.contains("move it elsewhere"),
+                    refused && said.contains(name) && said.contains("move it out of the data directory"),
                     "{said}"
                 );
             }
@@ -547,7 +547,10 @@ fn a_folder_that_can_t_be_written_is_named() {
         .err()
         .unwrap()
         .to_string();
-    assert!(said.contains("file/data can't be written"), "{said}");
+    assert!(
+        said.contains("cannot write to the data directory") && said.contains("file/data: "),
+        "{said}"
+    );
 }
 
 #[test]
@@ -556,7 +559,7 @@ fn one_host_uses_a_folder_at_a_time() {
     let dir = world.dir.path();
     let running = SledStorage::open(dir, config()).unwrap();
     let said = SledStorage::open(dir, config()).err().unwrap().to_string();
-    assert!(said.contains("another host uses"), "{said}");
+    assert!(said.contains("in use by another host"), "{said}");
     assert!(matches!(Repair::examine(dir), Err(StorageError::InUse(_))));
     drop(running);
     SledStorage::open(dir, config()).unwrap();

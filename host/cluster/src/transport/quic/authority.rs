@@ -50,17 +50,18 @@ pub enum AuthorityError {
     File(PathBuf, io::Error),
     /// A file or a certificate is damaged.
     #[error(
-        "a file of this host's identity in its cluster (cluster/identity or cluster/authority) is damaged: put it back from a copy, or delete both \
-         and start the host once with --join and a token of another host"
+        "cluster/identity or cluster/authority is damaged: restore it from a backup, or delete both files and start \
+         the host once with --join and a token from another host"
     )]
     Damaged,
     /// The file is of another host.
     #[error(
-        "cluster/identity is host {0}'s: the folder was put together from two; go on with one that is a host's own"
+        "cluster/identity belongs to host {0}: the data directory mixes files from two hosts; restore this host's own \
+         files"
     )]
     Foreign(HostId),
     /// A certificate can't be made.
-    #[error("a certificate can't be made: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Certificate(#[from] rcgen::Error),
 }
 

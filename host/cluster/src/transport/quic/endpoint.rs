@@ -84,17 +84,18 @@ pub enum BindError {
     Authority(#[from] AuthorityError),
     /// The address can't be listened on.
     #[error(
-        "can't listen for other hosts on UDP {0}: {1}; --cluster-listen names another address, else it's the port after HTTP's"
+        "cannot listen for other hosts on UDP {0}: {1}; choose another address with --cluster-listen (the default is \
+         the HTTP port plus one)"
     )]
     Listen(SocketAddr, io::Error),
     /// Other hosts can't reach this one at the address that they would be told.
-    #[error("others can't reach this host at {0}: say how with --cluster-advertise IP:PORT")]
+    #[error("other hosts cannot reach this host at {0}: set a reachable address with --cluster-advertise IP:PORT")]
     Advertise(SocketAddr),
     /// The file of join tokens can't be read.
-    #[error("the join tokens that were given out (cluster/tokens): {0}")]
+    #[error("cannot read the issued join tokens from cluster/tokens: {0}")]
     Tokens(io::Error),
     /// The network's thread can't be started.
-    #[error("the network's thread can't be started: {0}")]
+    #[error("cannot start the network thread: {0}")]
     Thread(io::Error),
 }
 
@@ -238,7 +239,7 @@ impl Quic {
         let code = if is_answered { ANSWERED } else { VarInt::from_u32(0) };
         let mut open = self.traffic.connections();
         open.retain(|connection| connection.close_reason().is_none());
-        self.endpoint.close(code, b"the host stops");
+        self.endpoint.close(code, b"the host is shutting down");
         // The next program may take this one's place as soon as this returns. A peer that hasn't heard of the end would
         // wait for answers until the connection's time is up.
         let limit = Instant::now() + LAST_WORDS;
@@ -298,7 +299,8 @@ impl Quic {
     /// Closes the connections with hosts for which `is_one` is true. Hosts that are still believed connect again.
     pub(crate) fn part_from(&self, is_one: impl Fn(HostId) -> bool) {
         let is_theirs = |connection: &Connection| host_of(connection, self.cluster).is_some_and(&is_one);
-        self.traffic.close(is_theirs, b"the cluster has another authority now");
+        self.traffic
+            .close(is_theirs, b"the cluster's certificate authority was rotated");
     }
 
     fn shown(&self) -> MutexGuard<'_, Shown> {
@@ -430,8 +432,8 @@ impl Transport for Quic {
         self.spawn(async move {
             match tokio::time::timeout(SEED_PATIENCE, this.look(&seed)).await {
                 Ok(Ok(())) => {}
-                Ok(Err(why)) => tracing::info!(seed, why, "no host there"),
-                Err(_) => tracing::info!(seed, "no answer from there"),
+                Ok(Err(why)) => tracing::info!(seed, why, "cannot connect to a seed"),
+                Err(_) => tracing::info!(seed, "timed out connecting to a seed"),
             }
         });
     }
@@ -440,9 +442,9 @@ impl Transport for Quic {
         let peer_connection = self.peer_connection(to, question.len() > LONG_QUESTION);
         Box::pin(async move {
             let Some(peer_connection) = peer_connection else {
-                return Err(CallError::NotSent("this host stops".to_owned()));
+                return Err(CallError::NotSent("this host is shutting down".to_owned()));
             };
-            let late = Err(CallError::Unknown("no answer in time".to_owned()));
+            let late = Err(CallError::Unknown("the request timed out".to_owned()));
             tokio::time::timeout(patience, peer_connection.ask(question))
                 .await
                 .unwrap_or(late)
@@ -457,7 +459,7 @@ impl Quic {
             .await
             .map_err(|error| error.to_string())?
             .collect();
-        let mut why = "the name has no address".to_owned();
+        let mut why = "the name does not resolve to an address".to_owned();
         for address in found {
             let connecting = self.connect_as(&cluster_name(self.cluster()), address)?;
             match connecting.await {
@@ -500,10 +502,10 @@ async fn renew(quic: Arc<Quic>) {
         // A failed handshake may mean that a clock was set, on either side.
         let _ = tokio::time::timeout(RENEWAL_LOOK, quic.doubts.notified()).await;
         match quic.renew_if_due(wall()) {
-            Ok(true) => tracing::info!("this host has renewed its certificate"),
+            Ok(true) => tracing::info!("renewed this host's certificate"),
             Ok(false) => {}
             Err(error) => {
-                tracing::error!(%error, "this host's certificate can't be renewed");
+                tracing::error!(%error, "cannot renew this host's certificate");
                 tokio::time::sleep(RENEWAL_PAUSE).await;
             }
         }

@@ -35,7 +35,7 @@ pub(super) async fn accept(quic: Arc<Quic>) {
             // The other side begins anew with the proof.
             Admission::Prove => drop(incoming.retry()),
             Admission::Refuse => {
-                quic.refused(&remote, "too many connections of which nobody knows whose they are");
+                quic.refused(&remote, "too many unauthenticated connections");
                 incoming.refuse();
             }
         }
@@ -51,7 +51,7 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
             quic.doubted();
             return quic.refused(&remote, &error.to_string());
         }
-        Err(_) => return quic.refused(&remote, "the handshake took too long"),
+        Err(_) => return quic.refused(&remote, "the handshake timed out"),
     };
     match protocol(&connection) {
         Some(Protocol::Join) => join::welcome(&quic, connection).await,
@@ -72,12 +72,18 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
                 quic.judged(host, &end);
             }
             Some(_) => {
-                quic.refused(&remote, "it has this host's own identity: a copied data folder?");
-                connection.close(STRANGER, b"your identity is mine: a copied data folder?");
+                quic.refused(
+                    &remote,
+                    "the peer has this host's identity; its data directory may be a copy",
+                );
+                connection.close(
+                    STRANGER,
+                    b"both hosts have the same identity; one data directory may be a copy",
+                );
             }
             None => {
-                quic.refused(&remote, "it shows no certificate of this cluster");
-                connection.close(STRANGER, b"no certificate of this cluster: join with a token");
+                quic.refused(&remote, "the peer presented no certificate from this cluster");
+                connection.close(STRANGER, b"no certificate from this cluster: join with a token");
             }
         },
         None => connection.close(STRANGER, b"unknown protocol"),
@@ -139,7 +145,7 @@ async fn listen(quic: &Quic, from: HostId, met: Arc<Met>, connection: &Connectio
 fn hear(met: &Met, durable: Lsn, connection: &Connection) -> bool {
     let counts = met.hear(durable);
     if !counts {
-        connection.close(STRANGER, b"this host has started again since");
+        connection.close(STRANGER, b"superseded by a later incarnation of the host");
     }
     counts
 }
@@ -160,8 +166,8 @@ async fn hear_frames(
         }
         let (len, durable) = read_head(head);
         if len > FRAME_MOST {
-            tracing::warn!(%from, len, "a frame is longer than any may be");
-            connection.close(STRANGER, b"a frame is longer than any may be");
+            tracing::warn!(%from, len, "frame exceeds the size limit");
+            connection.close(STRANGER, b"frame exceeds the size limit");
             return;
         }
         let held = frames.take(len).await;
@@ -189,7 +195,7 @@ impl Refusals {
         let mut logged = self.logged.lock().expect("no panic under this lock");
         if logged.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
             *logged = Some(Instant::now());
-            tracing::warn!(%remote, why, count, "a connection was refused");
+            tracing::warn!(%remote, why, count, "refused a connection");
         }
     }
 

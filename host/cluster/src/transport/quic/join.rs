@@ -53,11 +53,12 @@ struct Welcome {
 pub enum JoinError {
     /// The host that made the token doesn't answer, or isn't the one that the token names.
     #[error(
-        "the host at {0} that made the join token can't be joined: {1}; make a token on a host that runs, with `granary token`"
+        "cannot join through the host at {0} that issued the token: {1}; run `granary token` on a running host to get \
+         a new one"
     )]
     Unreachable(SocketAddr, String),
     /// The host that made the token refuses it.
-    #[error("the cluster refuses the join token: {0}")]
+    #[error("the cluster rejected the join token: {0}")]
     Refused(String),
     /// Certificates can't be used here.
     #[error(transparent)]
@@ -93,7 +94,7 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
         connection.close(0u32.into(), b"");
         Ok(reply)
     };
-    let late = Err("no answer".to_owned());
+    let late = Err("the request timed out".to_owned());
     let reply = tokio::time::timeout(PATIENCE, asked)
         .await
         .unwrap_or(late)
@@ -107,8 +108,12 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
                 hosts,
             } = welcome;
             let admitted = applicant.admitted(token.cluster, Origin::Joined, root, certificate);
-            let unlike =
-                |_| JoinError::Unreachable(token.address, "its certificate isn't what was asked for".to_owned());
+            let unlike = |_| {
+                JoinError::Unreachable(
+                    token.address,
+                    "the certificate it issued does not match the request".to_owned(),
+                )
+            };
             let mut identity = admitted.map_err(unlike)?;
             identity.welcomed(token, hosts);
             Ok(identity)
@@ -116,7 +121,7 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
         Some(JoinResponse::Refused(why)) => Err(JoinError::Refused(why)),
         _ => Err(JoinError::Unreachable(
             token.address,
-            "it's of another release".to_owned(),
+            "it runs an incompatible release".to_owned(),
         )),
     }
 }
@@ -138,7 +143,7 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
         Some(())
     };
     if tokio::time::timeout(PATIENCE, answered).await.ok().flatten().is_none() {
-        quic.refused(&remote, "it wanted to join and didn't say how");
+        quic.refused(&remote, "the peer did not complete its join request");
         connection.close(0u32.into(), b"");
     }
 }
@@ -146,9 +151,10 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
 async fn judge(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> JoinResponse {
     let known = quic.events().hosts();
     if ask.host == quic.me() || known.iter().any(|(host, _)| *host == ask.host) {
-        quic.refused(&remote, "it wants to join as a host that's there");
+        quic.refused(&remote, "the peer tried to join with the ID of a running host");
         let why = format!(
-            "host {} is in the cluster and answers: a copied data folder? Join with an empty one",
+            "host {} is already running in the cluster, so this data directory may be a copy; join with an empty \
+             --data directory",
             ask.host
         );
         return JoinResponse::Refused(why);
@@ -160,29 +166,29 @@ async fn judge(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> JoinR
     match taken.map_err(io::Error::other).and_then(|taken| taken) {
         Ok(Ok(())) => {}
         Ok(Err(refused)) => {
-            quic.refused(&remote, &format!("a join token isn't taken: {refused}"));
+            quic.refused(&remote, &format!("join token rejected: {refused}"));
             return JoinResponse::Refused(refused.to_string());
         }
         Err(error) => {
-            tracing::error!(%error, "the book of join tokens can't be written");
-            return JoinResponse::Refused("the host can't write down that the token is used".to_owned());
+            tracing::error!(%error, "cannot write cluster/tokens");
+            return JoinResponse::Refused("the issuing host cannot record the token as used; check its log".to_owned());
         }
     }
     // From here on the same host can use the token again.
     if let Err(why) = quic.events().joins(ask.host, remote).await {
-        tracing::warn!(%remote, host = %ask.host, why, "a host can't join yet");
+        tracing::warn!(%remote, host = %ask.host, why, "not ready to admit a joining host");
         return JoinResponse::Refused(format!(
-            "the host that made it isn't ready for others ({why}): try again"
+            "the issuing host is not ready to admit hosts ({why}): try again"
         ));
     }
     let Some(authority) = quic.authority() else {
         return JoinResponse::Refused(
-            "the host that made it can't let hosts in any more: make another token".to_owned(),
+            "the issuing host can no longer admit hosts: create a new token with `granary token`".to_owned(),
         );
     };
     match authority.admit(ask.host, &ask.public_key) {
         Ok(certificate) => {
-            tracing::info!(%remote, host = %ask.host, "a host joins");
+            tracing::info!(%remote, host = %ask.host, "admitted a joining host");
             let mut hosts = known;
             hosts.push((quic.me(), quic.advertised()));
             JoinResponse::Welcome(Welcome {
@@ -192,8 +198,10 @@ async fn judge(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> JoinR
             })
         }
         Err(error) => {
-            tracing::warn!(%remote, host = %ask.host, %error, "a host that wants to join shows no key");
-            JoinResponse::Refused("it shows no key that can be signed: another release?".to_owned())
+            tracing::warn!(%remote, host = %ask.host, %error, "a joining host presented no valid public key");
+            JoinResponse::Refused(
+                "the joining host's key cannot be signed; check that both hosts run compatible releases".to_owned(),
+            )
         }
     }
 }

@@ -109,7 +109,7 @@ impl Quic {
     pub(super) fn meet(&self, host: HostId, address: SocketAddr, connection: &Connection) -> Result<Met, String> {
         let known = self.known();
         let Some(life) = life_of(connection, self.cluster()) else {
-            let why = "its certificate doesn't say which start it is: another release";
+            let why = "the certificate has no incarnation number: the host runs an incompatible release";
             connection.close(NAMELESS, why.as_bytes());
             return Err(why.to_owned());
         };
@@ -134,7 +134,7 @@ impl Quic {
                 }
                 Doubt::Rival(_) | Doubt::Superseded(_) => connection.close(code, why.as_bytes()),
             }
-            self.refused(&address, &format!("it says that it's host {host}: {why}"));
+            self.refused(&address, &format!("the peer claims to be host {host}: {why}"));
             why
         })
     }
@@ -145,7 +145,7 @@ impl Quic {
         match verdict_of(end) {
             None => doubts.clear(by),
             Some(Verdict::Rival(why)) => {
-                tracing::error!(%by, why, "another host takes another process for this host");
+                tracing::error!(%by, why, "a peer is connected to another process with this host's identity");
                 if doubts.hear(Instant::now(), by) {
                     self.events().disowned(by, &why);
                 }

@@ -100,7 +100,7 @@ impl PeerConnection {
         if len > FRAME_MOST || shared.queued.fetch_add(len, Ordering::Relaxed) + len > BYTES_MOST {
             shared.queued.fetch_sub(len, Ordering::Relaxed);
             shared.outgoing.dropped.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(bytes = len, "a frame was dropped: too many wait to be sent");
+            tracing::debug!(bytes = len, "dropped a frame: the send queue is full");
             return;
         }
         shared.outgoing.bytes.fetch_add(len, Ordering::Relaxed);
@@ -121,7 +121,7 @@ impl PeerConnection {
             // Datagrams get lost anyway; one that is too long always would be.
             Some(connection) => {
                 if let Err(error) = connection.send_datagram(datagram) {
-                    tracing::debug!(%error, "a datagram wasn't sent");
+                    tracing::debug!(%error, "cannot send a datagram");
                 }
             }
             None => {
@@ -148,10 +148,12 @@ impl PeerConnection {
         match RpcOutcome::read(&answer) {
             RpcOutcome::With(answer) => Ok(answer),
             RpcOutcome::NotTaken => {
-                let why = "it isn't ready, or can't read the question: another release?";
+                let why = "the peer is not ready, or runs a release that cannot decode the request";
                 Err(CallError::NotSent(why.to_owned()))
             }
-            RpcOutcome::Lost => Err(CallError::Unknown("it lost the question under way".to_owned())),
+            RpcOutcome::Lost => Err(CallError::Unknown(
+                "the peer failed while handling the request".to_owned(),
+            )),
         }
     }
 
@@ -173,7 +175,10 @@ impl PeerConnection {
                 // The task that keeps the connection may learn of its end after this.
                 ConnectionState::Up(_) | ConnectionState::Idle => {
                     self.want();
-                    state.changed().await.map_err(|_| "this host stops".to_owned())?;
+                    state
+                        .changed()
+                        .await
+                        .map_err(|_| "this host is shutting down".to_owned())?;
                 }
             }
         }
@@ -198,7 +203,7 @@ impl ConnectionShared {
         while wished.recv().await.is_some() {
             let dialled = match quic.address(to) {
                 Some(address) => dial(&quic, to, address).await,
-                None => Err("its address isn't known".to_owned()),
+                None => Err("the peer's address is unknown".to_owned()),
             };
             match dialled {
                 Ok((met, connection, stream)) => {
@@ -212,12 +217,12 @@ impl ConnectionShared {
                     let end = self.feed(&quic, &connection, stream, &mut frames).await;
                     quic.traffic().end(&connection);
                     drop(met);
-                    tracing::debug!(host = %to, why = %end, "a connection has ended");
+                    tracing::debug!(host = %to, why = %end, "peer connection closed");
                     quic.judged(to, &end);
                     self.state.send_replace(ConnectionState::Idle);
                 }
                 Err(why) => {
-                    tracing::debug!(host = %to, why, "a host can't be reached");
+                    tracing::debug!(host = %to, why, "cannot reach a host");
                     self.state.send_replace(ConnectionState::Failed(why));
                     self.drop_all(&mut frames);
                     self.redial.pause(pauses).await;
@@ -270,9 +275,9 @@ impl ConnectionShared {
 fn unanswered(end: Option<ConnectionError>) -> CallError {
     match end {
         Some(ConnectionError::ApplicationClosed(close)) if close.error_code == ANSWERED => {
-            CallError::NotSent("it stops, and hasn't taken the question on".to_owned())
+            CallError::NotSent("the peer is shutting down and did not accept the request".to_owned())
         }
-        _ => CallError::Unknown("the connection has ended".to_owned()),
+        _ => CallError::Unknown("the connection was closed".to_owned()),
     }
 }
 
@@ -290,7 +295,7 @@ async fn dial(quic: &Quic, to: HostId, address: SocketAddr) -> Result<(Met, Conn
         })?;
         Ok((met, connection, stream))
     };
-    let late = || Err(format!("{address} doesn't answer"));
+    let late = || Err(format!("timed out connecting to {address}"));
     tokio::time::timeout(DIAL_PATIENCE, dialled)
         .await
         .unwrap_or_else(|_| late())

@@ -475,7 +475,7 @@ async fn a_token_lets_one_host_join() {
         secret: [1; 16],
         ..token.clone()
     };
-    assert!(refused(join(&guessed, host(3)).await.map(drop)).contains("hasn't made"));
+    assert!(refused(join(&guessed, host(3)).await.map(drop)).contains("not issued by this host"));
     let late = a.quic.token(Duration::ZERO).unwrap().unwrap();
     assert!(refused(join(&late, host(3)).await.map(drop)).contains("expired"));
     let forged = JoinToken {
@@ -495,7 +495,7 @@ async fn a_token_lets_one_host_join() {
     // No host joins as one that's there.
     let token = a.quic.token(Duration::from_secs(60)).unwrap().unwrap();
     for there in [host(1), host(9)] {
-        assert!(refused(join(&token, there).await.map(drop)).contains("is in the cluster and answers"));
+        assert!(refused(join(&token, there).await.map(drop)).contains("is already running in the cluster"));
     }
 }
 

@@ -48,9 +48,10 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<JoinToken, NoToken> {
         let digits = text.trim().strip_prefix(PREFIX).ok_or(NoToken(
-            "no join token: one begins with `granary-join-`; `granary token` prints one",
+            "invalid join token: --join expects a token that begins with `granary-join-`; create one with `granary \
+             token`",
         ))?;
-        let partial = NoToken("a part of the join token is missing or changed: copy all of it");
+        let partial = NoToken("the join token is truncated or altered: pass the whole token to --join");
         if digits.len() % 2 != 0 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(partial);
         }
@@ -60,7 +61,9 @@ impl FromStr for JoinToken {
         if check != &blake3::hash(bytes).as_bytes()[..CHECK] {
             return Err(partial);
         }
-        wire::decode(bytes).ok_or(NoToken("this join token is of another release"))
+        wire::decode(bytes).ok_or(NoToken(
+            "the join token is from an incompatible release: run the same release as the host that issued it",
+        ))
     }
 }
 

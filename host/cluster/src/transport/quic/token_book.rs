@@ -46,9 +46,9 @@ pub(super) enum Refused {
 impl std::fmt::Display for Refused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Refused::Unknown => "this host hasn't made the token",
-            Refused::Expired => "the token has expired: make another with `granary token`",
-            Refused::Used => "the token was used by another host: each needs its own, make one with `granary token`",
+            Refused::Unknown => "the token was not issued by this host: create a new one with `granary token`",
+            Refused::Expired => "the token has expired: create a new one with `granary token`",
+            Refused::Used => "the token was used by another host: create one for each host with `granary token`",
         })
     }
 }
@@ -73,7 +73,7 @@ impl TokenBook {
         let now = wall_millis();
         let mut next: Vec<Entry> = entries.iter().filter(|entry| entry.expires > now).cloned().collect();
         if next.len() >= TOKENS_MOST {
-            let why = format!("{TOKENS_MOST} join tokens are out: wait until some expire");
+            let why = format!("the limit of {TOKENS_MOST} outstanding join tokens is reached: wait until some expire");
             return Err(io::Error::new(io::ErrorKind::QuotaExceeded, why));
         }
         next.push(Entry {
