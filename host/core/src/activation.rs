@@ -270,7 +270,7 @@ impl Activation {
         }
         if let Some(once) = &request.once {
             if self.at_work.contains(&once.call) {
-                let detail = "a request with this idempotency-key is being worked on: ask again for its reply";
+                let detail = "a request with this idempotency-key is still in progress: retry to get its reply";
                 self.fail(request.token, CallFailure::before(Code::InProgress, detail), out);
                 return;
             }
@@ -280,7 +280,7 @@ impl Activation {
         }
         if !self.mailbox.has_room(&request, &self.limits) {
             let detail = format!(
-                "the grain's mailbox is full: {} requests or {} bytes wait already",
+                "the grain's mailbox is full (limit: {} requests or {} bytes): retry later",
                 self.limits.mailbox_messages, self.limits.mailbox_bytes
             );
             self.fail(request.token, CallFailure::before(Code::MailboxFull, detail), out);

@@ -211,26 +211,24 @@ impl CallFailure {
 
     /// The failure of a request that reached an ended or ending activation: the request didn't run.
     pub fn moved() -> CallFailure {
-        CallFailure::before(
-            Code::Moved,
-            "another host has the grain: ask again, and it's found there",
-        )
+        CallFailure::before(Code::Moved, "the grain is active on another host: retry the request")
     }
 
     /// The failure of a call that waits while the host stops. A retry shows the call's effect.
     pub fn stopped() -> CallFailure {
         CallFailure {
             committed: Committed::Unknown,
-            ..CallFailure::before(Code::Overloaded, "the host stops: ask again when it's back")
+            ..CallFailure::before(Code::Overloaded, "the host is shutting down: retry after it restarts")
         }
     }
 
     /// The failure of a call whose deadline passed: before the turn if [`Committed::No`], else maybe during it.
     pub fn deadline(committed: Committed) -> CallFailure {
         let detail = match committed {
-            Committed::No => "the deadline passed before the turn began; nothing was changed",
+            Committed::No => "the deadline passed before the turn started; nothing was changed",
             _ => {
-                "the deadline passed; the turn may still end and commit. Retry under the same idempotency-key to find out"
+                "the deadline passed, but the turn may still commit: retry with the same idempotency-key \
+                 to get the outcome"
             }
         };
         CallFailure {

@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
         if self.left.is_empty() {
             Ok(())
         } else {
-            Err(self.error("the end"))
+            Err(self.error("the end of the input"))
         }
     }
 }

@@ -283,7 +283,7 @@ impl Commit {
         } else {
             let delta = Delta::decode(&mut reader)?;
             if delta.is_vacancy() {
-                return Err(reader.error("a memory's length, which isn't 0"));
+                return Err(reader.error("a non-zero memory length"));
             }
             Some(delta)
         };
@@ -355,7 +355,7 @@ fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
     summary.deletes = matches!(kind, kind::DELETE | kind::WHOLE_DELETED);
     summary.vacates = matches!(kind, kind::VACATE | kind::WHOLE_VACANT);
     if !is_copy && !matches!(kind, kind::DELTA | kind::DELETE | kind::VACATE) {
-        return Err(reader.error("0 to 5: what the commit does"));
+        return Err(reader.error("a commit kind from 0 to 5"));
     }
     if is_copy {
         summary.copies = Some(reader.array()?);
@@ -366,7 +366,7 @@ fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
 /// Checks the form and reads the grain's name.
 fn decode_name(reader: &mut Reader<'_>) -> Result<GrainName, DecodeError> {
     if reader.byte()? != FORM {
-        return Err(reader.error("a record of form 1"));
+        return Err(reader.error("a record in format 1"));
     }
     GrainName::decode(reader)
 }

@@ -26,10 +26,10 @@ pub struct GrainKey(Arc<str>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The text isn't a grain type.
-    #[error("`{0}` is not a grain type: it starts with a letter a-z, followed by at most 62 of a-z, 0-9 and `-`")]
+    #[error("`{0}` is not a grain type: expected a letter a-z followed by at most 62 characters from a-z, 0-9 and `-`")]
     Type(String),
     /// The key is empty.
-    #[error("the key is empty: it has 1 to {KEY_LIMIT} bytes")]
+    #[error("the key is empty: expected 1 to {KEY_LIMIT} bytes")]
     EmptyKey,
     /// The key is longer than [`KEY_LIMIT`]; holds its length.
     #[error("the key has {0} bytes: at most {KEY_LIMIT} are allowed")]

@@ -5,7 +5,7 @@
 //! - ids, messages, and a turn's changes ([`commit`]);
 //! - the [`activation`] machine of a grain in memory;
 //! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
-//!   [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
+//!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
 //! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]), how a host stops ([`stopping`]).
 //!
 //! Many hosts:
@@ -37,6 +37,7 @@ pub mod configuration;
 pub mod directory;
 pub mod fingerprint;
 pub mod id;
+pub mod idempotency;
 pub mod membership;
 pub mod message;
 pub mod page;

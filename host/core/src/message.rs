@@ -1,5 +1,6 @@
 //! Requests to grains and their replies.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -135,6 +136,8 @@ pub struct Once {
     pub fingerprint: [u8; 16],
     /// Hash of the caller.
     pub client: u64,
+    /// For a caller without a token, the prefix of the id under which release 2f1b95c stored the call's reply.
+    pub legacy: Option<NonZeroU64>,
 }
 
 impl Request {
@@ -222,7 +225,7 @@ impl Outcome {
             } => Err(CallFailure {
                 code,
                 // The message may tell of an effect: the failed call's.
-                detail: format!("a call that the method made has failed: {message}"),
+                detail: format!("a call made by the method failed: {message}"),
                 committed: crate::api::Committed::Yes,
                 error,
                 status,

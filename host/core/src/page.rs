@@ -169,7 +169,7 @@ fn read_patch<'a>(reader: &mut Reader<'a>) -> Result<Patch<'a>, DecodeError> {
     let over = match reader.byte()? {
         0 => Over::Previous,
         1 => Over::Zeros,
-        _ => return Err(reader.error("0 or 1: what the patch lies over")),
+        _ => return Err(reader.error("a patch base of 0 or 1")),
     };
     let patch = Patch {
         index,

@@ -142,7 +142,7 @@ impl Outcome {
                 Outcome::GuestError { error, message, status }
             }
             form @ (4 | 5) => {
-                let code = Code::from_word(reader.text()?).ok_or_else(|| reader.error("the word of a failure"))?;
+                let code = Code::from_word(reader.text()?).ok_or_else(|| reader.error("an error code"))?;
                 let (error, message, status) = failure(reader, form == 5)?;
                 Outcome::PassedOn {
                     code,
@@ -151,7 +151,7 @@ impl Outcome {
                     status,
                 }
             }
-            _ => return Err(reader.error("0 to 5: the kind of a stored reply")),
+            _ => return Err(reader.error("a stored reply kind from 0 to 5")),
         };
         Ok(Some(outcome))
     }
@@ -306,6 +306,13 @@ impl ReplyTable {
     /// The reply that `call` left, if it's still kept. A reply older than [`AGE_LIMIT_MS`] at `now` isn't.
     pub fn find(&self, call: CallId, now: TableTime) -> Option<&Arc<StoredReply>> {
         self.by_call.get(&call).filter(|entry| !is_over(entry, now))
+    }
+
+    /// Like [`find`](Self::find), given only the first 64 bits of the id, big-endian.
+    pub(crate) fn find_by_prefix(&self, prefix: u64, now: TableTime) -> Option<&Arc<StoredReply>> {
+        let first = CallId((u128::from(prefix) << 64).to_be_bytes());
+        let (call, entry) = self.by_call.range(first..).next()?;
+        (call.0.starts_with(&prefix.to_be_bytes()) && !is_over(entry, now)).then_some(entry)
     }
 
     /// When the newest reply was put in.

@@ -57,7 +57,7 @@ impl fmt::Display for Slot {
 
 /// A number that a peer sent is no slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} is no slot: slots are 0 to {}", .0, SLOTS - 1)]
+#[error("invalid slot {}: expected 0 to {}", .0, SLOTS - 1)]
 pub struct SlotError(u16);
 
 impl TryFrom<u16> for Slot {
@@ -172,7 +172,7 @@ impl fmt::Debug for SlotSet {
 
 /// A peer sent more words than there are slots, or a set that isn't in its one form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a set of slots has at most {WORDS} words, the last of which isn't 0")]
+#[error("a slot set must have at most {WORDS} words and end in a non-zero word")]
 pub struct SlotSetError;
 
 impl TryFrom<Vec<u64>> for SlotSet {

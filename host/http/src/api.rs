@@ -72,8 +72,9 @@ impl Caller {
         Err(match &self.by {
             Principal::Token(name) => HttpError::new(Code::Forbidden, format!("the token `{name}` may not {act}")),
             Principal::Owner | Principal::Anybody => {
-                let detail = "administration is the host's owner's: run `granary` on its machine as the user whose data folder it is, or \
-                              show an `admin` token of its token file";
+                let detail = "administration requires the host's owner or an `admin` token: run `granary` on the \
+                 host's machine as the owner of the data directory, or send an `admin` token from its \
+                 token file";
                 HttpError::new(Code::Unauthenticated, detail)
             }
         })
@@ -118,7 +119,7 @@ impl<H> Api<H> {
             Ok(_) => Ok(Place(&self.calls)),
             Err(_) => {
                 self.metrics.calls_refused.inc();
-                let detail = format!("{limit} calls wait for their replies, as many as may; try again");
+                let detail = format!("the limit of {limit} calls in flight has been reached; retry later");
                 Err(HttpError::new(Code::Overloaded, detail))
             }
         }

@@ -21,30 +21,25 @@ const NAMED_LIMIT: usize = 8;
 /// The character that some editors write at a file's beginning.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Reads a body whose values are at most `depth_limit` levels deep, arguments included. Empty means no arguments.
+/// Reads a body whose values are at most `depth_limit` levels deep, arguments included. A body that is empty or
+/// only white space means no arguments.
 pub(super) fn from_body(method: &Method, body: &[u8], depth_limit: usize) -> Result<Vec<u8>, CallFailure> {
     let text = std::str::from_utf8(body).map_err(|_| bad(method, "the body is not UTF-8"))?;
     if text.starts_with(BYTE_ORDER_MARK) {
         return Err(bad(
             method,
-            "the body begins with a byte order mark, which JSON doesn't have: leave it out",
+            "the body starts with a byte order mark, which JSON does not allow: remove it",
         ));
-    }
-    if text.is_empty() {
-        return gather::<&str>(method, vec![None; method.params.len()], &Surplus::default());
     }
     let text = text.trim_matches([' ', '\t', '\r', '\n']);
     depth::check(method, text, depth_limit)?;
     match text.as_bytes().first() {
         Some(b'[') => by_position(method, text),
         Some(b'{') => by_name(method, text),
-        None => Err(bad(
-            method,
-            "the body is white space: leave it out, or write the arguments as JSON",
-        )),
+        None => gather::<&str>(method, vec![None; method.params.len()], &Surplus::default()),
         Some(_) => Err(bad(
             method,
-            "the body is neither a JSON object of arguments by name nor an array by position",
+            "the body must be a JSON object of named arguments or an array of positional arguments",
         )),
     }
 }
@@ -57,7 +52,7 @@ fn by_position(method: &Method, text: &str) -> Result<Vec<u8>, CallFailure> {
         .map_err(|error| not_json(method, &error))?;
     let wanted = method.params.len();
     if given > wanted {
-        return Err(bad(method, &format!("{given} arguments by position are too many")));
+        return Err(bad(method, &format!("too many positional arguments: got {given}")));
     }
     let absent = &method.params[given..];
     refuse_missing(
@@ -169,7 +164,7 @@ pub(super) fn bad(method: &Method, what: &str) -> CallFailure {
 }
 
 fn not_json(method: &Method, error: &serde_json::Error) -> CallFailure {
-    bad(method, &format!("the JSON body can't be read: {error}"))
+    bad(method, &format!("invalid JSON body: {error}"))
 }
 
 fn quoted<T: AsRef<str>>(names: &[T]) -> String {
@@ -250,7 +245,7 @@ impl Visitor<'_> for Name<'_> {
     type Value = Result<usize, String>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an argument's name")
+        f.write_str("an argument name")
     }
 
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
@@ -343,6 +338,13 @@ mod tests {
     }
 
     #[test]
+    fn a_body_of_white_space_means_no_arguments() {
+        check(NONE, " \r\n\t", "[]");
+        check(&[("note", false)], "\n", "[null]");
+        refuse(ONE, " ", "missing: `n`. `add` takes `n`");
+    }
+
+    #[test]
     fn missing_and_unknown_arguments_are_named_all_at_once() {
         refuse(ONE, "", "missing: `n`. `add` takes `n`");
         refuse(TWO, "{}", "missing: `to`, `n`. `add` takes `to`, `n`");
@@ -353,11 +355,11 @@ mod tests {
             "missing: `n`; unknown: `m`, `N`. `add` takes `n`, `note` (optional), `tag` (optional)",
         );
         refuse(NONE, r#"{"x":1}"#, "unknown: `x`. `add` takes no arguments");
-        refuse(ONE, "[1,2,3]", "3 arguments by position are too many. `add` takes `n`");
+        refuse(ONE, "[1,2,3]", "too many positional arguments: got 3. `add` takes `n`");
         refuse(
             NONE,
             "[null]",
-            "1 arguments by position are too many. `add` takes no arguments",
+            "too many positional arguments: got 1. `add` takes no arguments",
         );
     }
 
@@ -371,19 +373,14 @@ mod tests {
     #[test]
     fn what_is_not_json_is_refused_with_its_place() {
         refuse(
-            NONE,
-            " \n",
-            "the body is white space: leave it out, or write the arguments as JSON. `add` takes no arguments",
-        );
-        refuse(
             ONE,
             "5",
-            "the body is neither a JSON object of arguments by name nor an array by position. `add` takes `n`",
+            "the body must be a JSON object of named arguments or an array of positional arguments. `add` takes `n`",
         );
         refuse(
             ONE,
             "n=5",
-            "the body is neither a JSON object of arguments by name nor an array by position. `add` takes `n`",
+            "the body must be a JSON object of named arguments or an array of positional arguments. `add` takes `n`",
         );
         refuse(ONE, b"[\"\xff\"]", "the body is not UTF-8. `add` takes `n`");
         for body in [
@@ -402,7 +399,7 @@ mod tests {
         ] {
             let failure = from_body(&method(ONE), body.as_bytes(), 100).unwrap_err();
             assert!(
-                failure.detail.starts_with("the JSON body can't be read: "),
+                failure.detail.starts_with("invalid JSON body: "),
                 "{body}: {}",
                 failure.detail
             );
@@ -427,7 +424,7 @@ mod tests {
         refuse(
             ONE,
             "\u{feff}[1]",
-            "the body begins with a byte order mark, which JSON doesn't have: leave it out. `add` takes `n`",
+            "the body starts with a byte order mark, which JSON does not allow: remove it. `add` takes `n`",
         );
     }
 

@@ -102,7 +102,7 @@ pub(super) async fn run<H: Backend, S: Stream>(
             }
             now = looks.tick() => {
                 if reading.is_too_slow(now, activity.stuck(), api.config.reply_timeout) {
-                    tracing::debug!(peer = %ends.peer, "a connection is closed since its replies are not read");
+                    tracing::debug!(peer = %ends.peer, "closing a connection: the client is not reading responses");
                     api.metrics.slow_readers.inc();
                     return None;
                 }
@@ -163,7 +163,7 @@ async fn explain<H: Backend>(
     ends: Ends,
     error: &hyper::Error,
 ) {
-    tracing::debug!(peer = %ends.peer, %error, "a connection ended");
+    tracing::debug!(peer = %ends.peer, %error, "connection closed");
     // A preface of HTTP/2 is the one thing that the library doesn't answer at all.
     let status = tracked.kept_back.or(error.is_parse().then_some(505));
     let Some(status) = status.filter(|_| tracked.activity.stuck().is_none()) else {
@@ -175,7 +175,7 @@ async fn explain<H: Backend>(
 }
 
 fn too_slow() -> HttpError {
-    HttpError::new(Code::SlowClient, "the request's headers came too slowly")
+    HttpError::new(Code::SlowClient, "timed out reading the request headers")
 }
 
 /// Since when a client hasn't taken all that it was sent.

@@ -41,13 +41,15 @@ impl HttpError {
         let (code, detail) = match status {
             431 => (
                 Code::TooLarge,
-                format!("the request line and headers are longer than {limit} bytes, or more than 100"),
+                format!(
+                    "the request line and headers are longer than {limit} bytes, or there are more than 100 headers"
+                ),
             ),
             414 => (Code::TooLarge, format!("the request line is longer than {limit} bytes")),
-            505 => (Code::BadArguments, "HTTP/2 isn't spoken here: use HTTP/1.1".to_owned()),
+            505 => (Code::BadArguments, "HTTP/2 is not supported: use HTTP/1.1".to_owned()),
             _ => (
                 Code::BadArguments,
-                "this is no HTTP/1.1 request: its request line, a header or its length can't be read".to_owned(),
+                "malformed HTTP/1.1 request: invalid request line, header or content length".to_owned(),
             ),
         };
         HttpError {
@@ -210,39 +212,39 @@ fn document(failure: &CallFailure, status: StatusCode, id: RequestId) -> Vec<u8>
 
 fn title(code: Code) -> &'static str {
     match code {
-        Code::BadArguments => "The request is not what the method takes",
-        Code::Unauthenticated => "A token is needed",
-        Code::Forbidden => "Not allowed from here",
-        Code::UnknownType => "No such grain type",
-        Code::UnknownMethod => "No such method",
-        Code::NotFound => "Nothing at this path",
-        Code::ReadOnlyVerb => "Not by this verb",
-        Code::SlowClient => "The request came too slowly",
-        Code::InProgress => "The same request is being worked on",
-        Code::BreakingChange => "The module would break its callers",
-        Code::NoRevision => "There is no earlier revision",
-        Code::ReplyNotKept => "The reply was not kept",
-        Code::TooLarge => "Too large",
-        Code::BadModule => "The module can't be hosted",
-        Code::UpgradeFailed => "The grain could not be upgraded to another revision",
-        Code::GuestError => "The grain answered with an error",
-        Code::IdempotencyMismatch => "The idempotency key belongs to another request",
-        Code::MailboxFull => "The grain's mailbox is full",
-        Code::IdempotencyFull => "The grain keeps as many replies as it may",
-        Code::Quota => "The share is used up",
-        Code::Trap => "The grain's code trapped",
-        Code::TurnTimeout => "The turn took too much processor time",
-        Code::MemoryLimit => "The grain's memory is at its limit",
-        Code::Internal => "The host failed",
-        Code::NotImplemented => "Not built yet",
-        Code::BadReply => "A grain's reply was not what its caller takes",
-        Code::Overloaded => "The host is at a limit",
-        Code::NoQuorum => "Too few replicas can be reached",
-        Code::Moved => "The grain is on another host",
-        Code::Deadline => "The deadline passed",
+        Code::BadArguments => "Invalid request",
+        Code::Unauthenticated => "Authentication required",
+        Code::Forbidden => "Forbidden",
+        Code::UnknownType => "Unknown grain type",
+        Code::UnknownMethod => "Unknown method",
+        Code::NotFound => "Not found",
+        Code::ReadOnlyVerb => "HTTP method not allowed",
+        Code::SlowClient => "Request timed out",
+        Code::InProgress => "Request is already in progress",
+        Code::BreakingChange => "Module has breaking changes",
+        Code::NoRevision => "No earlier revision",
+        Code::ReplyNotKept => "Reply was not stored",
+        Code::TooLarge => "Size limit exceeded",
+        Code::BadModule => "Invalid module",
+        Code::UpgradeFailed => "Grain upgrade failed",
+        Code::GuestError => "Grain returned an error",
+        Code::IdempotencyMismatch => "Idempotency key was used for a different request",
+        Code::MailboxFull => "Grain mailbox is full",
+        Code::IdempotencyFull => "Idempotency table is full",
+        Code::Quota => "Quota exceeded",
+        Code::Trap => "Grain code trapped",
+        Code::TurnTimeout => "Turn exceeded its CPU time limit",
+        Code::MemoryLimit => "Grain exceeded its memory limit",
+        Code::Internal => "Internal host error",
+        Code::NotImplemented => "Not implemented",
+        Code::BadReply => "Invalid reply from a called grain",
+        Code::Overloaded => "Host is overloaded",
+        Code::NoQuorum => "No quorum of replicas",
+        Code::Moved => "Grain moved to another host",
+        Code::Deadline => "Deadline exceeded",
         Code::DiskReserve => "Free disk space is below the reserve",
-        Code::Deadlock => "The calls wait for each other",
-        Code::ChainTooDeep => "Calls are nested too deep",
+        Code::Deadlock => "Deadlock between calls",
+        Code::ChainTooDeep => "Call chain is too deep",
     }
 }
 
@@ -258,7 +260,7 @@ mod tests {
     #[test]
     fn a_problem_document_reads_like_this() {
         let failure = CallFailure::before(Code::BadArguments, "missing: `n`. `add` takes `n`");
-        let expect = r#"{"type":"urn:granary:problem:bad_arguments","title":"The request is not what the method takes","status":400,"code":"bad_arguments","detail":"missing: `n`. `add` takes `n`","request_id":"abababababababababababababababab","committed":"no","retryable":false}"#;
+        let expect = r#"{"type":"urn:granary:problem:bad_arguments","title":"Invalid request","status":400,"code":"bad_arguments","detail":"missing: `n`. `add` takes `n`","request_id":"abababababababababababababababab","committed":"no","retryable":false}"#;
         assert_eq!(
             String::from_utf8(document(&failure, status(&failure), ID)).unwrap(),
             expect
@@ -277,7 +279,7 @@ mod tests {
 
     #[test]
     fn a_guests_error_is_in_the_document_as_the_guest_wrote_it() {
-        let expect = r#"{"type":"urn:granary:problem:guest_error","title":"The grain answered with an error","status":409,"code":"guest_error","detail":"12 more are needed","request_id":"abababababababababababababababab","committed":"yes","retryable":false,"error":{"Missing": 12.0}}"#;
+        let expect = r#"{"type":"urn:granary:problem:guest_error","title":"Grain returned an error","status":409,"code":"guest_error","detail":"12 more are needed","request_id":"abababababababababababababababab","committed":"yes","retryable":false,"error":{"Missing": 12.0}}"#;
         let failure = guest(br#"{"Missing": 12.0}"#, Some(409));
         assert_eq!(
             String::from_utf8(document(&failure, status(&failure), ID)).unwrap(),

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use granary_base::spans::TraceParent;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::RequestId;
+use granary_core::idempotency::address_scope;
 use granary_core::message::Reply;
 use granary_runtime::calls::{Freshness, IdempotencyKey};
 
@@ -47,11 +48,11 @@ pub(super) struct Client {
 
 impl Client {
     /// The scope of the client's idempotency keys: its token, or everybody where no tokens are asked for. The address
-    /// is no scope: a phone changes it, and proxies have several.
+    /// only serves to find replies of release 2f1b95c: a phone changes it, and proxies have several.
     fn key_scope(&self) -> String {
         self.token
             .as_ref()
-            .map_or(String::new(), |name| format!("token:{name}"))
+            .map_or_else(|| address_scope(self.address), |name| format!("token:{name}"))
     }
 }
 
@@ -69,7 +70,7 @@ pub(super) fn refuse_compressed(headers: &HeaderMap) -> Result<(), CallFailure> 
         Ok(())
     } else {
         Err(bad(
-            "compressed bodies aren't read: send the body as it is, without content-encoding".into(),
+            "compressed bodies are not supported: send the body without content-encoding".into(),
         ))
     }
 }
@@ -87,7 +88,8 @@ pub(super) fn idempotency(headers: &HeaderMap, client: &Client) -> Result<Option
             key: key.to_owned(),
         })),
         _ => Err(bad(format!(
-            "the header idempotency-key has 1 to {IDEMPOTENCY_KEY_LIMIT} visible ASCII characters and no spaces"
+            "the header idempotency-key must be 1 to {IDEMPOTENCY_KEY_LIMIT} visible ASCII characters \
+             without spaces"
         ))),
     }
 }
@@ -99,7 +101,9 @@ pub(super) fn freshness(headers: &HeaderMap) -> Result<Freshness, CallFailure> {
         Some(b"fresh") => Ok(Freshness::Newest),
         Some(b"stale") => Ok(Freshness::AnyCopy),
         Some(_) => Err(bad(
-            "the header granary-read is `stale`, for an answer that may be old, or `fresh`, for one that sees all that was acknowledged, also of a method that allows older ones".into(),
+            "the header granary-read must be `stale` (the reply may be out of date) or `fresh` (the reply \
+             reflects every acknowledged write, even if the method allows stale reads)"
+                .into(),
         )),
     }
 }
@@ -117,7 +121,7 @@ pub(super) fn timeout(headers: &HeaderMap, config: &HttpConfig) -> Result<Durati
     let limit = config.deadline_limit;
     let wrong = || {
         bad(format!(
-            "the header granary-timeout is a number with a unit, `500ms`, `2s` or `1m`, and at most {limit:?}"
+            "the header granary-timeout must be a duration such as `500ms`, `2s` or `1m`, and at most {limit:?}"
         ))
     };
     let wanted = value.to_str().ok().and_then(duration).ok_or_else(wrong)?;
@@ -303,12 +307,15 @@ mod tests {
     #[test]
     fn a_key_belongs_to_a_token_or_to_everybody() {
         let read = |client: &Client| idempotency(&one(IDEMPOTENCY_KEY, b"k"), client).unwrap().unwrap().scope;
-        assert_eq!(read(&client()), "");
+        let call =
+            |scope: &str| granary_core::idempotency::once(scope, "k", granary_core::id::GrainId([7; 16]), [0; 16]).call;
+        assert_eq!(read(&client()), "address:10.0.0.7");
+        assert_eq!(call(&read(&client())), call(""));
         let elsewhere = Client {
             address: IpAddr::from([10, 0, 0, 8]),
             ..client()
         };
-        assert_eq!(read(&elsewhere), "", "it has changed its network");
+        assert_eq!(call(&read(&elsewhere)), call(""), "it has changed its network");
         let named = Client {
             token: Some("ci".into()),
             ..client()

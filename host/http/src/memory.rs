@@ -92,7 +92,7 @@ impl Share {
         } else {
             Err(HttpError::new(
                 Code::Overloaded,
-                "the host holds as many large request bodies and replies as it has memory for; try again",
+                "the host is out of memory for large request and response bodies; retry later",
             ))
         }
     }

@@ -36,46 +36,46 @@ impl Metrics {
         let requests = IntCounterVec::new(
             Opts::new(
                 "granary_http_requests_total",
-                "Requests answered, by code of the problem or `ok`",
+                "Completed requests, by error code or `ok`",
             ),
             &["code"],
         )?;
         let seconds = Histogram::with_opts(
             HistogramOpts::new(
                 "granary_http_request_seconds",
-                "Time from a request's headers to its reply",
+                "Time from receiving the request headers to the response",
             )
             .buckets(SECONDS.to_vec()),
         )?;
         let gauge = |name: &str, help: &str| IntGauge::new(name, help).and_then(|gauge| registered(&registry, gauge));
         let counter =
             |name: &str, help: &str| IntCounter::new(name, help).and_then(|count| registered(&registry, count));
-        let in_flight = gauge("granary_http_requests_in_flight", "Requests being worked on")?;
+        let in_flight = gauge("granary_http_requests_in_flight", "Requests in flight")?;
         let connections = gauge("granary_http_connections", "Open connections")?;
         let connections_refused = counter(
             "granary_http_connections_refused_total",
-            "Connections refused at the limit of open ones, of all or of one address",
+            "Connections rejected by the total or per-address connection limit",
         )?;
         let accept_errors = counter(
             "granary_http_accept_errors_total",
-            "Connections that the system had no room for",
+            "Connections that could not be accepted for lack of system resources",
         )?;
         let slow_readers = counter(
             "granary_http_slow_readers_total",
-            "Connections closed since replies were not read",
+            "Connections closed because the client did not read responses",
         )?;
         let calls_refused = counter(
             "granary_http_calls_refused_total",
-            "Calls refused at the limit of waiting ones",
+            "Calls rejected by the limit on calls in flight",
         )?;
-        let surplus_refused = counter(
-            "granary_http_surplus_refused_total",
-            "Calls refused since more came in than the host could do",
+        let surplus_refused = counter("granary_http_surplus_refused_total", "Calls rejected by load shedding")?;
+        let memory_bytes = gauge(
+            "granary_http_memory_bytes",
+            "Bytes buffered for large request and response bodies",
         )?;
-        let memory_bytes = gauge("granary_http_memory_bytes", "Bytes of large bodies and replies")?;
         let memory_refused = counter(
             "granary_http_memory_refused_total",
-            "Bodies and replies that found no room in memory",
+            "Request and response bodies rejected for lack of memory",
         )?;
         registry.register(Box::new(requests.clone()))?;
         registry.register(Box::new(seconds.clone()))?;

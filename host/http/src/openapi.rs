@@ -35,7 +35,7 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
         "openapi": "3.1.0",
         "info": {
             "title": "Granary",
-            "description": "The grains of this host or its cluster. A grain exists as soon as somebody calls it.",
+            "description": "The grains of this host or its cluster. A grain is created by its first call.",
             "version": env!("CARGO_PKG_VERSION"),
         },
         "tags": tags.collect::<Vec<Value>>(),

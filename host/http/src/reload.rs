@@ -47,7 +47,7 @@ pub(super) async fn reload<H: Send + Sync + 'static>(api: &Arc<Api<H>>) {
     let api = api.clone();
     let read = tokio::task::spawn_blocking(move || read_again(&api));
     if let Err(error) = read.await {
-        tracing::error!(%error, "reading again failed");
+        tracing::error!(%error, "reload failed");
     }
 }
 
@@ -55,26 +55,26 @@ pub(super) async fn reload<H: Send + Sync + 'static>(api: &Arc<Api<H>>) {
 fn read_again<H>(api: &Api<H>) {
     // As with each administrative act, reading that can't be written down isn't done.
     if let Err(error) = write(&api.audit, Value::Null, "begun") {
-        tracing::error!(%error, audit = %api.audit, "nothing is read again, since that can't be written down");
+        tracing::error!(%error, audit = %api.audit, "reload skipped: cannot write the audit log");
         return;
     }
     let (about, outcome) = match api.security.read_again() {
         None => {
-            tracing::info!("there is no token file, and so nothing to read again");
+            tracing::info!("nothing to reload: no token file is configured");
             (Value::Null, "done")
         }
         Some(Ok(changes)) => {
             let about = json!(changes);
-            tracing::info!(%about, "the token file was read again");
+            tracing::info!(%about, "reloaded the token file");
             (about, "done")
         }
         Some(Err(error)) => {
-            tracing::error!(%error, "the token file can't be used: the tokens of before stay in force");
+            tracing::error!(%error, "cannot reload the token file: the previous tokens remain valid");
             (Value::from(error.to_string()), Code::BadArguments.as_str())
         }
     };
     if let Err(error) = write(&api.audit, about, outcome) {
-        tracing::error!(%error, audit = %api.audit, "the end of reading again isn't written down");
+        tracing::error!(%error, audit = %api.audit, "cannot write the outcome of the reload to the audit log");
     }
 }
 

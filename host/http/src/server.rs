@@ -52,7 +52,7 @@ pub enum ServeError {
     #[error(transparent)]
     Security(SecurityError),
     /// The registry has metrics of the same names: two HTTP sides can't share one.
-    #[error("the metrics can't be registered: {0}")]
+    #[error("cannot register metrics: {0}")]
     Metrics(prometheus::Error),
 }
 
@@ -156,7 +156,7 @@ fn bound_connections(config: &mut HttpConfig) {
             limit,
             wanted,
             descriptors,
-            "fewer connections than set: raise the limit on open files"
+            "the connection limit is lower than configured: raise the limit on open files"
         );
         config.connection_limit = limit;
     }
@@ -255,7 +255,7 @@ async fn drain<S: 'static>(mut connections: JoinSet<Option<AtRest<S>>>, limit: D
     if tokio::time::timeout(limit, drained).await.is_err() {
         tracing::warn!(
             open = connections.len(),
-            "requests were still open when the time to end them was over"
+            "requests were still in flight when the shutdown timeout expired"
         );
         connections.shutdown().await;
     }
@@ -290,7 +290,7 @@ impl NoRoom {
         }
         metrics.accept_errors.inc();
         if self.said.is_none_or(|said| said.elapsed() >= NO_ROOM_SAID_EVERY) {
-            tracing::warn!(%error, "connections can't be accepted");
+            tracing::warn!(%error, "cannot accept connections");
             self.said = Some(Instant::now());
         }
         tokio::time::sleep(NO_ROOM_PAUSE).await;
@@ -300,10 +300,10 @@ impl NoRoom {
 fn too_many(config: &HttpConfig, room: bool) -> HttpError {
     let detail = if room {
         let limit = config.peer_connection_limit;
-        format!("your address has {limit} connections open, as many as one may; try again")
+        format!("your address has reached its limit of {limit} connections; retry later")
     } else {
         let limit = config.connection_limit;
-        format!("the host has {limit} connections open, as many as it may; try again")
+        format!("the host has reached its limit of {limit} connections; retry later")
     };
     HttpError::new(Code::Overloaded, detail)
 }

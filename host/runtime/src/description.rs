@@ -115,15 +115,15 @@ impl Contract {
     /// Reads and checks the document of a module that is deployed now. The error says what would have been right.
     pub fn read_new(document: &[u8]) -> Result<Contract, String> {
         let value: Value =
-            serde_json::from_slice(document).map_err(|error| format!("`describe` gave no JSON: {error}"))?;
+            serde_json::from_slice(document).map_err(|error| format!("`describe` returned invalid JSON: {error}"))?;
         form::check(&value)?;
         Contract::read(document)
     }
 
     /// Reads a guest's document, also one that was deployed when less was checked, and checks its bounds.
     pub fn read(document: &[u8]) -> Result<Contract, String> {
-        let description: Description =
-            serde_json::from_slice(document).map_err(|error| format!("`describe` gave no valid document: {error}"))?;
+        let description: Description = serde_json::from_slice(document)
+            .map_err(|error| format!("`describe` returned an invalid document: {error}"))?;
         bounds::check(&description)?;
         Contract::of(description)
     }
@@ -132,20 +132,20 @@ impl Contract {
     pub(crate) fn of(description: Description) -> Result<Contract, String> {
         let durability = Durability::from_word(&description.durability).ok_or_else(|| {
             format!(
-                "durability is `{}`: it is committed, relaxed or volatile",
+                "invalid durability `{}`: expected committed, relaxed or volatile",
                 description.durability
             )
         })?;
         let placement = Policy::from_word(&description.placement).ok_or_else(|| {
             format!(
-                "placement is `{}`: it is primary, prefer-local, random or balanced",
+                "invalid placement `{}`: expected primary, prefer-local, random or balanced",
                 description.placement
             )
         })?;
         let mut by_name = BTreeMap::new();
         for (index, method) in description.methods.iter().enumerate() {
             if by_name.insert(method.name.as_str().into(), index).is_some() {
-                return Err(format!("`describe` names the method `{}` twice", method.name));
+                return Err(format!("`describe` lists the method `{}` twice", method.name));
             }
         }
         let has_sets = |param: &Param| has_sets(&param.schema);

@@ -110,8 +110,8 @@ impl Broken {
             kind, revision, module, ..
         } = &self.current;
         let detail = format!(
-            "the current module of `{kind}` (revision {}, modules/{module}) can't be loaded: {}. Deploy the module again, or stop the \
-             host and let `granary repair` go back to the revision before",
+            "cannot load the current module of `{kind}` (revision {}, modules/{module}): {}. Deploy the \
+             module again, or stop the host and run `granary repair` to revert to the previous revision",
             revision.0, self.why
         );
         CallFailure::before(Code::Internal, detail)
@@ -142,7 +142,10 @@ impl Modules {
             let records = records.remove(&kind).unwrap_or_default();
             let current = records.iter().find(|record| record.revision == revision);
             let record = current.cloned().ok_or_else(|| {
-                StorageError::Corrupt(format!("revision {} of `{kind}` is current but not known", revision.0))
+                StorageError::Corrupt(format!(
+                    "the current revision {} of `{kind}` is unknown to this host",
+                    revision.0
+                ))
             })?;
             match modules.shared.load(record.module).await {
                 Ok((code, contract)) => {
@@ -177,7 +180,7 @@ impl Modules {
         deploy.await.unwrap_or_else(|_| {
             Err(CallFailure::before(
                 Code::Internal,
-                "the deploy failed; the host's log says why",
+                "the deploy failed; see the host's log",
             ))
         })
     }
@@ -190,7 +193,7 @@ impl Modules {
         rollback.await.unwrap_or_else(|_| {
             Err(CallFailure::before(
                 Code::Internal,
-                "the rollback failed; the host's log says why",
+                "the rollback failed; see the host's log",
             ))
         })
     }
@@ -291,7 +294,7 @@ impl Shared {
     /// A stored module's code, or the reason why there is none.
     async fn load(&self, module: ModuleHash) -> Result<(Arc<Module>, Contract), String> {
         let bytes = self.stored(module).await.map_err(|error| error.to_string())?;
-        let bytes = bytes.ok_or("its bytes are missing")?;
+        let bytes = bytes.ok_or("the module file is missing")?;
         self.prepare(module, bytes, Contract::read)
             .await
             .map_err(|failure| failure.detail)
@@ -362,7 +365,7 @@ impl Shared {
         let current = revisions.current().revision;
         let before = revisions.before(current).ok_or_else(|| {
             let detail = format!(
-                "revision {} of `{kind}` is the first: there is none to go back to",
+                "revision {} of `{kind}` is the first: there is no earlier revision to roll back to",
                 current.0
             );
             CallFailure::before(Code::NoRevision, detail)
@@ -397,8 +400,8 @@ impl Shared {
         result.map_err(|error| match error {
             StorageError::DiskReserve { .. } => CallFailure::before(Code::DiskReserve, error.to_string()),
             error => {
-                tracing::error!(%error, "a revision can't be stored");
-                CallFailure::before(Code::Internal, "the revision can't be stored; the host's log says why")
+                tracing::error!(%error, "cannot store a revision");
+                CallFailure::before(Code::Internal, "cannot store the revision; see the host's log")
             }
         })
     }
@@ -426,9 +429,9 @@ impl Shared {
                 return failure;
             }
             let (kind, what) = (revisions.kind(), failure.detail);
-            tracing::error!(%kind, revision = revision.0, %module, what, ?followed, "a revision can't be loaded");
+            tracing::error!(%kind, revision = revision.0, %module, what, ?followed, "cannot load a revision");
             let detail = format!(
-                "revision {} of `{kind}`, which this grain is on, can't be loaded; the host's log says why",
+                "cannot load revision {} of `{kind}`, which this grain uses; see the host's log",
                 revision.0
             );
             // Other hosts may have the module, or may run it where this one can't: the next try may go there.
@@ -469,7 +472,7 @@ fn agree(current: &Deployment, new: &Contract) -> Result<(), CallFailure> {
         return Ok(());
     }
     let detail = format!(
-        "callers of revision {} of `{}` would lose: {}",
+        "the module would break callers of revision {} of `{}`: {}",
         current.revision.0,
         current.kind,
         differences.join("; ")
@@ -481,7 +484,7 @@ fn agree(current: &Deployment, new: &Contract) -> Result<(), CallFailure> {
 }
 
 fn unknown_type(kind: &GrainType) -> CallFailure {
-    let detail = format!("no module of type `{kind}` is deployed: `granary deploy` does that");
+    let detail = format!("no module of type `{kind}` is deployed: run `granary deploy`");
     CallFailure::before(Code::UnknownType, detail)
 }
 

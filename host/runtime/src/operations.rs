@@ -132,11 +132,12 @@ impl Operations {
 }
 
 fn alone() -> CallFailure {
-    let detail = "this host is alone: start it without --alone (with --cluster-advertise, if it listens on all addresses), and others can join";
+    let detail = "this host is not in a cluster: start it without --alone (with --cluster-advertise if it listens on \
+     all addresses) so that other hosts can join";
     CallFailure::before(Code::BadArguments, detail)
 }
 
 fn unreadable(error: &impl fmt::Display) -> CallFailure {
-    tracing::error!(%error, "storage can't be read");
-    CallFailure::before(Code::Internal, "stored state can't be read; the host's log says why")
+    tracing::error!(%error, "cannot read storage");
+    CallFailure::before(Code::Internal, "cannot read stored state; see the host's log")
 }

@@ -147,9 +147,9 @@ impl Handover {
     /// Replaces this process' program by the one in the file `program`, with the same arguments. If that fails, the
     /// program that runs takes over itself. Returns only if that fails, too.
     pub fn pass_to(&self, program: &Path) -> io::Error {
-        tracing::info!(program = %program.display(), "the next program takes over");
+        tracing::info!(program = %program.display(), "handing over to the new binary");
         let error = self.exec(program, TAKE_OVER);
-        tracing::error!(%error, program = %program.display(), "the program can't be run: this one goes on");
+        tracing::error!(%error, program = %program.display(), "cannot run the new binary: continuing with the current one");
         self.give_back()
     }
 
@@ -157,7 +157,7 @@ impl Handover {
     /// this is the program before.
     pub fn give_back(&self) -> io::Error {
         if self.is_last {
-            return io::Error::other("the program before has failed, too");
+            return io::Error::other("the previous binary also failed");
         }
         let before = format!("/proc/self/fd/{}", self.program.as_raw_fd());
         self.exec(Path::new(&before), TAKE_BACK)
@@ -175,7 +175,7 @@ impl Handover {
         ];
         let files: Vec<BorrowedFd<'_>> = fixed.into_iter().chain(&*connections).map(AsFd::as_fd).collect();
         let socket = descriptors::send(&files).or_else(|error| {
-            tracing::warn!(%error, "connections at rest are closed: the system doesn't pass on so many files");
+            tracing::warn!(%error, "closing idle connections: too many file descriptors to hand over");
             descriptors::send(&files[..fixed.len()])
         });
         let given = socket.and_then(|socket| Ok((socket, read(self.arguments.try_clone()?)?)));

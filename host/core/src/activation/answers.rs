@@ -4,6 +4,7 @@ use super::pipeline::Pending;
 use super::{Activation, Now, Output, Phase};
 use crate::api::{CallFailure, Code, Committed};
 use crate::id::Lsn;
+use crate::idempotency::{Mismatch, look_up};
 use crate::message::{Caller, Once, Reply, Request, RestsOn, Token};
 use crate::reply_table::{
     AGE_LIMIT_MS, BYTE_LIMIT, CLIENT_LIMIT, ENTRY_LIMIT, NoRoom, Outcome, REPLY_LIMIT, StoredReply, TableTime,
@@ -13,25 +14,22 @@ impl Activation {
     /// Answers a repeated call from its stored reply. Returns whether the grain had one.
     pub(super) fn repeat(&mut self, now: Now, request: &Request, out: &mut Vec<Output>) -> bool {
         let Some(once) = &request.once else { return false };
-        let Some(stored) = self.replies.find(once.call, self.table_time(now.time)) else {
+        let Some(found) = look_up(&self.replies, once, &request.work, self.table_time(now.time)) else {
             return false;
         };
-        let result = if stored.fingerprint != once.fingerprint {
-            let detail = "this idempotency-key was used for another method or other arguments: use a new one";
-            Err(CallFailure::before(Code::IdempotencyMismatch, detail))
-        } else {
-            match stored.outcome.clone() {
-                Some(outcome) => outcome.into_result(),
-                None => Err(CallFailure {
-                    committed: Committed::Yes,
-                    ..CallFailure::before(
-                        Code::ReplyNotKept,
-                        format!(
-                            "the call took place, but its reply was longer than the {REPLY_LIMIT} bytes that are kept"
-                        ),
-                    )
-                }),
+        let result = match found.map(|stored| stored.outcome.clone()) {
+            Err(Mismatch) => {
+                let detail = "this idempotency-key was used with a different method or arguments: use a new key";
+                Err(CallFailure::before(Code::IdempotencyMismatch, detail))
             }
+            Ok(Some(outcome)) => outcome.into_result(),
+            Ok(None) => Err(CallFailure {
+                committed: Committed::Yes,
+                ..CallFailure::before(
+                    Code::ReplyNotKept,
+                    format!("the call was committed, but its reply exceeded {REPLY_LIMIT} bytes and was not stored"),
+                )
+            }),
         };
         let whom = (Some(request.token), request.caller);
         self.answer(now, whom, result, RestsOn::State, 0, out);
@@ -49,12 +47,12 @@ impl Activation {
         match self.replies.room(once.client, self.table_time(now.time)) {
             Ok(()) => Ok(()),
             Err(NoRoom::Table) => full(format!(
-                "the grain keeps as many replies to calls with an idempotency-key as it may ({ENTRY_LIMIT}, or {BYTE_LIMIT} bytes), each for \
-                 {minutes} minutes: ask again later, or without a key"
+                "the grain's idempotency table is full ({ENTRY_LIMIT} replies or {BYTE_LIMIT} bytes, each \
+                 stored for {minutes} minutes): retry later, or without an idempotency-key"
             )),
             Err(NoRoom::Client) => full(format!(
-                "the grain keeps as many replies to calls with an idempotency-key of this caller as it may ({CLIENT_LIMIT}), each for {minutes} \
-                 minutes: ask again later, or without a key"
+                "the grain's idempotency table is full for this caller ({CLIENT_LIMIT} replies, each \
+                 stored for {minutes} minutes): retry later, or without an idempotency-key"
             )),
         }
     }
@@ -132,7 +130,7 @@ impl Activation {
     pub(super) fn cancel(&mut self, token: Token, out: &mut Vec<Output>) {
         if let Some(request) = self.mailbox.remove(token) {
             self.forget_call(request.once);
-            let detail = "the grain waits, through the calls of its turn, for its caller";
+            let detail = "call cycle: the grain is directly or indirectly waiting for its caller";
             self.fail(token, CallFailure::before(Code::Deadlock, detail), out);
         }
     }

@@ -16,8 +16,5 @@ impl Activation {
 
 /// The failure of a request that didn't run here because its grain goes to another host.
 pub(super) fn departing() -> CallFailure {
-    CallFailure::before(
-        Code::Moved,
-        "the grain migrates to another host: ask again, and it's found there",
-    )
+    CallFailure::before(Code::Moved, "the grain is migrating to another host: retry the request")
 }

@@ -60,9 +60,6 @@ impl Activation {
 fn moved(committed: Committed) -> CallFailure {
     CallFailure {
         committed,
-        ..CallFailure::before(
-            Code::Moved,
-            "another host has taken the grain over: ask again, and it's found there",
-        )
+        ..CallFailure::before(Code::Moved, "another host has taken over the grain: retry the request")
     }
 }

@@ -157,6 +157,7 @@ fn once(token: u64, call: u8, fingerprint: u8) -> Request {
         call: CallId([call; 16]),
         fingerprint: [fingerprint; 16],
         client: 1,
+        legacy: None,
     };
     Request {
         once: Some(once),

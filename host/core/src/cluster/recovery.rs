@@ -45,8 +45,8 @@ pub struct Recovery {
 /// A state that was accepted here and isn't stored: a part of the host's memory is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "commit {} of the grain {grain} was accepted by this host, and no state of that grain is stored: this host must not vote with a part of its \
-     memory; wipe its data folder and let it join as a new host",
+    "this host accepted commit {} of grain {grain} but has no stored state for it, so it cannot safely \
+     vote: wipe its data directory and join it as a new host",
     accepted.seq.0
 )]
 pub struct Missing {

@@ -451,22 +451,22 @@ impl fmt::Debug for Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// There are no members, more than [`MEMBER_LIMIT`], or one twice.
-    #[error("a configuration has 1 to {MEMBER_LIMIT} members, none of them twice")]
+    #[error("a configuration must have 1 to {MEMBER_LIMIT} distinct members")]
     Members,
     /// A member's weight is 0 or above [`WEIGHT_LIMIT`], or its zone's name is longer than [`ZONE_LIMIT`].
-    #[error("member {0}: its weight has to be 1 to {WEIGHT_LIMIT}, its zone's name at most {ZONE_LIMIT} bytes")]
+    #[error("member {0}: the weight must be 1 to {WEIGHT_LIMIT} and the zone name at most {ZONE_LIMIT} bytes")]
     Member(HostId),
     /// The voters aren't the oldest members.
-    #[error("the voters have to be the oldest members: 1, 1, 3, 3 or 5 of them")]
+    #[error("the voters must be the oldest 1, 3 or 5 members, depending on the cluster size")]
     Voters,
     /// The number of replicas doesn't fit the number of members, or there aren't [`SLOTS`] slots.
-    #[error("each of the {SLOTS} slots has {REPLICAS} replicas, or as many as there are members")]
+    #[error("each of the {SLOTS} slots must have {REPLICAS} replicas, or one per member in a smaller cluster")]
     Replicas,
     /// A slot names a host that isn't a member, or has wrong replicas or sources.
-    #[error("slot {0}: its replicas or sources can't be those of this configuration")]
+    #[error("slot {0}: its replicas or sources are invalid for this configuration")]
     Slot(Slot),
     /// The configuration isn't linked to the one before.
-    #[error("it doesn't name this cluster's last configuration as the one before it")]
+    #[error("its predecessor is not this cluster's latest configuration")]
     Successor,
 }
 

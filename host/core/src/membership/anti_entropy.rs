@@ -91,7 +91,7 @@ pub(super) fn read(wire: Wire, datagram: &[u8]) -> Result<(Identity, AntiEntropy
             }
             AntiEntropy::Tell { members, more }
         }
-        _ => return Err(reader.error("a question or a page").into()),
+        _ => return Err(reader.error("a request or a page").into()),
     };
     reader.finish()?;
     Ok((sender, roll))

@@ -101,12 +101,13 @@ impl From<WireError> for DropReason {
 impl fmt::Display for DropReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            DropReason::Foreign => "the datagram is another cluster's: check the seeds",
-            DropReason::Impostor => "the datagram names another sender than its connection's certificate",
+            DropReason::Foreign => "the datagram belongs to another cluster: check the seeds",
+            DropReason::Impostor => "the datagram's sender does not match the connection's certificate",
             DropReason::TooManyHosts => {
-                "the datagram tells of more hosts than may be known: raise the limit, or look for who invents them"
+                "the datagram would exceed the limit on known hosts: check for a peer that announces \
+                 nonexistent hosts"
             }
-            DropReason::Malformed => "the datagram can't be read: it's damaged, too long, or of a later release",
+            DropReason::Malformed => "cannot decode the datagram: it is corrupt, too long, or from a newer release",
         })
     }
 }

@@ -70,18 +70,20 @@ impl fmt::Display for Doubt {
         match self {
             Doubt::Rival(address) => write!(
                 f,
-                "a host with this identity answers at {address}: one of both runs on a copied data folder; stop the wrong one, or wipe its \
-                 folder and join with a token"
+                "a host with the same identity is running at {address}, so one of the two uses a copied \
+                 data directory: stop that host, or wipe its directory and join with a token"
             ),
             Doubt::Superseded(start) => write!(
                 f,
-                "start {start} of this host is known already, by another process: its data folder was copied or came back from a backup; go \
-                 on with the newest folder, or wipe this one and join with a token"
+                "another process already used incarnation {start} of this host, so the data directory was \
+                 copied or restored from a backup: use the newest directory, or wipe this one and join \
+                 with a token"
             ),
             Doubt::Rewound(known, begun) => write!(
                 f,
-                "the data folder is older than what this host has acknowledged (place {} of its log, the folder ends at {}): go on with the \
-                 newest folder, or wipe this one and join with a token",
+                "the data directory is older than what this host has acknowledged (log position {}, but \
+                 the directory ends at {}): use the newest directory, or wipe this one and join with a \
+                 token",
                 known.0, begun.0
             ),
         }

@@ -35,7 +35,7 @@ pub(super) enum WireError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// The datagram comes from another cluster.
-    #[error("the datagram is another cluster's")]
+    #[error("the datagram belongs to another cluster")]
     Foreign,
 }
 
@@ -177,7 +177,7 @@ fn read_rank(reader: &mut Reader<'_>, address: SocketAddr) -> Result<Identity, D
         host,
         incarnation,
         leaving: renewal & 1 == 1,
-        renewal: u32::try_from(renewal >> 1).map_err(|_| reader.error("a renewal of 32 bits"))?,
+        renewal: u32::try_from(renewal >> 1).map_err(|_| reader.error("a 32-bit renewal counter"))?,
         address,
     })
 }
@@ -218,7 +218,7 @@ pub(super) fn read_member(reader: &mut Reader<'_>) -> Result<Member<Identity>, D
         0 => State::Alive,
         1 => State::Suspect,
         2 => State::Down,
-        _ => return Err(reader.error("a member's state from 0 to 2")),
+        _ => return Err(reader.error("a member state from 0 to 2")),
     };
     Ok(Member::new(id, incarnation, state))
 }
@@ -270,7 +270,7 @@ fn read_message(reader: &mut Reader<'_>) -> Result<Message<Identity>, DecodeErro
         8 => Message::Gossip,
         9 => Message::Broadcast,
         10 => Message::TurnUndead,
-        _ => return Err(reader.error("a message from 0 to 10")),
+        _ => return Err(reader.error("a message kind from 0 to 10")),
     })
 }
 

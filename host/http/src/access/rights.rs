@@ -104,20 +104,21 @@ impl Right {
         let scope = Scope::ALL.iter().find(|(known, _)| *known == name);
         let Some(&(_, scope)) = scope else {
             return Err(format!(
-                "has `{word}` for a scope: it is call, read, deploy or admin, and but for admin may end in `:PREFIX` of types' names"
+                "has an invalid scope `{word}`: expected call, read, deploy or admin; all but admin \
+                 accept a type name `:PREFIX`"
             ));
         };
         match prefix {
             Some("") => Err(format!(
-                "has `{word}`: a prefix of types' names belongs behind the colon"
+                "has an invalid scope `{word}`: expected a type name prefix after the colon"
             )),
             Some(_) if scope == Scope::Admin => Err(format!(
-                "has `{word}`: administration is of the whole cluster, and takes no prefix"
+                "has an invalid scope `{word}`: admin applies to the whole cluster and takes no prefix"
             )),
             // A type's name may end where the prefix does.
-            Some(prefix) if GrainType::new(prefix).is_err() => {
-                Err(format!("has `{word}`: no type's name begins with `{prefix}`"))
-            }
+            Some(prefix) if GrainType::new(prefix).is_err() => Err(format!(
+                "has an invalid scope `{word}`: a type name cannot start with `{prefix}`"
+            )),
             _ => Ok(Right {
                 scope,
                 prefix: prefix.unwrap_or_default().to_owned(),
@@ -142,15 +143,18 @@ impl Right {
 impl fmt::Display for Act<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::Call(kind) => write!(f, "call or delete grains of `{kind}`: that takes the scope `call`"),
-            Act::Read(kind) => write!(f, "read grains of `{kind}`: that takes the scope `read` or `call`"),
-            Act::Describe(kind) => write!(f, "see the type `{kind}`: that takes a scope of that type"),
-            Act::Deploy(kind) => write!(f, "change the code of `{kind}`: that takes the scope `deploy`"),
-            Act::Inspect(kind) => write!(f, "see whole states of `{kind}`: that takes the scope `deploy`"),
+            Act::Call(kind) => write!(f, "call or delete grains of `{kind}`: this requires the scope `call`"),
+            Act::Read(kind) => write!(f, "read grains of `{kind}`: this requires the scope `read` or `call`"),
+            Act::Describe(kind) => write!(f, "view the type `{kind}`: this requires a scope that covers the type"),
+            Act::Deploy(kind) => write!(f, "change the code of `{kind}`: this requires the scope `deploy`"),
+            Act::Inspect(kind) => write!(
+                f,
+                "inspect the full state of `{kind}` grains: this requires the scope `deploy`"
+            ),
             Act::Watch => {
-                f.write_str("see the host or all types' grains: that takes the scope `read` without a prefix")
+                f.write_str("view the host or grains of all types: this requires the scope `read` without a prefix")
             }
-            Act::Administer => f.write_str("administer the cluster: that takes the scope `admin`"),
+            Act::Administer => f.write_str("administer the cluster: this requires the scope `admin`"),
         }
     }
 }
@@ -204,9 +208,9 @@ mod tests {
         for (word, says) in [
             ("write", "call, read, deploy or admin"),
             ("Call", "call, read, deploy or admin"),
-            ("call:", "a prefix"),
+            ("call:", "a type name prefix"),
             ("admin:cart", "takes no prefix"),
-            ("read:Cart", "no type's name begins"),
+            ("read:Cart", "a type name cannot start"),
         ] {
             let error = rights(word).unwrap_err();
             assert!(error.contains(says), "{word}: {error}");

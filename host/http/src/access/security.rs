@@ -26,14 +26,15 @@ use crate::error::HttpError;
 pub enum SecurityError {
     /// The listener can be reached from other machines, and neither tokens nor `insecure` are given.
     #[error(
-        "{0} can be reached from other machines: name a file of tokens with --token-file, or listen on 127.0.0.1, or let anybody in with --insecure"
+        "{0} is reachable from other machines: require tokens with --token-file, listen on 127.0.0.1, or \
+         allow unauthenticated access with --insecure"
     )]
     Open(SocketAddr),
     /// The token file can't be used.
     #[error(transparent)]
     Tokens(TokenFileError),
     /// An entry of the allowed origins is no origin.
-    #[error("`{0}` is not an origin: it is a scheme and a host like https://app.example, without a path")]
+    #[error("invalid --allow-origin `{0}`: expected a scheme and host without a path, such as https://app.example")]
     Origin(String),
 }
 
@@ -119,7 +120,7 @@ impl Security {
     /// Says in the log what is open at `address`.
     pub(crate) fn warn(&self, address: SocketAddr) {
         if !address.ip().to_canonical().is_loopback() && self.tokens.is_none() {
-            tracing::warn!(%address, "insecure: anybody who can reach this address can deploy, call and delete");
+            tracing::warn!(%address, "insecure: anyone who can reach this address can deploy, call and delete");
         }
     }
 
@@ -143,8 +144,8 @@ impl Security {
             (Some(tokens), Entrance::Port) if purpose == Purpose::Use => {
                 let shown = bearer(headers).and_then(|token| tokens.bearer(token));
                 let Some(Bearer { name, rights }) = shown else {
-                    let detail =
-                        "this host wants a token: send `authorization: Bearer TOKEN` with one from its token file";
+                    let detail = "this host requires a token: send `authorization: Bearer TOKEN` with a token from \
+                         its token file";
                     return Err(HttpError::new(Code::Unauthenticated, detail));
                 };
                 (Principal::Token(name), rights)
@@ -168,14 +169,14 @@ impl Security {
             (Some(value), None) => value,
             // HTTP/1.0 has no such header.
             (None, _) if purpose == Purpose::Probe(Version::HTTP_10) => return Ok(None),
-            _ => return Err(wrong("a request has one header `host`")),
+            _ => return Err(wrong("a request must have exactly one `host` header")),
         };
         let host: Authority = value
             .as_bytes()
             .try_into()
             .ok()
             .filter(is_name_and_port)
-            .ok_or_else(|| wrong("the header `host` is not a host's name, with a port or without"))?;
+            .ok_or_else(|| wrong("invalid `host` header: expected a host name with an optional port"))?;
         if matches!(purpose, Purpose::Probe(_)) {
             return Ok(Some(host));
         }
@@ -186,7 +187,8 @@ impl Security {
                 return Err(HttpError::new(
                     Code::Forbidden,
                     format!(
-                        "this host doesn't answer to the name `{shown}`; start it with --allow-host {shown} if it should"
+                        "the host name `{shown}` is not allowed; to allow it, start the host with \
+                         --allow-host {shown}"
                     ),
                 ));
             }
@@ -208,15 +210,17 @@ impl Security {
     fn origin(&self, headers: &HeaderMap, host: Option<&Authority>) -> Result<Option<HeaderValue>, HttpError> {
         let refuse = |from: &str| {
             let from: String = from.chars().take(80).collect();
-            let detail =
-                format!("pages of {from} may not call this host; start it with --allow-origin {from} if they should");
+            let detail = format!(
+                "cross-origin requests from {from} are not allowed; to allow them, start the host with \
+                 --allow-origin {from}"
+            );
             HttpError::new(Code::Forbidden, detail)
         };
         let mut values = headers.get_all(header::ORIGIN).iter();
         match (values.next(), values.next()) {
             (Some(_), Some(_)) => Err(refuse("several origins")),
             (Some(value), None) => {
-                let text = value.to_str().map_err(|_| refuse("an unreadable origin"))?;
+                let text = value.to_str().map_err(|_| refuse("an invalid origin"))?;
                 let own = ["http://", "https://"].iter().any(|scheme| {
                     let from = text.strip_prefix(scheme);
                     from.zip(host)

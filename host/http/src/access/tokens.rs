@@ -43,14 +43,15 @@ pub(crate) struct Bearer {
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFileError {
     /// The file can't be read.
-    #[error("can't read the token file {}: {}", .0.display(), .1)]
+    #[error("cannot read the token file {}: {}", .0.display(), .1)]
     Unreadable(PathBuf, std::io::Error),
     /// A line isn't a name, a token and its scopes; counted from 1.
     #[error(
-        "line {} of the token file {} {}; a line is NAME TOKEN [SCOPE[:PREFIX]...], the token at least {SHORTEST} visible ASCII characters", .1, .0.display(), .2)]
+        "line {} of the token file {} {}; the format is NAME TOKEN [SCOPE[:PREFIX]...], with a token of \
+         at least {SHORTEST} visible ASCII characters", .1, .0.display(), .2)]
     Line(PathBuf, usize, String),
     /// The file holds no token, so nobody could call.
-    #[error("the token file {} holds no token; a line is NAME TOKEN [SCOPE[:PREFIX]...]", .0.display())]
+    #[error("the token file {} contains no tokens; the format is NAME TOKEN [SCOPE[:PREFIX]...]", .0.display())]
     Empty(PathBuf),
 }
 
@@ -96,10 +97,10 @@ impl Tokens {
             }
             let mut words = line.split_whitespace();
             let (Some(name), Some(token)) = (words.next(), words.next()) else {
-                return Err(wrong("is one word"));
+                return Err(wrong("has only one field"));
             };
             if token.len() < SHORTEST || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err(wrong("has a token that is too short or has other characters"));
+                return Err(wrong("has a token that is too short or contains invalid characters"));
             }
             if tokens.iter().any(|(_, known)| *known.name == *name) {
                 return Err(wrong("repeats a name"));
@@ -182,10 +183,10 @@ mod tests {
             let error = parse(text).unwrap_err();
             assert!(error.contains(expect), "{error}");
         };
-        check("ci", "line 1 of the token file tokens is one word");
+        check("ci", "line 1 of the token file tokens has only one field");
         check(
             "\nci 0123456789abcdef x",
-            "line 2 of the token file tokens has `x` for a scope: it is call, read, deploy or admin",
+            "line 2 of the token file tokens has an invalid scope `x`: expected call, read, deploy or admin",
         );
         check(
             "ci short",
@@ -193,7 +194,7 @@ mod tests {
         );
         check(
             "ci 0123456789abcdefü",
-            "has a token that is too short or has other characters",
+            "has a token that is too short or contains invalid characters",
         );
         check(
             "a 0123456789abcdef\na fedcba9876543210",
@@ -203,6 +204,6 @@ mod tests {
             "a 0123456789abcdef\nb 0123456789abcdef",
             "line 2 of the token file tokens repeats a token",
         );
-        check("# nobody\n", "holds no token");
+        check("# nobody\n", "contains no tokens");
     }
 }

@@ -39,8 +39,8 @@ impl Trail {
         match trail.write("begun", Value::Null).await {
             Ok(()) => Ok(trail),
             Err(error) => {
-                tracing::error!(%error, audit = %trail.audit, "an administrative act is refused: it can't be written down");
-                let detail = format!("the audit log can't be written, and what it can't record isn't done: {error}");
+                tracing::error!(%error, audit = %trail.audit, "rejected an administrative action: cannot write the audit log");
+                let detail = format!("the action was not performed because the audit log cannot be written: {error}");
                 Err(HttpError::new(Code::Internal, detail))
             }
         }
@@ -50,7 +50,7 @@ impl Trail {
     pub(crate) async fn end(self, code: Option<Code>, told: &Extensions) {
         let about = told.get::<About>().map_or(Value::Null, |About(about)| about.clone());
         if let Err(error) = self.write(code.map_or("done", Code::as_str), about).await {
-            tracing::error!(%error, act = self.act, audit = %self.audit, "the end of an administrative act isn't written down");
+            tracing::error!(%error, act = self.act, audit = %self.audit, "cannot write the outcome of an administrative action to the audit log");
         }
     }
 

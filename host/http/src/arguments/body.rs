@@ -108,14 +108,14 @@ async fn piece<B: Body<Data = Bytes> + Unpin>(body: &mut B, deadline: Instant) -
             Err(_) => {
                 return Err(HttpError::new(
                     Code::SlowClient,
-                    "the body came too slowly; at least 32 KiB a second are expected",
+                    "the body arrived too slowly; send at least 32 KiB per second",
                 ));
             }
             Ok(None) => return Ok(None),
             Ok(Some(Err(_))) => {
                 return Err(HttpError::new(
                     Code::BadArguments,
-                    "the body broke off, or its chunks aren't what a chunked body has",
+                    "the body is truncated or its chunked encoding is invalid",
                 ));
             }
             Ok(Some(Ok(frame))) => {

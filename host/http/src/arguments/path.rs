@@ -28,11 +28,13 @@ pub(crate) fn parse(rest: &str) -> Result<Target<'_>, CallFailure> {
     let kind = segments.next().unwrap_or_default();
     let (key, method, more) = (segments.next(), segments.next(), segments.next());
     if kind.is_empty() {
-        return Err(not_found("a grain's path is /v1/grains/{type}/{key}/{method}"));
+        return Err(not_found(
+            "expected a path of the form /v1/grains/{type}/{key}/{method}",
+        ));
     }
     if more.is_some() {
         return Err(not_found(
-            "a grain's path is /v1/grains/{type}/{key}/{method}; a `/` within a key is written %2F",
+            "expected a path of the form /v1/grains/{type}/{key}/{method}; encode a `/` in a key as %2F",
         ));
     }
     let kind = GrainType::new(&decode(kind, "type")?).map_err(wrong_name)?;
@@ -43,7 +45,7 @@ pub(crate) fn parse(rest: &str) -> Result<Target<'_>, CallFailure> {
     let name = GrainName::new(kind, key);
     match method {
         None => Ok(Target::Grain(name)),
-        Some("") => Err(not_found("the path ends in `/`: a method's name belongs there")),
+        Some("") => Err(not_found("the path ends in `/`: expected a method name after it")),
         Some(method) => Ok(Target::Method(name, decode(method, "method")?)),
     }
 }

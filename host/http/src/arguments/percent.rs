@@ -20,8 +20,8 @@ pub(crate) enum Wrong {
 impl fmt::Display for Wrong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Wrong::Digits => "has a `%` without two hex digits behind it; a `%` itself is written %25",
-            Wrong::Utf8 => "is not UTF-8 once its %XX are decoded",
+            Wrong::Digits => "has a `%` that is not followed by two hex digits; encode a literal `%` as %25",
+            Wrong::Utf8 => "is not UTF-8 after percent-decoding",
         })
     }
 }

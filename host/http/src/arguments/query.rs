@@ -46,7 +46,7 @@ pub(crate) fn unknown(name: &str, taken: &str) -> CallFailure {
 pub(crate) fn none(uri: &Uri) -> Result<(), CallFailure> {
     match pairs(uri.query().unwrap_or_default()).next() {
         None => Ok(()),
-        Some(pair) => Err(unknown(&pair?.0, "This path takes no query")),
+        Some(pair) => Err(unknown(&pair?.0, "This path takes no query parameters")),
     }
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn flags<const N: usize>(query: &str, options: [&str; N], path: &str)
         };
         let value = value
             .parse()
-            .map_err(|_| bad(format!("`{name}` is `true` or `false`")))?;
+            .map_err(|_| bad(format!("`{name}` must be `true` or `false`")))?;
         if given[at].replace(value).is_some() {
             return Err(bad(format!("`{name}` is given twice")));
         }
@@ -339,7 +339,11 @@ mod tests {
             "`v` is given twice and is not a list",
         );
         refuse(json!({"type": "string"}), "v=%ff", "the query is not UTF-8");
-        refuse(json!({"type": "string"}), "v=100%", "the query has a `%` without");
+        refuse(
+            json!({"type": "string"}),
+            "v=100%",
+            "the query has a `%` that is not followed",
+        );
         check(json!({"type": "string"}), "%76=1", r#"["1"]"#);
         let two = method(&[("b", json!({"type": "integer"})), ("a", json!({"type": "string"}))]);
         assert_eq!(from_query(&two, "a=x&b=1", 100), Ok(br#"[1,"x"]"#.to_vec()));

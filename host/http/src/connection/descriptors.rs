@@ -16,7 +16,7 @@ pub(crate) fn raise_limit() -> usize {
         ..found
     };
     if found.current != found.maximum && setrlimit(Resource::Nofile, raised).is_err() {
-        tracing::debug!("the limit on file descriptors can't be raised");
+        tracing::debug!("cannot raise the file descriptor limit");
     }
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))

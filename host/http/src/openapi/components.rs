@@ -32,17 +32,17 @@ fn parameters() -> Value {
         },
         "granary-timeout": {
             "name": "granary-timeout", "in": "header", "example": "2s",
-            "description": "How long the caller waits; 10 s unless given, 60 s at most",
+            "description": "Request timeout; default 10 s, maximum 60 s",
             "schema": { "type": "string", "pattern": "^([1-9][0-9]{2,3}ms|[1-9]s|[1-5][0-9]s|1m)$" },
         },
         "granary-read": {
             "name": "granary-read", "in": "header",
-            "description": "`fresh`: the reply tells of all that was acknowledged before. `stale`: also from a copy that may be older",
+            "description": "`fresh`: the reply reflects every acknowledged write. `stale`: an out-of-date replica may answer",
             "schema": { "enum": ["fresh", "stale"] },
         },
         "idempotency-key": {
             "name": "idempotency-key", "in": "header",
-            "description": "A repeat under the same key has no second effect and gets the first reply. Choose a long random one",
+            "description": "A retry with the same key returns the original reply without running again. Use a long random value",
             "schema": { "type": "string", "pattern": "^[!-~]{1,255}$" },
         },
     })
@@ -52,12 +52,12 @@ fn headers() -> Value {
     let header = |description: &str, schema: Value| json!({ "description": description, "schema": schema });
     let text = || json!({ "type": "string" });
     json!({
-        "granary-request-id": header("The same in logs and in every grain that the request reaches", text()),
+        "granary-request-id": header("Identifies the request in logs and in every grain it reaches", text()),
         "granary-host": header("The host that answered", text()),
-        "granary-seq": header("The grain's last commit that the reply could see", json!({ "type": "integer" })),
-        "granary-revision": header("The revision of the type's code that answered", json!({ "type": "integer" })),
+        "granary-seq": header("Sequence number of the latest commit that the reply reflects", json!({ "type": "integer" })),
+        "granary-revision": header("The module revision that handled the call", json!({ "type": "integer" })),
         "granary-durability": header(
-            "How sure the reply's effect is: on disk, on disk within 100 ms, or in memory",
+            "Durability of the call's effect: on disk, on disk within 100 ms, or in memory only",
             json!({ "enum": ["committed", "relaxed", "volatile"] }),
         ),
     })
@@ -83,7 +83,7 @@ const OF_TURNS: [&str; 5] = [
 /// The response with a method's value.
 pub(super) fn value(schema: &Value) -> Value {
     json!({
-        "description": "The method's value",
+        "description": "The method's return value",
         "headers": named(&OF_TURNS),
         "content": { "application/json": { "schema": schema } },
     })
@@ -97,7 +97,7 @@ pub(super) fn problem(error: Option<Value>) -> Value {
         None => problem,
     };
     json!({
-        "description": "Why there is no value",
+        "description": "The request failed",
         "headers": named(&OF_ALL),
         "content": { "application/problem+json": { "schema": schema } },
     })
@@ -117,7 +117,7 @@ fn problem_document() -> Value {
             "request_id": { "type": "string" },
             "committed": { "enum": ["yes", "no", "unknown"], "description": "Whether the call took effect" },
             "retryable": { "type": "boolean", "description": "Whether the same request may succeed later" },
-            "error": { "description": "`guest_error`: the method's own error" },
+            "error": { "description": "For `guest_error`, the error that the method returned" },
         },
         "required": ["type", "title", "status", "code", "detail", "request_id", "committed", "retryable"],
     })
@@ -136,7 +136,7 @@ pub(super) fn keys(kind: &str) -> Value {
     json!({ "get": {
         "operationId": format!("keys_{kind}"),
         "tags": [kind],
-        "summary": "The keys of all grains, a page at a time",
+        "summary": "List grain keys, one page at a time",
         "parameters": [
             query("prefix", json!({ "type": "string" })),
             query("limit", json!({ "type": "integer", "minimum": 1, "maximum": 1000 })),
@@ -158,7 +158,7 @@ pub(super) fn grain(kind: &str) -> Value {
         "get": {
             "operationId": format!("status_{kind}"),
             "tags": [kind],
-            "summary": "What is known of a grain, without running it",
+            "summary": "Get a grain's status without activating it",
             "parameters": [
                 query("digest", json!({ "type": "boolean" })),
                 query("turns", json!({ "type": "boolean" })),
@@ -169,10 +169,10 @@ pub(super) fn grain(kind: &str) -> Value {
         "delete": {
             "operationId": format!("delete_{kind}"),
             "tags": [kind],
-            "summary": "Deletes a grain; its next call begins anew",
+            "summary": "Delete a grain; its next call starts from the initial state",
             "parameters": [parameter("granary-timeout"), parameter("idempotency-key")],
             "responses": {
-                "204": { "description": "The grain is gone", "headers": named(&OF_TURNS) },
+                "204": { "description": "The grain was deleted", "headers": named(&OF_TURNS) },
                 "default": problem(None),
             },
         },
@@ -210,7 +210,7 @@ fn status() -> Value {
             "upgrade_failure": { "type": ["object", "null"] },
             "digest": { "type": ["string", "null"] },
             "turns": { "type": "array", "items": { "type": "object" } },
-            "state": { "description": "The last commit as the grain's code saves it" },
+            "state": { "description": "The last committed state, as serialized by the grain" },
         },
         "required": [
             "type", "key", "host", "replicas", "exists", "resident", "revision", "current_revision", "ballot", "seq", "memory_bytes",

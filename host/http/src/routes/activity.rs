@@ -52,14 +52,11 @@ fn filter(query: &str) -> Result<ActivityFilter, CallFailure> {
             "by" => order.replace(order_of(&value).ok_or_else(|| bad(orders()))?).is_some(),
             "limit" => {
                 let limit = value.parse().ok().filter(|limit| *limit <= GRAINS_LIMIT);
-                let limit = limit.ok_or_else(|| bad(format!("`limit` is a number up to {GRAINS_LIMIT}")))?;
+                let limit = limit.ok_or_else(|| bad(format!("`limit` must be a number up to {GRAINS_LIMIT}")))?;
                 most.replace(limit).is_some()
             }
             _ => {
-                return Err(query::unknown(
-                    &name,
-                    "The hosts' activity takes `type`, `by` and `limit`",
-                ));
+                return Err(query::unknown(&name, "This path takes `type`, `by` and `limit`"));
             }
         };
         if is_twice {
@@ -80,7 +77,7 @@ fn order_of(word: &str) -> Option<WorkOrder> {
 
 fn orders() -> String {
     let names: Vec<&str> = ORDERS.iter().map(|(name, _)| *name).collect();
-    format!("`by` is one of {}", names.join(", "))
+    format!("`by` must be one of {}", names.join(", "))
 }
 
 fn shown(activity: &Activity, filter: &ActivityFilter) -> Value {

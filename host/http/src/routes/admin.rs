@@ -44,8 +44,11 @@ pub(super) async fn metrics<H: Backend>(State(api): Shared<H>, Extension(caller)
             ([(header::CONTENT_TYPE, kind)], text).into_response()
         }
         Err(error) => {
-            tracing::error!(%error, "metrics can't be shown");
-            refuse(HttpError::new(Code::Internal, "the metrics can't be shown"), &caller)
+            tracing::error!(%error, "cannot encode metrics");
+            refuse(
+                HttpError::new(Code::Internal, "cannot encode the metrics; see the host's log"),
+                &caller,
+            )
         }
     }
 }
@@ -57,7 +60,7 @@ pub(super) async fn dashboard<H: Backend>(
     uri: Uri,
 ) -> Response {
     if !api.config.dashboard {
-        let detail = "this host was started without its dashboard";
+        let detail = "the dashboard is disabled on this host";
         return refuse(HttpError::new(Code::NotFound, detail), &caller);
     }
     let name = uri.path().strip_prefix(dashboard::FOLDER).unwrap_or(dashboard::PAGE);
@@ -68,7 +71,7 @@ pub(super) async fn dashboard<H: Backend>(
 }
 
 pub(super) async fn not_found(Extension(caller): Extension<Caller>) -> Response {
-    let detail = "there is nothing at this path; calls go to /v1/grains/{type}/{key}/{method}";
+    let detail = "no route matches this path; calls go to /v1/grains/{type}/{key}/{method}";
     refuse(HttpError::new(Code::NotFound, detail), &caller)
 }
 
@@ -77,7 +80,7 @@ pub(super) async fn wrong_verb(Extension(caller): Extension<Caller>) -> Response
     refuse(
         HttpError::new(
             Code::ReadOnlyVerb,
-            "this path doesn't take this verb; `allow` lists those it takes",
+            "this path does not support this HTTP method; see the `allow` header",
         ),
         &caller,
     )

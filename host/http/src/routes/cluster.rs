@@ -146,10 +146,13 @@ fn holds(body: &[u8]) -> Result<Duration, HttpError> {
     }
     let bad = |why: String| HttpError::new(Code::BadArguments, why);
     let options: Options = serde_json::from_slice(body)
-        .map_err(|error| bad(format!("the body is no {{\"valid_s\": SECONDS}}: {error}")))?;
+        .map_err(|error| bad(format!("invalid body, expected {{\"valid_s\": SECONDS}}: {error}")))?;
     let holds = Duration::from_secs(options.valid_s);
     if holds.is_zero() || holds > TOKEN_HOLDS_MOST {
-        return Err(bad(format!("`valid_s` is from 1 to {}", TOKEN_HOLDS_MOST.as_secs())));
+        return Err(bad(format!(
+            "`valid_s` must be from 1 to {}",
+            TOKEN_HOLDS_MOST.as_secs()
+        )));
     }
     Ok(holds)
 }
@@ -193,11 +196,7 @@ pub(crate) async fn balance<H: Backend>(
     Extension(caller): Extension<Caller>,
     RawQuery(asked): RawQuery,
 ) -> Response {
-    let planned = match query::flags(
-        asked.as_deref().unwrap_or_default(),
-        ["planned"],
-        "The cluster's balance",
-    ) {
+    let planned = match query::flags(asked.as_deref().unwrap_or_default(), ["planned"], "This path") {
         Ok([planned]) => planned,
         Err(refusal) => return refuse(refusal.into(), &caller),
     };
@@ -246,7 +245,7 @@ pub(crate) async fn host<H: Backend>(
 
 fn host_id(text: &str) -> Result<HostId, HttpError> {
     text.parse()
-        .map_err(|error| HttpError::new(Code::BadArguments, format!("`{text}` is no host's id: {error}")))
+        .map_err(|error| HttpError::new(Code::BadArguments, format!("invalid host id `{text}`: {error}")))
 }
 
 /// `POST /v1/cluster/restart`: another program takes over the `host`, this one by default. It's the host's own program,
@@ -283,12 +282,12 @@ async fn restarted<H: Backend>(
         body => serde_json::from_slice(body).map_err(|error| {
             HttpError::new(
                 Code::BadArguments,
-                format!("the body is no {{\"host\": ID, \"binary\": FILE}}, both as you like: {error}"),
+                format!("invalid body, expected {{\"host\": ID, \"binary\": FILE}} (both optional): {error}"),
             )
         })?,
     };
     if options.binary.is_some() && caller.by != Principal::Owner {
-        let detail = "a program is named by the owner of the host's data folder only, on the host's machine";
+        let detail = "only the owner of the data directory may specify a binary, and only on the host's machine";
         return Err(HttpError::new(Code::Forbidden, detail));
     }
     let host = options.host.as_deref().map(host_id).transpose()?;
@@ -304,8 +303,11 @@ async fn migrated<H: Backend>(api: &Api<H>, body: &[u8]) -> Result<(GrainName, H
         host: String,
     }
     let bad = |why: &dyn std::fmt::Display| HttpError::new(Code::BadArguments, why.to_string());
-    let options: Options = serde_json::from_slice(body)
-        .map_err(|error| bad(&format!("the body is no {{\"type\", \"key\", \"host\"}}: {error}")))?;
+    let options: Options = serde_json::from_slice(body).map_err(|error| {
+        bad(&format!(
+            "invalid body, expected {{\"type\", \"key\", \"host\"}}: {error}"
+        ))
+    })?;
     let kind = GrainType::new(&options.r#type).map_err(|error| bad(&error))?;
     let key = GrainKey::new(&options.key).map_err(|error| bad(&error))?;
     let host = host_id(&options.host)?;

@@ -41,7 +41,7 @@ pub(crate) async fn one<H: Backend>(
             let options = query::flags(
                 parts.uri.query().unwrap_or_default(),
                 STATUS_OPTIONS,
-                "A grain's status",
+                "A status request",
             )?;
             let [_, _, with_state] = options;
             if with_state {
@@ -56,7 +56,7 @@ pub(crate) async fn one<H: Backend>(
         }
         _ => Err(HttpError::verb(
             "GET, HEAD, DELETE",
-            "a grain's status is read by GET, a grain is deleted by DELETE",
+            "use GET to read a grain's status or DELETE to delete the grain",
         )),
     }
 }
@@ -99,7 +99,7 @@ async fn status<H: Backend>(
         document.pop();
         document += &format!(r#","state":{}}}"#, state.map_or("null".into(), readable));
     }
-    let refusal = "the host has no memory for the status; try again";
+    let refusal = "the host has no memory available for the status response; retry later";
     Ok(json_response(api.keep(document, refusal).await?))
 }
 
@@ -119,7 +119,7 @@ fn readable(state: Vec<u8>) -> String {
     let length = state.len();
     let text = String::from_utf8(state).ok();
     let json = text.filter(|text| serde_json::from_str::<&RawValue>(text).is_ok());
-    json.unwrap_or_else(|| json!(format!("{length} bytes that aren't JSON")).to_string())
+    json.unwrap_or_else(|| json!(format!("{length} bytes that are not JSON")).to_string())
 }
 
 async fn delete<H: Backend>(
@@ -155,7 +155,7 @@ pub(crate) async fn list<H: Backend>(
 ) -> Result<Response, HttpError> {
     caller.may(Act::Read(&kind))?;
     if !matches!(parts.method, Method::GET | Method::HEAD) {
-        return Err(HttpError::verb("GET, HEAD", "the keys of a type are listed by GET"));
+        return Err(HttpError::verb("GET, HEAD", "use GET to list the keys of a type"));
     }
     deployed(&api.backend, &kind).await?;
     let options = ListOptions::read(parts.uri.query().unwrap_or_default())?;
@@ -164,7 +164,7 @@ pub(crate) async fn list<H: Backend>(
     let keys: Vec<&str> = page.keys.iter().map(GrainKey::as_str).collect();
     let next = page.next.as_ref().map(cursor);
     let page = json!({ "keys": keys, "next": next }).to_string();
-    let refusal = "the host has no memory for a page of keys; try again";
+    let refusal = "the host has no memory available for a page of keys; retry later";
     Ok(json_response(api.keep(page, refusal).await?))
 }
 
@@ -184,7 +184,12 @@ impl ListOptions {
                 "prefix" => prefix.replace(value.into_owned()).is_some(),
                 "cursor" => after.replace(key_of(&value)?).is_some(),
                 "limit" => limit.replace(page_length(&value)?).is_some(),
-                _ => return Err(query::unknown(&name, "A list takes `prefix`, `limit` and `cursor`")),
+                _ => {
+                    return Err(query::unknown(
+                        &name,
+                        "A list request takes `prefix`, `limit` and `cursor`",
+                    ));
+                }
             };
             if twice {
                 return Err(bad(format!("`{name}` is given twice")));
@@ -200,7 +205,7 @@ impl ListOptions {
 
 fn page_length(text: &str) -> Result<usize, CallFailure> {
     let length = text.parse().ok().filter(|length| (1..=PAGE_LIMIT).contains(length));
-    length.ok_or_else(|| bad(format!("`limit` is a number from 1 to {PAGE_LIMIT}")))
+    length.ok_or_else(|| bad(format!("`limit` must be a number from 1 to {PAGE_LIMIT}")))
 }
 
 /// A key as a cursor: its bytes in hex, which passes through any query unchanged.
@@ -223,7 +228,7 @@ fn key_of(cursor: &str) -> Result<GrainKey, CallFailure> {
     };
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
     let key = text.and_then(|text| GrainKey::new(&text).ok());
-    key.ok_or_else(|| bad("`cursor` is not one that a list gave as `next`".into()))
+    key.ok_or_else(|| bad("`cursor` must be the `next` value of a previous page".into()))
 }
 
 fn bad(detail: String) -> CallFailure {

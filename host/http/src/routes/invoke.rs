@@ -44,7 +44,7 @@ where
     let idempotency = headers::idempotency(&parts.headers, &caller.client)?;
     let freshness = headers::freshness(&parts.headers)?;
     if freshness == Freshness::AnyCopy && described.kind != MethodKind::Read {
-        let detail = format!("`{method}` may change its grain: only a read can be stale");
+        let detail = format!("`{method}` is a write method: only read methods allow stale reads");
         return Err(HttpError::new(Code::BadArguments, detail));
     }
     let depth_limit = api.config.depth_limit;
@@ -52,7 +52,7 @@ where
     // The body's share of the memory is held until the reply is there, as the body's bytes are.
     let (args, _share) = if by_query {
         if body.as_ref().is_some_and(|body| !body.is_end_stream()) {
-            let detail = "a GET takes its arguments from the query and has no body";
+            let detail = "a GET takes its arguments from the query string and must not have a body";
             return Err(HttpError::new(Code::BadArguments, detail));
         }
         (
@@ -61,7 +61,7 @@ where
         )
     } else {
         if parts.uri.query().is_some_and(|query| !query.is_empty()) {
-            let detail = "a POST takes its arguments from the body and has no query";
+            let detail = "a POST takes its arguments from the body and must not have a query string";
             return Err(HttpError::new(Code::BadArguments, detail));
         }
         let read = match body {
@@ -121,7 +121,7 @@ pub(crate) async fn deployed<H: Backend>(backend: &H, kind: &GrainType) -> Resul
         if failure.code != Code::UnknownType {
             return failure.into();
         }
-        let detail = format!("no module of type `{kind}` is deployed; `granary deploy FILE --type {kind}` deploys one");
+        let detail = format!("no module of type `{kind}` is deployed; run `granary deploy FILE --type {kind}`");
         HttpError::new(Code::UnknownType, detail)
     })
 }
@@ -155,19 +155,19 @@ fn by_query(verb: &Method, method: &description::Method) -> Result<bool, HttpErr
         Method::GET | Method::HEAD if reads => Ok(true),
         Method::GET | Method::HEAD => Err(HttpError::verb(
             "POST",
-            format!("`{}` may change its grain: call it by POST", method.name),
+            format!("`{}` is a write method: use POST", method.name),
         )),
         _ if reads => Err(HttpError::verb(
             "GET, HEAD, POST",
-            "a #[read] method is called by GET or POST",
+            "use GET or POST to call a #[read] method",
         )),
-        _ => Err(HttpError::verb("POST", "a method is called by POST")),
+        _ => Err(HttpError::verb("POST", "use POST to call a write method")),
     }
 }
 
 /// The failure when a reply can't be held while it's sent. The call's effect stands.
 fn no_room(kind: MethodKind) -> CallFailure {
-    let detail = "the call took place, but the host has no memory left for so long a reply";
+    let detail = "the call ran, but the host has no memory available for a reply of this size";
     CallFailure {
         committed: match kind {
             MethodKind::Read => Committed::No,
@@ -187,7 +187,7 @@ fn unknown_method(deployment: &Deployed, method: &str) -> HttpError {
         .collect();
     let method: String = method.chars().take(80).collect();
     let detail = format!(
-        "`{}` has no method `{method}`; it has {}",
+        "`{}` has no method `{method}`; available methods: {}",
         deployment.kind,
         names.join(", ")
     );

@@ -81,7 +81,7 @@ async fn answer<H: Backend>(
     let cursor = headers.get(LAST_EVENT_ID).map(cursor_of).transpose()?;
     let place = api.followers.clone().try_acquire_owned();
     let place = place.map_err(|_| {
-        let detail = format!("{FOLLOWERS_LIMIT} follow log records on this host, as many as may; try again");
+        let detail = format!("this host's limit of {FOLLOWERS_LIMIT} log followers has been reached; retry later");
         HttpError::new(Code::Overloaded, detail)
     })?;
     let events = follow(api.clone(), options, cursor, place);
@@ -95,7 +95,7 @@ async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, H
     let page = api.backend.logs(&options.filter, None, options.limit).await;
     let records: Vec<Value> = page.records.iter().map(|(host, record)| shown(*host, record)).collect();
     let document = json!({ "records": records, "silent": silent(&page.silent) }).to_string();
-    let refusal = "the host has no memory for the records; try again";
+    let refusal = "the host has no memory available for the log records; retry later";
     let document = api.keep(document, refusal).await?;
     let json = HeaderValue::from_static("application/json");
     let fresh = HeaderValue::from_static("no-store");
@@ -247,7 +247,7 @@ impl Options {
                 "limit" => limit.replace(limit_of(&value)?).is_some(),
                 "follow" => follow.replace(flag_of(&value)?).is_some(),
                 _ => {
-                    let taken = "Log records take `type`, `key`, `level`, `since`, `limit` and `follow`";
+                    let taken = "This path takes `type`, `key`, `level`, `since`, `limit` and `follow`";
                     return Err(query::unknown(&name, taken));
                 }
             };
@@ -256,7 +256,7 @@ impl Options {
             }
         }
         if key.is_some() && kind.is_none() {
-            return Err(bad("a `key` needs its `type`".into()));
+            return Err(bad("`key` requires `type`".into()));
         }
         Ok(Options {
             filter: LogFilter {
@@ -274,22 +274,23 @@ impl Options {
 fn severity_of(text: &str) -> Result<u8, CallFailure> {
     let severity = LEVELS.iter().position(|level| *level == text);
     let severity = severity.and_then(|severity| u8::try_from(severity).ok());
-    severity.ok_or_else(|| bad(format!("`level` is one of {}", LEVELS.join(", "))))
+    severity.ok_or_else(|| bad(format!("`level` must be one of {}", LEVELS.join(", "))))
 }
 
 /// The time so long ago, in milliseconds since 1970.
 fn since(text: &str) -> Result<u64, CallFailure> {
-    let ago = headers::duration(text).ok_or_else(|| bad("`since` is a time like `30s` or `10m`".into()))?;
+    let ago = headers::duration(text).ok_or_else(|| bad("`since` must be a duration such as `30s` or `10m`".into()))?;
     Ok(LogFilter::time_of(ago))
 }
 
 fn limit_of(text: &str) -> Result<usize, CallFailure> {
     let limit = text.parse().ok().filter(|limit| (1..=RECORDS_LIMIT).contains(limit));
-    limit.ok_or_else(|| bad(format!("`limit` is a number from 1 to {RECORDS_LIMIT}")))
+    limit.ok_or_else(|| bad(format!("`limit` must be a number from 1 to {RECORDS_LIMIT}")))
 }
 
 fn flag_of(text: &str) -> Result<bool, CallFailure> {
-    text.parse().map_err(|_| bad("`follow` is `true` or `false`".into()))
+    text.parse()
+        .map_err(|_| bad("`follow` must be `true` or `false`".into()))
 }
 
 fn bad(detail: String) -> CallFailure {

@@ -101,12 +101,13 @@ async fn deploy<H: Backend>(
     let limits = Limits {
         bytes: api.config.module_limit,
         what: "the module",
-        remedy: ": debug information can be stripped (in Rust by `-Cstrip=debuginfo`), and the host started with a larger `--http-module-limit`",
+        remedy: ": strip debug information (in Rust, with `-Cstrip=debuginfo`) or start the host with a larger \
+         `--http-module-limit`",
         time: api.config.body_timeout,
     };
     let read = body::read(body, limits, &api.body_memory).await?;
     if read.bytes.is_empty() {
-        let detail = "the body is empty: it is the module, a .wasm file";
+        let detail = "the body is empty: send the module's .wasm file as the body";
         return Err(HttpError::new(Code::BadModule, detail));
     }
     Ok(api.backend.deploy(kind, read.bytes.into(), allow_breaking).await?)

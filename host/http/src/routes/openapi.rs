@@ -40,8 +40,8 @@ pub(crate) async fn one<H: Backend>(
 
 async fn document<H: Backend>(api: &Api<H>, types: &[Deployed]) -> Result<Response, HttpError> {
     let document = openapi::document(types, api.security.has_tokens()).to_string();
-    let refusal =
-        "the host has no memory for the document; try again, or ask for one type: /v1/modules/{type}/openapi.json";
+    let refusal = "the host has no memory available for the document; retry later, or request a single type: \
+         /v1/modules/{type}/openapi.json";
     let document = api.keep(document, refusal).await?;
     let json = HeaderValue::from_static("application/json");
     Ok(([(header::CONTENT_TYPE, json)], document).into_response())

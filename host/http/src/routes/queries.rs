@@ -76,7 +76,7 @@ async fn begin<H: Backend>(
     let options = Options::read(parts.uri.query().unwrap_or_default())?;
     let timeout = match options.deadline {
         Some(deadline) if deadline <= api.config.deadline_limit => deadline,
-        Some(_) => return Err(bad(format!("`deadline` is at most {:?}", api.config.deadline_limit)).into()),
+        Some(_) => return Err(bad(format!("`deadline` must be at most {:?}", api.config.deadline_limit)).into()),
         None => headers::timeout(&parts.headers, &api.config)?,
     };
     let deployment = deployed(&api.backend, &kind).await?;
@@ -87,12 +87,12 @@ async fn begin<H: Backend>(
             let methods = deployment.contract.description.methods.iter();
             let reads = methods.filter(|method| method.kind == MethodKind::Read);
             let reads: Vec<&str> = reads.map(|method| method.name.as_str()).collect();
-            let detail = format!("a query calls a #[read] method; `{kind}` has: {}", reads.join(", "));
+            let detail = format!("a query requires a #[read] method; `{kind}` has: {}", reads.join(", "));
             HttpError::new(Code::UnknownMethod, detail)
         })?;
     let place = api.queries.clone().try_acquire_owned();
     let place = place.map_err(|_| {
-        let detail = format!("{QUERIES_LIMIT} queries go on on this host, as many as may; try again");
+        let detail = format!("this host's limit of {QUERIES_LIMIT} concurrent queries has been reached; retry later");
         HttpError::new(Code::Overloaded, detail)
     })?;
     let read = body::read(body, api.body_limits(), &api.body_memory).await?;
@@ -206,11 +206,13 @@ impl Options {
                 "prefix" => options.prefix = value.into_owned(),
                 "deadline" => {
                     let deadline = headers::duration(&value).filter(|deadline| !deadline.is_zero());
-                    options.deadline = Some(deadline.ok_or_else(|| wrong("write `500ms`, `2s` or `1m`".into()))?);
+                    options.deadline = Some(
+                        deadline.ok_or_else(|| wrong("expected a duration such as `500ms`, `2s` or `1m`".into()))?,
+                    );
                 }
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| *limit > 0);
-                    options.limit = Some(limit.ok_or_else(|| wrong("it's a number from 1 on".into()))?);
+                    options.limit = Some(limit.ok_or_else(|| wrong("expected a positive integer".into()))?);
                 }
                 "reduce" => reduction.fold = value.parse().map_err(wrong)?,
                 "path" => reduction.path = value.parse().map_err(wrong)?,
@@ -219,10 +221,10 @@ impl Options {
                     reduction.conditions.push(value.parse().map_err(wrong)?);
                     continue;
                 }
-                "where" => return Err(wrong(format!("at most {CONDITIONS_LIMIT} are taken"))),
+                "where" => return Err(wrong(format!("at most {CONDITIONS_LIMIT} conditions are allowed"))),
                 _ => {
                     let taken = "A query takes `prefix`, `deadline`, `limit`, `reduce`, `path`, `group` and `where`; \
-                                 arguments go into the body";
+                     send method arguments in the body";
                     return Err(query::unknown(&name, taken));
                 }
             }
@@ -258,15 +260,15 @@ mod tests {
         );
         assert_eq!(read.reduction.conditions.len(), 2);
         for (wrong, says) in [
-            ("limit=0", "from 1 on"),
+            ("limit=0", "a positive integer"),
             ("deadline=2", "`2s`"),
             ("reduce=mean", "list, count"),
             ("reduce=top(0)", "top(1)"),
             ("path=level", "`/name`"),
             ("where=level", "`/level>=3`"),
-            ("reduce=top&group=/team", "groups go with"),
+            ("reduce=top&group=/team", "grouping requires"),
             ("limit=1&limit=2", "twice"),
-            ("n=5", "into the body"),
+            ("n=5", "in the body"),
         ] {
             let failure = Options::read(wrong).unwrap_err();
             assert_eq!(failure.code, Code::BadArguments);

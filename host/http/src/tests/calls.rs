@@ -119,7 +119,7 @@ async fn what_is_unknown_is_not_found() {
     }
     let problem = wire.ask("POST", "/v1/grains/counter/a/nothing", "", "").await.json();
     let detail = problem["detail"].as_str().unwrap();
-    assert!(detail.contains("it has add, get, find"), "{detail}");
+    assert!(detail.contains("available methods: add, get, find"), "{detail}");
     assert!(served.calls().is_empty());
 }
 
@@ -167,7 +167,10 @@ async fn headers_say_how_long_how_often_and_on_whose_behalf() {
         (trace, Duration::from_secs(2))
     );
     let idempotency = call.idempotency.unwrap();
-    assert_eq!((idempotency.scope.as_str(), idempotency.key.as_str()), ("", "k-1"));
+    assert_eq!(
+        (idempotency.scope.as_str(), idempotency.key.as_str()),
+        ("address:127.0.0.1", "k-1")
+    );
     for wrong in [
         "granary-timeout: 2\r\n",
         "granary-timeout: 61s\r\n",

@@ -182,7 +182,7 @@ async fn the_token_file_is_read_again_when_the_host_is_told_to() {
     assert_eq!(lines[1]["about"], changes);
     assert_eq!(of(&lines[3]), ("reload".into(), "owner".into(), "bad_arguments".into()));
     assert!(
-        lines[3]["about"].as_str().unwrap().contains("holds no token"),
+        lines[3]["about"].as_str().unwrap().contains("contains no tokens"),
         "{}",
         lines[3]
     );

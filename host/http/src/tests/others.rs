@@ -47,7 +47,7 @@ async fn a_status_has_the_last_turns_and_the_whole_state_for_those_who_ask() {
         .json();
     assert_eq!(
         (&status["turns"], &status["state"]),
-        (&json!(null), &json!("5 bytes that aren't JSON"))
+        (&json!(null), &json!("5 bytes that are not JSON"))
     );
     let twice = wire
         .ask("GET", "/v1/grains/counter/a?state=true&state=true", "", "")

@@ -35,29 +35,37 @@ async fn unknown_options_are_refused_by_name() {
         (
             "PUT",
             "counter?allow_breaking=yes",
-            "`allow_breaking` is `true` or `false`",
+            "`allow_breaking` must be `true` or `false`",
         ),
-        ("PUT", "counter?allow_breaking", "`allow_breaking` is `true` or `false`"),
+        (
+            "PUT",
+            "counter?allow_breaking",
+            "`allow_breaking` must be `true` or `false`",
+        ),
         (
             "PUT",
             "counter?allow_breaking=true&allow_breaking=true",
             "`allow_breaking` is given twice",
         ),
-        ("GET", "counter?all=1", "unknown: `all`. This path takes no query"),
+        (
+            "GET",
+            "counter?all=1",
+            "unknown: `all`. This path takes no query parameters",
+        ),
         (
             "POST",
             "counter/rollback?to=1",
-            "unknown: `to`. This path takes no query",
+            "unknown: `to`. This path takes no query parameters",
         ),
         (
             "POST",
             "counter/upgrade?now",
-            "unknown: `now`. This path takes no query",
+            "unknown: `now`. This path takes no query parameters",
         ),
         (
             "GET",
             "counter/upgrade?limit=5",
-            "unknown: `limit`. This path takes no query",
+            "unknown: `limit`. This path takes no query parameters",
         ),
     ] {
         let got = wire.ask(verb, &format!("/v1/modules/{path}"), "", "\0asm").await;

@@ -64,7 +64,8 @@ impl Backlog {
         }
         self.metrics.backlog_refusals.inc();
         let detail = format!(
-            "{requests} requests of {bytes} bytes wait on this host, of at most {} of {} bytes: ask again later",
+            "the host's backlog is full with {requests} requests and {bytes} bytes (limit: {} requests or \
+             {} bytes): retry later",
             self.limits.requests, self.limits.bytes
         );
         Err(CallFailure::before(Code::Overloaded, detail))

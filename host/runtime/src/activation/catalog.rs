@@ -88,6 +88,11 @@ impl Catalog {
             .sum()
     }
 
+    /// Whether no grain is active on this host.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
     /// The activations of one shard, for going through all activations bit by bit.
     pub fn shard_activations(&self, shard: usize) -> Vec<Arc<Driver>> {
         self.shards[shard % SHARDS]

@@ -173,7 +173,7 @@ impl Driver {
         }
         if let Some(Err(error)) = state.resident.as_mut().map(|resident| resident.rest()) {
             // Writes to the grain's memory may go unseen from now on: the next turn has to begin from storage.
-            tracing::error!(grain = %self.grain.name, %error, "a grain could not be put to rest");
+            tracing::error!(grain = %self.grain.name, %error, "cannot suspend an idle grain");
             self.step(state, Input::Evict);
         }
     }
@@ -511,9 +511,9 @@ impl Driver {
             }
             UpgradeOutcome::Failed(failure) => {
                 parts.metrics.upgrade_failures.inc();
-                let message = format!("not upgraded from revision {}: {failure}", from.0);
+                let message = format!("upgrade from revision {} failed: {failure}", from.0);
                 self.grain.note(LogLevel::Warn, message);
-                tracing::warn!(grain = %self.grain.name, from = from.0, to = target.revision.0, %failure, "a grain could not be upgraded");
+                tracing::warn!(grain = %self.grain.name, from = from.0, to = target.revision.0, %failure, "grain upgrade failed");
                 let stuck = UpgradeFailure {
                     key: self.grain.name.key.clone(),
                     revision: from,
@@ -559,7 +559,7 @@ impl ActivationListener for Driver {
         match event {
             ActivationEvent::Committed(_) => drop(self.step(self.lock(), Input::Durable)),
             ActivationEvent::Over => {
-                tracing::debug!(grain = %self.name(), "an activation is over");
+                tracing::debug!(grain = %self.name(), "activation ended");
                 drop(self.step(self.lock(), Input::Oust));
             }
             ActivationEvent::BelowFloor => self.depart(None),

@@ -9,15 +9,17 @@ use super::Catalog;
 use super::memory::budget::{BudgetView, Heap};
 
 const MEMORY: [Figure<BudgetView>; 6] = [
-    ("granary_memory_budget_bytes", "Bytes that the host may take.", |view| {
-        view.limit
-    }),
+    (
+        "granary_memory_budget_bytes",
+        "Memory budget of the host in bytes.",
+        |view| view.limit,
+    ),
     (
         "granary_memory_private_bytes",
-        "Bytes of heap, stacks and kept copies.",
+        "Bytes of heap, stacks and page copies.",
         |view| view.taken.private,
     ),
-    ("granary_memory_grain_bytes", "Bytes of grains' memories.", |view| {
+    ("granary_memory_grain_bytes", "Bytes of grain memory.", |view| {
         view.taken.memories
     }),
     ("granary_memory_table_bytes", "Bytes of page tables.", |view| {
@@ -25,36 +27,32 @@ const MEMORY: [Figure<BudgetView>; 6] = [
     }),
     (
         "granary_memory_charged_bytes",
-        "Bytes handed out that no measurement has seen yet.",
+        "Bytes reserved since the last memory measurement.",
         |view| view.charged,
     ),
     (
         "granary_memory_waiting",
-        "Grains and guests that wait for room in the memory budget.",
+        "Grains and guests waiting for space in the memory budget.",
         |view| view.waiting as u64,
     ),
 ];
 
 const HEAP: [Figure<Heap>; 2] = [
-    ("granary_heap_used_bytes", "Bytes of heap that are in use.", |heap| {
-        heap.used
-    }),
+    ("granary_heap_used_bytes", "Heap bytes in use.", |heap| heap.used),
     (
         "granary_heap_kept_bytes",
-        "Bytes of heap that are free and not given back yet.",
+        "Free heap bytes not yet returned to the operating system.",
         |heap| heap.kept,
     ),
 ];
 
 const ARENAS: [Figure<Heap>; 2] = [
-    (
-        "granary_arena_used_bytes",
-        "Bytes of an arena of the heap that are in use.",
-        |arena| arena.used,
-    ),
+    ("granary_arena_used_bytes", "Bytes in use per heap arena.", |arena| {
+        arena.used
+    }),
     (
         "granary_arena_kept_bytes",
-        "Bytes of an arena of the heap that are free and not given back yet.",
+        "Free bytes per heap arena not yet returned to the operating system.",
         |arena| arena.kept,
     ),
 ];
@@ -63,10 +61,14 @@ const ARENAS: [Figure<Heap>; 2] = [
 const BACKLOG: [Figure<(u64, u64)>; 2] = [
     (
         "granary_backlog_requests",
-        "Requests that wait or are worked on, over all grains.",
+        "Queued and running requests across all grains.",
         |waiting| waiting.0,
     ),
-    ("granary_backlog_bytes", "Bytes of those requests.", |waiting| waiting.1),
+    (
+        "granary_backlog_bytes",
+        "Bytes of queued and running requests.",
+        |waiting| waiting.1,
+    ),
 ];
 
 /// Counts of what all activations share.
@@ -82,39 +84,43 @@ struct Shared {
 }
 
 const SHARED: [Figure<Shared>; 9] = [
-    ("granary_slots_taken", "Slots for memories that are taken.", |shared| {
+    ("granary_slots_taken", "Memory slots in use.", |shared| {
         shared.slots_taken as u64
     }),
-    ("granary_slots", "Slots for memories.", |shared| shared.slots as u64),
+    ("granary_slots", "Total memory slots.", |shared| shared.slots as u64),
     (
         "granary_kept_pages",
-        "Pages kept as copies to find what turns change.",
+        "Page copies held for change detection.",
         |shared| shared.kept_pages as u64,
     ),
-    ("granary_wait_edges", "Calls that turns wait for.", |shared| {
-        shared.wait_edges as u64
-    }),
+    (
+        "granary_wait_edges",
+        "Grain-to-grain calls awaiting a reply.",
+        |shared| shared.wait_edges as u64,
+    ),
     (
         "granary_unreleased_grains",
-        "Grains whose replies wait for the disk.",
+        "Grains with replies waiting for a disk sync.",
         |shared| shared.unreleased as u64,
     ),
     (
         "granary_guest_log_records_dropped_total",
-        "Guests' log records dropped, since all guests together wrote too many.",
+        "Guest log records dropped by the host-wide rate limit.",
         |shared| shared.dropped_records,
     ),
     (
         "granary_guest_log_records",
-        "Guests' log records kept in memory.",
+        "Guest log records held in memory.",
         |shared| shared.kept_records.0 as u64,
     ),
-    ("granary_guest_log_bytes", "Bytes of those records.", |shared| {
-        shared.kept_records.1 as u64
-    }),
+    (
+        "granary_guest_log_bytes",
+        "Bytes of guest log records held in memory.",
+        |shared| shared.kept_records.1 as u64,
+    ),
     (
         "granary_handed_over_grains",
-        "Grains whose memories have outlived a planned restart, and that nobody has called since.",
+        "Grains whose memory was preserved across a planned restart and that have not been called since.",
         |shared| shared.handed_over as u64,
     ),
 ];

@@ -78,7 +78,7 @@ impl Parts {
     pub(crate) async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
         let name = grain.clone();
         self.read(move |storage| storage.load(&name)).await.map_err(|error| {
-            tracing::error!(%grain, %error, "a grain can't be loaded");
+            tracing::error!(%grain, %error, "cannot load a grain");
             unreadable()
         })
     }
@@ -119,7 +119,7 @@ impl Parts {
 
 /// The failure of a call when the grain's state can't be read. The log has said why.
 pub(super) fn unreadable() -> CallFailure {
-    let detail = "the grain's stored state can't be read; the host's log says why";
+    let detail = "cannot read the grain's stored state; see the host's log";
     CallFailure::before(Code::Internal, detail)
 }
 

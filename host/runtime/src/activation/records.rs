@@ -91,6 +91,12 @@ struct Ring {
     events: (u64, u32),
 }
 
+impl Default for Records {
+    fn default() -> Records {
+        Records::new()
+    }
+}
+
 impl Records {
     /// Begins without records.
     pub fn new() -> Records {

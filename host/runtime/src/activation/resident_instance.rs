@@ -112,7 +112,7 @@ pub(super) fn start_copy(
 }
 
 fn untracked(error: std::io::Error) -> StartError {
-    StartError::Host(format!("its memory can't be tracked: {error}"))
+    StartError::Host(format!("cannot track changes to its memory: {error}"))
 }
 
 /// The failure that a caller gets when no instance could be made.
@@ -120,11 +120,8 @@ fn start_failure(grain: &GrainName, error: &StartError) -> CallFailure {
     match error {
         StartError::Overloaded { .. } => CallFailure::before(Code::Overloaded, error.to_string()),
         StartError::State(_) | StartError::Host(_) => {
-            tracing::error!(%grain, %error, "a grain's instance can't be made");
-            CallFailure::before(
-                Code::Internal,
-                "the grain can't be brought into memory; the host's log says why",
-            )
+            tracing::error!(%grain, %error, "cannot instantiate a grain");
+            CallFailure::before(Code::Internal, "cannot activate the grain; see the host's log")
         }
     }
 }

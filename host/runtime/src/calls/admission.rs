@@ -77,7 +77,7 @@ impl AdmissionControl {
         let is_taken = admission.admits(now, waited_nanos, ahead, is_crowded);
         drop(admission);
         if !is_taken {
-            let detail = "more calls come in than the host can do, and this one is of the surplus: try again later, or less often";
+            let detail = "the host is overloaded and is shedding load: retry later, or reduce the request rate";
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
         place.fetch_add(1, Ordering::Relaxed);

@@ -37,6 +37,12 @@ impl CallCounts {
     }
 }
 
+impl Default for CallTimes {
+    fn default() -> CallTimes {
+        CallTimes::new()
+    }
+}
+
 impl CallTimes {
     pub fn new() -> CallTimes {
         CallTimes {

@@ -185,7 +185,7 @@ impl Calls {
     pub(super) fn note_deadlock(&self, caller: Option<GrainId>, callee: &GrainName, request: RequestId) {
         self.parts().metrics.deadlocks.inc();
         if let Some(caller) = caller.and_then(|caller| self.catalog.find(caller)) {
-            let message = format!("deadlock: `{callee}` waits for this grain, so a call to it was refused");
+            let message = format!("deadlock: rejected a call to `{callee}`, which is waiting for this grain");
             let records = &self.parts().records;
             records.note(caller.name(), request, LogLevel::Warn, message);
         }

@@ -1,5 +1,6 @@
 //! Requests and replies in their form between hosts.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use granary_base::spans;
 use granary_cluster::{Topic, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
+use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::message::{Envelope, Once, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
 use granary_core::time::Time;
@@ -56,7 +58,7 @@ pub(super) struct SentEnvelope {
     /// Time left until the deadline: clocks differ.
     left_nanos: u64,
     forward_state: ForwardState,
-    /// The sender's number for the request, with [`TRACED`] if its span is one of a trace.
+    /// The sender's number for the request, with the flags [`TRACED`] and [`LEGACY_ID`].
     number: u64,
 }
 
@@ -64,12 +66,15 @@ pub(super) struct SentEnvelope {
 /// bytes on the way.
 const TRACED: u64 = 1 << 63;
 
+/// Set in the number of a request that carries [`Once::legacy`] in place of its client, which is that of the shared
+/// scope. This needs no new wire version: release 8bdc53f ignores the flag and takes the value for a client, so it
+/// deduplicates as before and applies only the table's limit to such calls, not the limit per client.
+const LEGACY_ID: u64 = 1 << 62;
+
 /// Returns a request's number for its way to another host.
 pub(super) fn number_of(envelope: &Envelope, token: Token) -> u64 {
-    match envelope.span {
-        Some(_) => token.0 | TRACED,
-        None => token.0,
-    }
+    let legacy = envelope.once.and_then(|once| once.legacy);
+    token.0 | envelope.span.map_or(0, |_| TRACED) | legacy.map_or(0, |_| LEGACY_ID)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -107,7 +112,10 @@ impl SentEnvelope {
                 Work::Upgrade => SentWork::Upgrade,
                 Work::Expire => SentWork::Expire,
             },
-            once: envelope.once.map(|once| (once.call.0, once.fingerprint, once.client)),
+            once: envelope.once.map(|once| {
+                let client = once.legacy.map_or(once.client, NonZeroU64::get);
+                (once.call.0, once.fingerprint, client)
+            }),
             chain: envelope.chain.to_vec(),
             left_nanos: envelope.deadline.nanos_since(now),
             forward_state,
@@ -139,10 +147,12 @@ impl SentEnvelope {
             SentWork::Upgrade => Work::Upgrade,
             SentWork::Expire => Work::Expire,
         };
+        let has_legacy_id = self.number & LEGACY_ID != 0;
         let once = self.once.map(|(call, fingerprint, client)| Once {
             call: CallId(call),
             fingerprint,
-            client,
+            client: if has_legacy_id { client_of(SHARED_SCOPE) } else { client },
+            legacy: NonZeroU64::new(client).filter(|_| has_legacy_id),
         });
         let envelope = Envelope {
             id: RequestId(self.id),
@@ -237,6 +247,31 @@ mod tests {
     use granary_wire_schema::WireSchema;
 
     use super::*;
+
+    #[test]
+    fn forwarding_preserves_the_client_and_the_legacy_id() {
+        let grain = GrainName::new(GrainType::new("counter").unwrap(), GrainKey::new("a").unwrap());
+        for (scope, has_legacy_id) in [("address:10.0.0.7", true), ("token:ci", false), (SHARED_SCOPE, false)] {
+            let once = granary_core::idempotency::once(scope, "k", grain.id(), [1; 16]);
+            assert_eq!(once.legacy.is_some(), has_legacy_id);
+            let envelope = Envelope {
+                id: RequestId([2; 16]),
+                grain: grain.clone(),
+                work: Work::Delete,
+                once: Some(once),
+                chain: [].into(),
+                deadline: Time(9),
+                caller: None,
+                max_age: Duration::ZERO,
+                stateless: false,
+                span: None,
+            };
+            let number = number_of(&envelope, Token(3));
+            let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
+            let (opened, _) = sent.open(HostId([4; 16]), Time(0)).unwrap();
+            assert_eq!((opened.once, opened.span), (Some(once), None));
+        }
+    }
 
     #[test]
     fn forms_of_calls_are_those_that_other_hosts_know() {

@@ -109,9 +109,13 @@ impl Calls {
                     RouteError::Lost(_) => Code::NoQuorum,
                 };
                 let detail = match why {
-                    RouteError::TooManyHops => "the grain moves faster than the news of it",
-                    RouteError::TooManyWaiting => "too many requests wait to hear where their grains are",
-                    RouteError::Lost(_) => "no host that could know where the grain is has answered",
+                    RouteError::TooManyHops => {
+                        "the request was forwarded too many times while the grain was moving: retry the request"
+                    }
+                    RouteError::TooManyWaiting => {
+                        "too many requests are waiting for a grain directory lookup: retry later"
+                    }
+                    RouteError::Lost(_) => "no host responded to the grain directory lookup: check `granary status`",
                 };
                 Tried::Again(ForwardState::default(), CallFailure::before(code, detail))
             }
@@ -173,7 +177,7 @@ impl Calls {
             }
             Ok(false) => Tried::Done(Reply::refused(CallFailure::moved())),
             Err(_) => {
-                let detail = "too few of the hosts that keep this grain's copies have answered";
+                let detail = "too few of the grain's replicas responded: check `granary status`";
                 Tried::Done(Reply::refused(CallFailure::before(Code::NoQuorum, detail)))
             }
         }
@@ -239,11 +243,11 @@ impl Calls {
                     }
                 }
                 None => Tried::Done(Reply::refused(unknown(
-                    "its host's reply can't be read: another release?",
+                    "cannot decode the response; that host may be running an incompatible release",
                 ))),
             },
             Err(CallError::NotSent(why)) => {
-                let failure = CallFailure::before(Code::NoQuorum, format!("the grain's host can't be reached: {why}"));
+                let failure = CallFailure::before(Code::NoQuorum, format!("the grain's host is unreachable: {why}"));
                 Tried::Again(gone, failure)
             }
             Err(CallError::Unknown(why)) if envelope.is_repeatable() => Tried::Again(gone, unknown(&why)),
@@ -254,12 +258,15 @@ impl Calls {
 
 /// The failure of a stopping host: the sender finds another one.
 fn stops() -> CallFailure {
-    CallFailure::before(Code::Moved, "this host stops: ask another one")
+    CallFailure::before(Code::Moved, "this host is shutting down: retry on another host")
 }
 
 fn unknown(why: &str) -> CallFailure {
     CallFailure {
         committed: Committed::Unknown,
-        ..CallFailure::before(Code::Deadline, format!("the grain's host stopped answering: {why}"))
+        ..CallFailure::before(
+            Code::Deadline,
+            format!("no valid response from the grain's host: {why}"),
+        )
     }
 }

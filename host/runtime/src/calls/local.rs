@@ -118,7 +118,7 @@ impl Calls {
             let caller = envelope.caller.or(envelope.chain.last().copied());
             self.note_deadlock(caller, &envelope.grain, envelope.id);
             let detail = format!(
-                "`{}` waits, through the calls of its turn, for this call",
+                "call cycle: `{}` is directly or indirectly waiting for this call",
                 envelope.grain
             );
             CallFailure::before(Code::Deadlock, detail)

@@ -41,7 +41,7 @@ impl Calls {
     async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope) -> Reply {
         let sender = (from, sent.number());
         let Some((envelope, forward_state)) = sent.open(from, self.parts().clock.time()) else {
-            return Reply::refused(CallFailure::before(Code::BadArguments, "no grain can have this name"));
+            return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));
         };
         let admitted = is_from_outside(&envelope).then(|| self.admission_control.admit_passed_on(&envelope.grain));
         let admitted = match admitted.transpose() {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::CallFailure;
-use granary_core::id::{CallRoot, GrainName, RequestId, SpanId};
+use granary_core::id::{GrainName, RequestId, SpanId};
+use granary_core::idempotency;
 use granary_core::message::{Envelope, Once, Reply, Work};
 
 use super::Calls;
@@ -47,7 +48,8 @@ pub enum Freshness {
 /// Names a request that may come again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    /// The keys among which this one counts: those of a token's name, or everybody's (empty) where there are no tokens.
+    /// `token:NAME`, or for a caller without a token an [`idempotency::address_scope`] or the empty string. All callers
+    /// without a token share their keys.
     pub scope: String,
     /// The header's value, 1 to 255 bytes.
     pub key: String,
@@ -56,13 +58,7 @@ pub struct IdempotencyKey {
 impl IdempotencyKey {
     /// Returns the id of the call that the key names. The same key sent to another grain names another call.
     fn once(&self, grain: &GrainName, fingerprint: [u8; 16]) -> Once {
-        let root = CallRoot::new(&self.scope, &self.key).sent_to(grain.id());
-        let client = blake3::hash(self.scope.as_bytes()).as_bytes()[..8].try_into();
-        Once {
-            call: root.call_id(),
-            fingerprint,
-            client: client.map(u64::from_le_bytes).unwrap_or_default(),
-        }
+        idempotency::once(&self.scope, &self.key, grain.id(), fingerprint)
     }
 }
 

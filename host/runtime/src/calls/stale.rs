@@ -21,7 +21,7 @@ impl Calls {
     pub(super) async fn read_stale(&self, revisions: &TypeRevisions, read: CopyRead<'_>) -> Reply {
         if !read.target.read {
             let detail = format!(
-                "`{}` may change its grain: only a read can be answered by a copy",
+                "`{}` is a write method: a replica can only serve read methods",
                 read.target.method
             );
             return Reply::refused(CallFailure::before(Code::BadArguments, detail));
@@ -46,7 +46,7 @@ impl Calls {
         }
         let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
         let detail = format!(
-            "this host keeps no copy of the grain; the hosts {} do",
+            "this host has no replica of the grain; its replicas are on hosts {}",
             hosts.join(", ")
         );
         Err(CallFailure::before(Code::NoQuorum, detail))

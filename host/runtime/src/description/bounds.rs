@@ -28,7 +28,7 @@ const REF_CHAIN: usize = 64;
 pub(super) fn check(description: &Description) -> Result<(), String> {
     let methods = description.methods.len();
     if methods > METHODS {
-        return Err(format!("`describe` names {methods} methods: {METHODS} are the most"));
+        return Err(format!("`describe` lists {methods} methods: the limit is {METHODS}"));
     }
     description.methods.iter().try_for_each(check_method)
 }
@@ -39,7 +39,7 @@ fn check_method(method: &Method) -> Result<(), String> {
     let within = |what: &str| format!("method `{name}`, {what}");
     if method.params.len() > PARAMS {
         let found = method.params.len();
-        return Err(within(&format!("{found} parameters: {PARAMS} are the most")));
+        return Err(within(&format!("{found} parameters: the limit is {PARAMS}")));
     }
     for param in &method.params {
         check_name("parameter", &param.name).map_err(|why| within(&why))?;
@@ -55,7 +55,8 @@ fn check_name(what: &str, name: &str) -> Result<(), String> {
     if name.is_empty() || name.len() > NAME_BYTES || !name.chars().all(good) {
         let shown: String = name.chars().take(40).collect();
         return Err(format!(
-            "the {what} name {shown:?} is none: 1 to {NAME_BYTES} bytes of letters, digits, `_`, `-` and `.`"
+            "the {what} name {shown:?} is invalid: expected 1 to {NAME_BYTES} bytes of letters, digits, \
+             `_`, `-` and `.`"
         ));
     }
     Ok(())
@@ -98,7 +99,7 @@ const SAME_VALUE: [&str; 8] = [
 
 fn check_schema(root: &Value) -> Result<(), String> {
     if depth(root) > SCHEMA_DEPTH {
-        return Err(format!("it nests deeper than {SCHEMA_DEPTH}"));
+        return Err(format!("it nests deeper than {SCHEMA_DEPTH} levels"));
     }
     // A reference makes its target a schema, wherever that is.
     let (mut seen, mut found) = (HashSet::from([ptr::from_ref(root)]), vec![root]);
@@ -140,7 +141,7 @@ fn subschemas<'a>(schema: &'a Value, mut each: impl FnMut(&'a str, &'a Value)) {
 fn referred<'a>(root: &'a Value, schema: &Value) -> Result<Option<&'a Value>, String> {
     for word in ["$dynamicRef", "$recursiveRef"] {
         if schema.get(word).is_some() {
-            return Err(format!("`{word}`: references are `$ref`"));
+            return Err(format!("`{word}` is not supported: use `$ref`"));
         }
     }
     let Some(place) = schema.get("$ref") else {
@@ -150,11 +151,11 @@ fn referred<'a>(root: &'a Value, schema: &Value) -> Result<Option<&'a Value>, St
         .as_str()
         .and_then(|place| place.strip_prefix('#'))
         .filter(|pointer| pointer.is_empty() || pointer.starts_with('/'))
-        .ok_or_else(|| format!("`$ref` to {place}: only places in the same schema are allowed, as `#/...`"))?;
+        .ok_or_else(|| format!("`$ref` to {place}: only references within the same schema (`#/...`) are allowed"))?;
     let target = decoded(local).and_then(|pointer| root.pointer(&pointer));
     match target {
         Some(target @ (Value::Object(_) | Value::Bool(_))) => Ok(Some(target)),
-        _ => Err(format!("`$ref` to {place}, where the schema has none")),
+        _ => Err(format!("`$ref` to {place}: the target does not exist")),
     }
 }
 
@@ -184,7 +185,7 @@ fn height(
     }
     let circles = || {
         Err(format!(
-            "its `$ref`s go round in circles, or on for more than {REF_CHAIN} steps"
+            "its `$ref`s form a cycle or a chain of more than {REF_CHAIN} steps"
         ))
     };
     if path > REF_CHAIN {
@@ -235,18 +236,18 @@ mod tests {
             result(json!({ "$ref": "https://example.org/s" })),
             "method `get`, schema of the result",
         );
-        refused(result(json!({ "$ref": "#/$defs/missing" })), "has none");
-        refused(result(json!({ "items": { "$ref": 5 } })), "only places");
-        refused(result(json!({ "items": { "$dynamicRef": "#x" } })), "are `$ref`");
+        refused(result(json!({ "$ref": "#/$defs/missing" })), "does not exist");
+        refused(result(json!({ "items": { "$ref": 5 } })), "only references within");
+        refused(result(json!({ "items": { "$dynamicRef": "#x" } })), "use `$ref`");
         let circle =
             json!({ "$ref": "#/$defs/a", "$defs": { "a": { "$ref": "#/$defs/b" }, "b": { "$ref": "#/$defs/a" } } });
-        refused(result(circle), "circles");
+        refused(result(circle), "form a cycle");
         let tree = json!({ "type": "object", "properties": { "left": { "$ref": "#" }, "$ref": { "type": "null" } } });
         assert_eq!(result(tree), Ok(()), "a shape that contains itself is one");
         let encoded = json!({ "$ref": "#/$defs/a%20b~1%C3%BC", "$defs": { "a b/ü": {} } });
         assert_eq!(result(encoded), Ok(()));
         for bad in ["#/%", "#/%2", "#/%+1", "#/%zz", "#/%ff", "#/$defs/%ü"] {
-            refused(result(json!({ "$ref": bad })), "has none");
+            refused(result(json!({ "$ref": bad })), "does not exist");
         }
     }
 
@@ -255,15 +256,15 @@ mod tests {
         for word in ["allOf", "anyOf", "oneOf"] {
             refused(
                 result(json!({ word: [{ "type": "null" }, { "$ref": "#" }] })),
-                "circles",
+                "form a cycle",
             );
         }
         for word in ["not", "if", "then", "else"] {
-            refused(result(json!({ word: { "$ref": "#" } })), "circles");
+            refused(result(json!({ word: { "$ref": "#" } })), "form a cycle");
         }
         refused(
             result(json!({ "$defs": { "a": { "allOf": [{ "$ref": "#/$defs/a" }] } } })),
-            "circles",
+            "form a cycle",
         );
         let list = json!({ "anyOf": [{ "type": "null" }, { "properties": { "next": { "$ref": "#" } } }] });
         assert_eq!(result(list), Ok(()), "each step goes on to a part");
@@ -275,8 +276,8 @@ mod tests {
             result(json!({ "$defs": places }))
         };
         assert_eq!(chain(64), Ok(()));
-        refused(chain(65), "circles");
-        refused(chain(10_000), "circles");
+        refused(chain(65), "form a cycle");
+        refused(chain(10_000), "form a cycle");
     }
 
     #[test]
@@ -291,7 +292,7 @@ mod tests {
         // A reference makes the data a schema.
         refused(
             result(json!({ "const": remote, "items": { "$ref": "#/const" } })),
-            "only places",
+            "only references within",
         );
     }
 
@@ -310,7 +311,7 @@ mod tests {
                 .collect()
         };
         assert_eq!(read(methods(1_000)), Ok(()));
-        refused(read(methods(1_001)), "1000 are the most");
+        refused(read(methods(1_001)), "the limit is 1000");
         let params = |count: usize| {
             let params: Vec<_> = (0..count).map(|n| json!({ "name": format!("p{n}") })).collect();
             read(json!([{ "name": "set", "kind": "write", "params": params }]))

@@ -59,7 +59,8 @@ pub(super) fn check(document: &Value) -> Result<(), String> {
     let name = text(fields, "name");
     GrainType::new(name).map_err(|_| {
         format!(
-            "`describe`, field `name`: {} is no grain type: it starts with a letter a-z, followed by at most 62 of a-z, 0-9 and `-`",
+            "`describe`, field `name`: {} is not a grain type: expected a letter a-z followed by at most \
+             62 characters from a-z, 0-9 and `-`",
             shown(&fields["name"])
         )
     })?;
@@ -73,7 +74,7 @@ pub(super) fn check(document: &Value) -> Result<(), String> {
         }
         if text(fields, "kind") == "write" && fields.contains_key("stale_ms") {
             return Err(format!(
-                "{place} has the field `stale_ms`, but may change its grain: only a read's reply can be old"
+                "{place} has the field `stale_ms`, but is a write method: only read methods allow stale reads"
             ));
         }
         for (place, param) in named(fields, "params", "parameter", &place)? {
@@ -86,7 +87,7 @@ pub(super) fn check(document: &Value) -> Result<(), String> {
 /// Checks that a value is an object with these fields and no others.
 fn object<'a>(value: &'a Value, place: &str, known: &[Field]) -> Result<&'a Map<String, Value>, String> {
     let Value::Object(fields) = value else {
-        return Err(format!("{place} is {}: it is an object", shown(value)));
+        return Err(format!("{place} is {}: expected an object", shown(value)));
     };
     let list = || {
         let names: Vec<String> = known.iter().map(|(name, ..)| format!("`{name}`")).collect();
@@ -95,7 +96,7 @@ fn object<'a>(value: &'a Value, place: &str, known: &[Field]) -> Result<&'a Map<
     if let Some(unknown) = fields.keys().find(|name| !known.iter().any(|field| field.0 == *name)) {
         let name = shown(&Value::String(unknown.clone()));
         return Err(format!(
-            "{place} has a field {name}, which is none: the fields are {}",
+            "{place} has an unknown field {name}: expected one of {}",
             list()
         ));
     }
@@ -108,7 +109,12 @@ fn object<'a>(value: &'a Value, place: &str, known: &[Field]) -> Result<&'a Map<
                     form.words()
                 ));
             }
-            None if *is_required => return Err(format!("{place} lacks the field `{name}`: it is {}", form.words())),
+            None if *is_required => {
+                return Err(format!(
+                    "{place} is missing the field `{name}`: expected {}",
+                    form.words()
+                ));
+            }
             _ => {}
         }
     }
@@ -138,7 +144,7 @@ fn named<'a>(
             Some(name @ Value::String(text)) => {
                 let place = format!("{within}{what} {}", shown(name).replace('"', "`"));
                 if !names.insert(text) {
-                    return Err(format!("{place} is there twice: names differ"));
+                    return Err(format!("{place} is defined twice: names must be unique"));
                 }
                 place
             }
@@ -169,15 +175,16 @@ impl Form {
 
     fn words(self) -> &'static str {
         match self {
-            Form::Text => "a text",
+            Form::Text => "a string",
             Form::Version => "a number from 0 to 4294967295",
             Form::Age => "a number of milliseconds from 1 to 60000",
             Form::Flag => "`true` or `false`",
-            Form::List => "a list",
+            Form::List => "an array",
             Form::Schema => {
-                "a JSON Schema, which is an object, `true` or `false` (of a method that returns nothing `{\"type\": \"null\"}`)"
+                "a JSON Schema (an object, `true` or `false`; use `{\"type\": \"null\"}` for a method \
+                 that returns nothing)"
             }
-            Form::Error => "a JSON Schema, which is an object, `true` or `false`, or null for none",
+            Form::Error => "a JSON Schema (an object, `true` or `false`) or null",
         }
     }
 }
@@ -263,9 +270,9 @@ mod tests {
     #[test]
     fn a_name_is_one_of_a_grain_type() {
         for name in ["", "My Counter", "Bank", "7up", &"x".repeat(64)] {
-            refused(&with("/name", json!(name)), "is no grain type");
+            refused(&with("/name", json!(name)), "is not a grain type");
         }
-        refused(&with("/name", json!("ü".repeat(1 << 20))), "is no grain type");
+        refused(&with("/name", json!("ü".repeat(1 << 20))), "is not a grain type");
         refused(&with("/name", json!(5)), "`describe`, field `name`: 5 is not a text");
     }
 
@@ -273,15 +280,15 @@ mod tests {
     fn a_field_that_is_none_is_named_with_those_that_there_are() {
         refused(
             &with("/durabilty", json!("relaxed")),
-            "`describe` has a field \"durabilty\", which is none: the fields are `name`",
+            "`describe` has an unknown field \"durabilty\": expected one of `name`",
         );
         refused(
             &with("/methods/0/returns", json!({})),
-            "method `withdraw` has a field \"returns\"",
+            "method `withdraw` has an unknown field \"returns\"",
         );
         refused(
             &with("/methods/0/params/0/type", json!("integer")),
-            "method `withdraw`, parameter `amount` has a field \"type\", which is none: the fields are `name`, `schema`, `required`",
+            "method `withdraw`, parameter `amount` has an unknown field \"type\": expected one of `name`, `schema`, `required`",
         );
     }
 
@@ -297,7 +304,7 @@ mod tests {
         );
         refused(
             &with("/methods/0/stale_ms", json!(100)),
-            "method `withdraw` has the field `stale_ms`, but may change its grain",
+            "method `withdraw` has the field `stale_ms`, but is a write method",
         );
     }
 
@@ -323,22 +330,31 @@ mod tests {
 
     #[test]
     fn what_is_missing_or_something_else_is_said_with_its_place() {
-        refused(&without("/methods/0/kind"), "method `withdraw` lacks the field `kind`");
+        refused(
+            &without("/methods/0/kind"),
+            "method `withdraw` is missing the field `kind`",
+        );
         refused(
             &with("/methods/0/kind", json!("Read")),
             "method `withdraw`, field `kind`: \"Read\" is neither",
         );
-        refused(&without("/methods/0/name"), "method number 1 lacks the field `name`");
+        refused(
+            &without("/methods/0/name"),
+            "method number 1 is missing the field `name`",
+        );
         refused(
             &without("/methods/0/params/0/name"),
-            "method `withdraw`, parameter number 1 lacks",
+            "method `withdraw`, parameter number 1 is missing",
         );
         refused(
             &with("/methods/0/params", json!({})),
-            "method `withdraw`, field `params`: {} is not a list",
+            "method `withdraw`, field `params`: {} is not an array",
         );
-        refused(&with("/methods", json!([5])), "method number 1 is 5: it is an object");
-        refused(&json!([]), "`describe` is []: it is an object");
+        refused(
+            &with("/methods", json!([5])),
+            "method number 1 is 5: expected an object",
+        );
+        refused(&json!([]), "`describe` is []: expected an object");
         refused(&with("/version", json!(-1)), "field `version`: -1 is not a number");
         refused(&with("/methods/0/params/0/required", json!("yes")), "field `required`");
     }
@@ -353,9 +369,9 @@ mod tests {
         };
         refused(
             &twice("/methods/0/params"),
-            "method `withdraw`, parameter `amount` is there twice",
+            "method `withdraw`, parameter `amount` is defined twice",
         );
-        refused(&twice("/methods"), "method `withdraw` is there twice");
+        refused(&twice("/methods"), "method `withdraw` is defined twice");
     }
 
     #[test]

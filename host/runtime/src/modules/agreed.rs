@@ -71,7 +71,7 @@ impl Shared {
                 return Ok((self.revision(&revisions, made.revision, module).await?, true));
             }
         }
-        let detail = format!("others deploy `{kind}` at the same time: try again");
+        let detail = format!("another deploy of `{kind}` is in progress: retry later");
         Err(CallFailure::before(Code::Overloaded, detail))
     }
 
@@ -90,7 +90,7 @@ impl Shared {
         self.follow(revisions.kind()).await?;
         if current != to.revision {
             let kind = revisions.kind();
-            let detail = format!("others have changed `{kind}` at the same time: look at its revisions, and try again");
+            let detail = format!("`{kind}` was changed concurrently: check its revisions and retry");
             return Err(CallFailure::before(Code::Overloaded, detail));
         }
         Ok(())

@@ -28,17 +28,17 @@ pub(crate) fn differences(old: &Contract, new: &Contract) -> Vec<String> {
     let mut found = Vec::new();
     if strength(new.durability) < strength(old.durability) {
         found.push(format!(
-            "replies were `{}` and are only `{}`",
+            "durability was lowered from `{}` to `{}`",
             old.durability.as_str(),
             new.durability.as_str()
         ));
     }
     if new.description.stateless && !old.description.stateless {
-        found.push("grains had a state, and have none any more".to_owned());
+        found.push("the type changed from stateful to stateless".to_owned());
     }
     for method in &old.description.methods {
         match new.method(&method.name) {
-            None => found.push(format!("`{}` is gone", method.name)),
+            None => found.push(format!("`{}` was removed", method.name)),
             Some((_, now)) => of_method(method, now, &mut found),
         }
     }
@@ -63,22 +63,22 @@ fn of_method(old: &Method, new: &Method, found: &mut Vec<String>) {
     match (old.kind, new.kind) {
         (MethodKind::Read, MethodKind::Write) => {
             found.push(format!(
-                "`{name}` was a `read` method and is a `write` one: GET no longer calls it"
+                "`{name}` changed from a `read` to a `write` method: it can no longer be called with GET"
             ));
         }
         (MethodKind::Write, MethodKind::Read) => {
             found.push(format!(
-                "`{name}` was a `write` method and is a `read` one: it commits nothing any more"
+                "`{name}` changed from a `write` to a `read` method: it no longer commits changes"
             ));
         }
         _ => {}
     }
     if let Some(now) = new.stale_ms.filter(|now| *now > old.stale_ms.unwrap_or(0)) {
         let before = match old.stale_ms {
-            None => "told of all that was acknowledged".to_owned(),
+            None => "were always fresh".to_owned(),
             Some(before) => format!("were at most {before} ms old"),
         };
-        found.push(format!("`{name}`: replies {before} and may be {now} ms old now"));
+        found.push(format!("`{name}`: replies {before} and may now be {now} ms old"));
     }
     of_parameters(old, new, found);
     let results = schema::compare(&old.result, &new.result, Side::Result);
@@ -108,22 +108,27 @@ fn of_parameters(old: &Method, new: &Method, found: &mut Vec<String>) {
             {
                 Some(other) => {
                     renamed.push(position);
-                    found.push(format!("`{method}`: parameter `{name}` is called `{}` now", other.name));
+                    found.push(format!(
+                        "`{method}`: parameter `{name}` was renamed to `{}`",
+                        other.name
+                    ));
                 }
-                None => found.push(format!("`{method}`: parameter `{name}` is gone")),
+                None => found.push(format!("`{method}`: parameter `{name}` was removed")),
             }
             continue;
         };
         let now = &new.params[now_at];
         if now_at != position {
             found.push(format!(
-                "`{method}`: parameter `{name}` was number {} and is number {}: arguments by position change their meaning",
+                "`{method}`: parameter `{name}` moved from position {} to {}, which breaks positional arguments",
                 position + 1,
                 now_at + 1
             ));
         }
         if now.required && !before.required {
-            found.push(format!("`{method}`: parameter `{name}` was optional and is required"));
+            found.push(format!(
+                "`{method}`: parameter `{name}` was optional and is now required"
+            ));
         }
         let findings = schema::compare(&before.schema, &now.schema, Side::Argument);
         let what = format!("parameter `{name}`");
@@ -150,7 +155,7 @@ fn sentence(method: &str, what: &str, finding: &Finding) -> String {
 fn shown(value: Option<&Value>) -> String {
     const LONGEST: usize = 60;
     let Some(value) = value else {
-        return "not there".to_owned();
+        return "absent".to_owned();
     };
     let text = value.to_string();
     if text.chars().count() <= LONGEST {

@@ -81,7 +81,7 @@ impl Modules {
                 return;
             };
             if let Err(failure) = shared.keep(&record).await {
-                tracing::debug!(kind = %record.kind, revision = record.revision.0, %failure, "an older revision isn't here yet");
+                tracing::debug!(kind = %record.kind, revision = record.revision.0, %failure, "an older revision is not yet available on this host");
                 shared.absent().push_back(record);
                 return;
             }
@@ -235,7 +235,7 @@ impl Shared {
         let (records, current) = agreed.table.row(kind);
         let record = records.iter().find(|record| record.revision == current);
         let record = record.ok_or_else(|| {
-            let detail = format!("revision {} of `{kind}` is current and not known", current.0);
+            let detail = format!("the current revision {} of `{kind}` is unknown to this host", current.0);
             CallFailure::before(Code::Internal, detail)
         })?;
         let revisions = self.revisions(kind);
@@ -269,7 +269,7 @@ impl Shared {
         let ModuleRecord {
             kind, revision, module, ..
         } = record;
-        tracing::info!(%kind, revision = revision.0, %module, "the cluster's revision is current");
+        tracing::info!(%kind, revision = revision.0, %module, "switched to the cluster's current revision");
         Ok(Arc::new(deployment(record.clone(), code, contract)))
     }
 
@@ -318,14 +318,14 @@ impl Shared {
         let Some(by) = self.agreement.get() else {
             let why = here
                 .err()
-                .map_or("its bytes are missing".to_owned(), |error| error.to_string());
+                .map_or("the module file is missing".to_owned(), |error| error.to_string());
             return Err(CallFailure::before(Code::Internal, why));
         };
         let fetched = by.fetch(module).await;
         let sound = fetched.filter(|bytes| blake3::hash(bytes) == module.0);
         // Hosts with the module may be back soon.
         let bytes = sound.ok_or_else(|| {
-            let detail = format!("no host that can be reached has module {module}");
+            let detail = format!("no reachable host has module {module}");
             CallFailure::before(Code::NoQuorum, detail)
         })?;
         let (shared, kept) = (self.clone(), bytes.clone());

@@ -150,7 +150,11 @@ impl TypeRevisions {
         let (method, found) = contract.method(name).ok_or_else(|| {
             let methods = contract.description.methods.iter();
             let names: Vec<_> = methods.map(|method| method.name.as_str()).collect();
-            let detail = format!("`{}` has no method `{name}`; it has {}", self.kind, names.join(", "));
+            let detail = format!(
+                "`{}` has no method `{name}`; available methods: {}",
+                self.kind,
+                names.join(", ")
+            );
             CallFailure::before(Code::UnknownMethod, detail)
         })?;
         Ok(Target {

@@ -198,7 +198,7 @@ impl Operations {
             let Some(driver) = self.catalog().find(grain) else {
                 continue;
             };
-            tracing::debug!(grain = %driver.name(), %to, why = why.as_str(), "a grain migrates for balance");
+            tracing::debug!(grain = %driver.name(), %to, why = why.as_str(), "migrating a grain to balance load");
             let balanced = &self.parts().metrics.balanced;
             match why {
                 Reason::Load(Resource::Cpu) => balanced.cpu.inc(),
@@ -216,7 +216,7 @@ impl Operations {
         }
         if let Some(Output::Migrate { to, why, .. }) = chosen.first() {
             let (grains, why) = (chosen.len(), why.as_str());
-            tracing::info!(grains, %to, why, "grains migrate for balance");
+            tracing::info!(grains, %to, why, "migrating grains to balance load");
         }
     }
 }

@@ -199,14 +199,14 @@ async fn run(operations: Arc<Operations>, revisions: Arc<TypeRevisions>, bulk_up
     while let Some(share) = next.take().filter(|_| revisions.revision() == bulk_upgrade.target) {
         bulk_upgrade.begin();
         if let Err(error) = go_through(&operations, &revisions, &bulk_upgrade, &share).await {
-            tracing::error!(kind = %revisions.kind(), %error, "a bulk upgrade ends early: keys can't be listed");
+            tracing::error!(kind = %revisions.kind(), %error, "bulk upgrade aborted: cannot list keys");
             break;
         }
         let (moved, failed) = (
             bulk_upgrade.moved.load(Ordering::Acquire),
             bulk_upgrade.failed.load(Ordering::Acquire),
         );
-        tracing::info!(kind = %revisions.kind(), revision = bulk_upgrade.target.0, moved, failed, "all grains of a type were asked to upgrade");
+        tracing::info!(kind = %revisions.kind(), revision = bulk_upgrade.target.0, moved, failed, "bulk upgrade finished");
         bulk_upgrade.finish(&share);
         next = another(&operations, &bulk_upgrade, &share).await;
     }

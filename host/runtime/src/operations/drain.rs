@@ -24,7 +24,7 @@ impl Operations {
     pub fn drain(self: &Arc<Self>) -> Result<(), CallFailure> {
         let member = self.member()?;
         if member.config().is_none_or(|config| config.members.len() < 2) {
-            let detail = "this is the cluster's only host: there is none that its grains could migrate to";
+            let detail = "cannot drain the cluster's only host: add another host for its grains to migrate to";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
         let cluster = self.cluster().ok_or_else(alone)?.clone();
@@ -39,7 +39,7 @@ impl Operations {
 async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<ClusterMember>) {
     let catalog = operations.catalog();
     member.report_load();
-    while catalog.len() > 0 {
+    while !catalog.is_empty() {
         let draining = member.draining().await;
         let mut leaving = JoinSet::new();
         for shard in 0..catalog.shard_count() {
@@ -59,7 +59,7 @@ async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<Cluster
         leaving.join_all().await;
         tokio::time::sleep(PAUSE).await;
     }
-    tracing::info!("all grains have migrated: the others go on without this host");
+    tracing::info!("all grains have migrated: leaving the cluster");
     member.leave();
     let is_out = |config: Arc<Config>| config.member(member.me()).is_none() && config.is_settled();
     while !member.config().is_some_and(is_out) {

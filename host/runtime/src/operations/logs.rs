@@ -127,7 +127,7 @@ impl FromStr for LogCursor {
     type Err = String;
 
     fn from_str(text: &str) -> Result<LogCursor, String> {
-        let wrong = || "it isn't one that a stream of log records gave".to_owned();
+        let wrong = || "expected a cursor returned by a log stream".to_owned();
         let mut cursor = LogCursor::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
             let (host, number) = part.split_once(':').ok_or_else(wrong)?;

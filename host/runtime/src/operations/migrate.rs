@@ -58,7 +58,7 @@ impl Operations {
                 Ok(u64::try_from(pause.as_micros()).unwrap_or(u64::MAX))
             }
             None => {
-                let detail = format!("`{grain}` is in no host's memory: it has no place until it's called");
+                let detail = format!("`{grain}` is not active on any host: call it first to activate it");
                 Err(CallFailure::before(Code::NotFound, detail))
             }
         }
@@ -68,12 +68,12 @@ impl Operations {
     async fn migrate_out(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> Result<Duration, CallFailure> {
         let (id, name) = (driver.id(), driver.name().clone());
         let Some(migration) = self.calls.migrations.begin(id, LAST_TURN + TAKE_PATIENCE) else {
-            let detail = format!("`{name}` is migrating already, or too many grains are");
+            let detail = format!("`{name}` is already migrating, or too many migrations are in progress: retry later");
             return Err(CallFailure::before(Code::Overloaded, detail));
         };
         driver.depart(Some(to));
         if tokio::time::timeout(LAST_TURN, driver.gone()).await.is_err() {
-            let detail = format!("`{name}` is still at work: it goes when that's done");
+            let detail = format!("`{name}` is still busy: it will migrate when its current work finishes");
             return Err(CallFailure::before(Code::Deadline, detail));
         }
         let began = Instant::now();
@@ -89,13 +89,17 @@ impl Operations {
         if let Some(ballot) = taken {
             cluster.record_handover(id, ballot);
             self.calls.note_migration(id, to);
-            driver.note(format!("migrated to host {to}, after {} ms on none", pause.as_millis()));
+            driver.note(format!(
+                "migrated to host {to}, unavailable for {} ms",
+                pause.as_millis()
+            ));
             // From now on that host says whether the grain is stuck.
             driver.revisions().failed_upgrades().forget(id);
         }
         drop(migration);
         taken.map(|_| pause).ok_or_else(|| {
-            let detail = format!("host {to} hasn't taken `{name}`: its next call finds a host for it");
+            let detail =
+                format!("host {to} did not accept `{name}`: its next call will activate it on an available host");
             CallFailure::before(Code::NoQuorum, detail)
         })
     }
@@ -104,7 +108,7 @@ impl Operations {
     pub async fn migrate_out_or_log(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> bool {
         let migrated = self.migrate_out(cluster, driver, to).await;
         if let Err(failure) = &migrated {
-            tracing::info!(grain = %driver.name(), why = failure.detail, "a grain hasn't migrated yet");
+            tracing::info!(grain = %driver.name(), why = failure.detail, "a grain has not migrated yet");
         }
         migrated.is_ok()
     }

@@ -127,10 +127,16 @@ pub(super) async fn ask_within(
 
 /// The failure when the host that has the grain can't tell.
 pub(super) fn unknown() -> CallFailure {
-    CallFailure::before(Code::NoQuorum, "the host that would know can't tell: its log says why")
+    CallFailure::before(
+        Code::NoQuorum,
+        "the responsible host could not handle the request; see its log",
+    )
 }
 
 /// The failure when the host that has the grain, or a part of the answer, is silent.
 pub(super) fn silent(host: HostId) -> CallFailure {
-    CallFailure::before(Code::NoQuorum, format!("host {host}, which would know, doesn't answer"))
+    CallFailure::before(
+        Code::NoQuorum,
+        format!("the responsible host {host} is not responding: check `granary status`"),
+    )
 }

@@ -108,7 +108,10 @@ impl Operations {
         let revisions = self.parts().modules.find(&order.kind).await?;
         let target = revisions.method(&order.method)?;
         if !target.read {
-            let detail = format!("`{}` may change its grain: a query calls reads only", order.method);
+            let detail = format!(
+                "`{}` is a write method: a query can only call read methods",
+                order.method
+            );
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
         order.reduction.check()?;

@@ -25,20 +25,20 @@ impl Operations {
                 tokio::time::sleep(LOOK).await;
             }
         };
-        let late = "the commit log doesn't get on: its disk doesn't answer";
+        let late = "the commit log is stalled: its disk is not responding";
         tokio::time::timeout(PATIENCE, goes_on).await.map_err(|_| late)
     }
 
     async fn memory_has_room(&self) -> Result<(), &'static str> {
         match self.parts().budget.is_relieved_within(PATIENCE).await {
             true => Ok(()),
-            false => Err("the memory budget is used up: no grain comes into memory"),
+            false => Err("the memory budget is exhausted: no grain can be activated"),
         }
     }
 
     async fn cluster_answers(&self) -> Result<(), &'static str> {
         match self.cluster() {
-            Some(cluster) if !cluster.is_responsive(PATIENCE).await => Err("the cluster's task doesn't answer"),
+            Some(cluster) if !cluster.is_responsive(PATIENCE).await => Err("the cluster task is not responding"),
             _ => Ok(()),
         }
     }

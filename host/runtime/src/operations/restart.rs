@@ -59,13 +59,15 @@ impl Operations {
                 keeps_memories,
             }),
             Ok(Some(ViewResponse::Restarts(Err(why)))) => Err(refused(why)),
-            Ok(_) => Err(refused(format!("host {host} has given an answer of another release"))),
+            Ok(_) => Err(refused(format!(
+                "unexpected response from host {host}: it may be running an incompatible release"
+            ))),
             Err(CallError::NotSent(why)) => {
-                let detail = format!("host {host} doesn't restart: {why}");
+                let detail = format!("host {host} refused to restart: {why}");
                 Err(CallFailure::before(Code::NoQuorum, detail))
             }
             Err(CallError::Unknown(why)) => {
-                let detail = format!("host {host} hasn't said whether it restarts: {why}");
+                let detail = format!("host {host} did not confirm the restart: {why}");
                 let mut failure = CallFailure::before(Code::NoQuorum, detail);
                 failure.committed = Committed::Unknown;
                 Err(failure)
@@ -79,7 +81,7 @@ impl Operations {
         if let Some(program) = &program {
             check_owner(program)?;
         }
-        tracing::info!(?program, "another host has this one restart");
+        tracing::info!(?program, "restart requested by another host");
         let next = self.program.restarter.restart(program).await?;
         Ok((next.program.to_string_lossy().into_owned(), next.keeps_memories))
     }
@@ -119,7 +121,7 @@ fn check_owner(program: &Path) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "`{}` may have been written by others than root and the host's own user: change its owner or its mode (0755)",
+        "`{}` is writable by users other than root and the host's user: change its owner or its mode (0755)",
         program.display()
     ))
 }

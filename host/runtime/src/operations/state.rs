@@ -36,7 +36,8 @@ impl Operations {
             && state.len() > STATE_LIMIT
         {
             let detail = format!(
-                "the state is saved as {} bytes, and up to {STATE_LIMIT} are shown: read it by the grain's methods",
+                "the saved state is {} bytes, above the display limit of {STATE_LIMIT}: use the grain's \
+                 read methods instead",
                 state.len()
             );
             return Err(CallFailure::before(Code::TooLarge, detail));

@@ -121,13 +121,12 @@ impl Operations {
 }
 
 fn is_silent(host: HostId) -> CallFailure {
-    let detail = format!("host {host}, which has a share of the grains, doesn't answer: ask again");
+    let detail = format!("host {host}, which holds some of the grains, is not responding: retry later");
     CallFailure::before(Code::NoQuorum, detail)
 }
 
 fn differs(host: HostId) -> CallFailure {
-    let detail = format!(
-        "host {host} doesn't see yet which hosts there are, or which revision is current, as this one does: ask again"
-    );
+    let detail =
+        format!("host {host} does not yet agree with this host on the membership or the current revision: retry later");
     CallFailure::before(Code::NoQuorum, detail)
 }

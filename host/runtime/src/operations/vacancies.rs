@@ -46,7 +46,7 @@ impl Operations {
                 // The vacancy is gone. Or its grain is needed after all, and its host notes that when the grain leaves
                 // memory.
                 Ok(()) => self.absent().end(grain.id(), number),
-                Err(failure) => tracing::debug!(%grain, %failure, "what is left of a deleted grain stays for now"),
+                Err(failure) => tracing::debug!(%grain, %failure, "postponed cleanup of a deleted grain"),
             }
         }
     }
@@ -74,7 +74,7 @@ impl Operations {
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "storage can't be searched for what is left of deleted grains");
+                tracing::error!(%error, "cannot scan storage for deleted grains to clean up");
                 self.absent().search_again();
             }
         }

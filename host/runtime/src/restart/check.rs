@@ -49,7 +49,7 @@ pub fn confirm() -> io::Result<()> {
 
 /// Asks a program whether it can take over. Blocks until it has answered, or until `stopping` is set.
 pub(super) fn check(program: &Path, modules: &[String], stopping: &AtomicBool) -> Result<Checked, String> {
-    let cannot = |error: io::Error| format!("`{}` can't be run: {error}", program.display());
+    let cannot = |error: io::Error| format!("cannot run `{}`: {error}", program.display());
     let child = Command::new(program)
         .args(std::env::args_os().skip(1))
         .env(VARIABLE, CHECK)
@@ -82,7 +82,7 @@ pub(super) fn check(program: &Path, modules: &[String], stopping: &AtomicBool) -
             keeps_memories: format!("{form}\n") == first_line(),
         }),
         _ => Err(format!(
-            "`{}` isn't a host that could take over with these settings ({status}): {}",
+            "`{}` cannot take over as the host with these settings ({status}): {}",
             program.display(),
             log.trim()
         )),
@@ -94,7 +94,7 @@ fn wait(child: &mut OwnedChild, stopping: &AtomicBool) -> io::Result<ExitStatus>
     let ended = child.wait(Instant::now() + PATIENCE, || stopping.load(Ordering::Relaxed))?;
     ended.ok_or_else(|| {
         child.kill();
-        let why = format!("it wasn't ready within {PATIENCE:?}, or the host stops");
+        let why = format!("it was not ready within {PATIENCE:?}, or the host is shutting down");
         io::Error::new(io::ErrorKind::TimedOut, why)
     })
 }

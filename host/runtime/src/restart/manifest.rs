@@ -43,10 +43,10 @@ pub struct Manifest<Grain = ResidentGrain> {
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     /// The list can't be read at all.
-    #[error("the list of memories can't be read: {0}")]
+    #[error("cannot read the restart manifest: {0}")]
     Io(#[from] io::Error),
     /// The list is damaged, or another release's.
-    #[error("the list of memories isn't one that this release knows: {0}")]
+    #[error("this release cannot decode the restart manifest: {0}")]
     Form(#[from] DecodeError),
 }
 
@@ -94,7 +94,7 @@ impl Manifest {
             .split_last_chunk::<{ blake3::OUT_LEN }>()
             .ok_or(reader.error("a checksum"))?;
         if blake3::hash(listed) != *hash {
-            return Err(reader.error("the list's checksum"));
+            return Err(reader.error("the manifest's checksum"));
         }
         let mut reader = Reader::new(&listed[first_line().len()..]);
         let (host, memory_limit, instances) = (HostId(reader.array()?), reader.varint()?, reader.varint()?);

@@ -38,10 +38,10 @@ impl Restarter {
         let order = Order { program, told };
         self.0
             .try_send(order)
-            .map_err(|_| "the host restarts or stops already".to_owned())?;
+            .map_err(|_| "the host is already restarting or shutting down".to_owned())?;
         hears
             .await
-            .unwrap_or_else(|_| Err("the host restarts or stops already".to_owned()))
+            .unwrap_or_else(|_| Err("the host is already restarting or shutting down".to_owned()))
     }
 }
 
@@ -66,7 +66,7 @@ impl Restarts {
                     return Accepted { next, told };
                 }
                 Err(why) => {
-                    tracing::error!(why, "the host doesn't restart");
+                    tracing::error!(why, "restart rejected");
                     // Whoever has asked may have gone.
                     let _ = told.send(Err(why));
                 }
@@ -108,5 +108,5 @@ impl Drop for Dropped {
 }
 
 fn unknown(error: io::Error) -> String {
-    format!("the host's own program can't be found: {error}; name it with --binary")
+    format!("cannot find the host's own binary: {error}; specify it with --binary")
 }

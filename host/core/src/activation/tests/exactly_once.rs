@@ -213,6 +213,7 @@ impl World {
                 call: CallId([key as u8; 16]),
                 fingerprint: [key as u8; 16],
                 client: 1,
+                legacy: None,
             }),
             deadline: Time(u64::MAX),
             ..request(self.tokens)

@@ -33,7 +33,7 @@ impl Chain {
         match follows.and_then(|()| config.check()) {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(n = config.n.0, %error, "refused a configuration");
+                tracing::warn!(n = config.n.0, %error, "rejected a cluster configuration");
                 false
             }
         }

@@ -69,7 +69,7 @@ impl Replicas {
 
     pub(super) fn admit(&self) -> Result<(), CallFailure> {
         if self.status().is_isolated {
-            let detail = "too few of the hosts that keep this grain's copies can be reached from here";
+            let detail = "a quorum of the grain's replicas is not reachable from this host: check `granary status`";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Replicas {
         let opened = match tokio::time::timeout(PROMISE_PATIENCE, open).await {
             Err(_) => {
                 self.cluster.close(self.grain, None);
-                let detail = "too few of the hosts that keep this grain's copies have answered";
+                let detail = "too few of the grain's replicas responded: check `granary status`";
                 return Err(CallFailure::before(Code::NoQuorum, detail));
             }
             Ok(Err(OpenError::Held(_) | OpenError::Over)) => return Err(CallFailure::moved()),
@@ -108,7 +108,7 @@ impl Replicas {
             Ok(Ok(opened)) => opened,
         };
         let (seq, hash) = opened.head.map_or((Seq(0), [0; 16]), |head| (head.seq, head.hash));
-        tracing::debug!(grain = %name, ballot = ?opened.ballot, seq = seq.0, "an activation begins");
+        tracing::debug!(grain = %name, ballot = ?opened.ballot, seq = seq.0, "activation started");
         // Only now: a state that is loaded again after a failed turn may have commits of this activation that no quorum
         // has yet.
         self.status.send_modify(|status| status.committed = seq);
@@ -133,7 +133,7 @@ impl Replicas {
         let found = stored.as_ref().map_or([0; 16], |stored| stored.head.hash);
         if found != hash && hash != [0; 16] {
             // The grain's slot has gone to other hosts since, and the copy with it.
-            tracing::warn!(grain = %name, "a grain's copy isn't here any more");
+            tracing::warn!(grain = %name, "the grain's replica is no longer on this host");
             self.cluster.close(self.grain, None);
             return Err(CallFailure::moved());
         }

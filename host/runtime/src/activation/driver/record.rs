@@ -38,7 +38,7 @@ impl Driver {
         let resident = state.resident.as_mut()?;
         let uncommitted = resident.uncommitted();
         let uncommitted = uncommitted.inspect_err(|error| {
-            tracing::error!(grain = %self.grain.name, %error, "a grain's memory can't be handed over");
+            tracing::error!(grain = %self.grain.name, %error, "cannot hand over a grain's memory");
         });
         Some(ResidentGrain {
             name: self.grain.name.clone(),

@@ -90,7 +90,7 @@ fn checked(answer: Answer) -> Result<Answer, TurnFailure> {
     {
         let shown: String = code.chars().take(40).collect();
         return Err(TurnFailure::Abi(format!(
-            "a call's failure was passed on with the code {shown:?}, which no call fails with"
+            "the guest propagated a call failure with the unknown error code {shown:?}"
         )));
     }
     if let Some(json) = json
@@ -106,7 +106,7 @@ fn unsound(what: &str, error: &serde_json::Error) -> TurnFailure {
     if error.to_string().starts_with("recursion limit exceeded") {
         TurnFailure::TooLarge(format!("the {what} nests deeper than {LEVELS} levels: flatten it"))
     } else {
-        TurnFailure::Abi(format!("the {what} is no JSON: {error}"))
+        TurnFailure::Abi(format!("the {what} is not valid JSON: {error}"))
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
         }
         for code in ["", "ok", "Trap", &"x".repeat(1 << 20)] {
             let failure = passed_on(Some(code)).unwrap_err();
-            assert!(failure.to_string().contains("which no call fails with"), "{failure}");
+            assert!(failure.to_string().contains("unknown error code"), "{failure}");
             assert!(failure.to_string().len() < 200);
         }
     }

@@ -93,13 +93,16 @@ pub(crate) async fn saved_copy(
         id: RequestId([0; 16]),
         records: parts.records.clone(),
         until: Instant::now() + WAIT_LIMIT,
-        refusal: (Code::Forbidden, "a grain can't call others while its state is saved"),
+        refusal: (
+            Code::Forbidden,
+            "a grain cannot call other grains while its state is being saved",
+        ),
     });
     let saved = copy.instance.save_readably(host).await;
     match saved.map_err(|failure| turn_failure(&failure))? {
         Ok(state) => Ok(Some(state)),
         Err(fault) => {
-            let detail = format!("the grain's code can't save its state: {}", fault.message);
+            let detail = format!("the grain failed to save its state: {}", fault.message);
             Err(CallFailure::before(Code::GuestError, detail))
         }
     }
@@ -120,7 +123,7 @@ pub(crate) async fn read_copy(
         id: read.id,
         records: parts.records.clone(),
         until: Instant::now() + read.timeout,
-        refusal: (Code::Forbidden, "a read of a copy can't call other grains"),
+        refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy.instance.call(host, key, &id, &read.target.method, &args);
@@ -148,6 +151,9 @@ async fn args(
     let meant = parts.modules.numbered(revisions, read.target.revision).await?;
     let wanted = (&*read.target.method, true, &read.args[..]);
     translate::between(&meant, running, wanted).map_err(|(code, what)| {
-        CallFailure::before(code, format!("the copy is of revision {}: {what}", running.revision.0))
+        CallFailure::before(
+            code,
+            format!("the replica is on revision {}: {what}", running.revision.0),
+        )
     })
 }

@@ -81,7 +81,7 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
     let Left {
         grain: left, memory, ..
     } = left;
-    let unusable = |why: &dyn std::fmt::Display| tracing::error!(grain = %grain.name, %why, "a memory from before the restart can't be used");
+    let unusable = |why: &dyn std::fmt::Display| tracing::error!(grain = %grain.name, %why, "cannot reuse a grain's memory from before the restart");
     let deployment = parts
         .modules
         .revision(&grain.revisions, left.revision, left.module)

@@ -44,7 +44,7 @@ fn why_here(grain: &Grain, running: &Deployment) -> String {
     let revision = running.revision.0;
     match grain.revisions.failed_upgrades().find(grain.id) {
         Some(failure) => format!(
-            "the grain is still on revision {revision}, as upgrading it failed: {}",
+            "the grain is still on revision {revision} because its upgrade failed: {}",
             failure.reason
         ),
         None => format!("the grain is on revision {revision}"),
@@ -73,7 +73,7 @@ pub(super) fn between(
     if read && found.kind == MethodKind::Write {
         // The turn would change the state without a commit.
         let what = format!(
-            "`{method}` only reads in revision {} but writes in revision {}",
+            "`{method}` is a read method in revision {} but a write method in revision {}",
             meant.revision.0, running.revision.0
         );
         return Err((Code::UpgradeFailed, what));
@@ -93,7 +93,7 @@ fn reorder(args: &[u8], meant: &Method, found: &Method) -> Result<Vec<u8>, Strin
         let value = match named.iter().position(|(name, _)| *name == param.name) {
             Some(at) => named.swap_remove(at).1,
             None if !param.required => "null",
-            None => return Err(format!("`{}` needs the argument `{}`", found.name, param.name)),
+            None => return Err(format!("`{}` requires the argument `{}`", found.name, param.name)),
         };
         ordered.push(value);
     }

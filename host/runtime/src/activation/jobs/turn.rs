@@ -55,7 +55,7 @@ pub(in crate::activation) async fn run(
         match resident.take_delta() {
             Ok(delta) => changes = Some(delta),
             Err(error) => {
-                tracing::error!(grain = %grain.name, %error, "a turn's changes can't be found; it is undone");
+                tracing::error!(grain = %grain.name, %error, "cannot capture a turn's changes; rolling it back");
                 end = TurnEnd::Failed(CallFailure::before(Code::Internal, "the turn could not be committed"));
             }
         }
@@ -88,7 +88,7 @@ pub(super) async fn call(grain: &Grain, calls: &Arc<TurnCalls>, instance: &mut I
         }
         Err(failure) => {
             grain.parts.metrics.failed_turns.inc();
-            tracing::warn!(grain = %grain.name, %method, request = id, %failure, "a turn failed; its grain is as it was before");
+            tracing::warn!(grain = %grain.name, %method, request = id, %failure, "turn failed; the grain's state is unchanged");
             let message = format!("`{method}` failed: {failure}");
             grain
                 .parts

@@ -68,7 +68,7 @@ impl TurnCalls {
         let count = calls.len();
         // A query reads each grain where it is, perhaps a copy, which couldn't call others. It would also multiply.
         if self.is_query {
-            let failure = CallFailure::before(Code::Forbidden, "a read for a query can't call other grains");
+            let failure = CallFailure::before(Code::Forbidden, "a method run by a query cannot call other grains");
             return vec![Err(failure); count];
         }
         // Other grains must not see a state that this activation may yet lose.
@@ -116,7 +116,7 @@ impl TurnCalls {
         let chain = self.chain();
         if chain.len() >= CALL_DEPTH_LIMIT {
             let detail =
-                format!("calls are nested {CALL_DEPTH_LIMIT} deep, as deep as they may be: `{grain}` wasn't called");
+                format!("cannot call `{grain}`: calls are already nested {CALL_DEPTH_LIMIT} deep, which is the limit");
             return Err(CallFailure::before(Code::ChainTooDeep, detail));
         }
         let once = self.children().map(|mut children| {
@@ -125,6 +125,7 @@ impl TurnCalls {
                 call: children.begin(grain.id(), fingerprint),
                 fingerprint,
                 client: client_of(self.grain.name.id()),
+                legacy: None,
             }
         });
         Ok(Envelope {

@@ -73,7 +73,7 @@ pub(in crate::activation) async fn upgrade(
         Ok(outcome) => outcome,
         Err(_) => {
             let detail = format!(
-                "upgrading from revision {from} to {to} took longer than {} ms, its limit",
+                "upgrading from revision {from} to {to} exceeded the time limit of {} ms",
                 limit.as_millis()
             );
             UpgradeOutcome::Failed(CallFailure::before(Code::Deadline, detail))
@@ -89,7 +89,7 @@ async fn before(grain: &Grain, target: &Deployment) -> Option<Vec<Delta>> {
         Ok(_) => None,
         Err(error) => {
             // Saving and loading gives the same values, if the code can do it.
-            tracing::error!(grain = %grain.name, %error, "the state from before a grain's upgrade can't be read");
+            tracing::error!(grain = %grain.name, %error, "cannot read a grain's pre-upgrade state");
             None
         }
     }
@@ -111,7 +111,10 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
         id,
         records: grain.parts.records.clone(),
         until: Instant::now() + WAIT_LIMIT,
-        refusal: (Code::Forbidden, "a grain can't call others while its state is upgraded"),
+        refusal: (
+            Code::Forbidden,
+            "a grain cannot call other grains while it is being upgraded",
+        ),
     });
     let key = grain.name.key.as_str();
     let request = id.to_string();
@@ -154,7 +157,7 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
     match new.take_delta() {
         Ok(delta) => UpgradeOutcome::Done(new, delta),
         Err(error) => {
-            tracing::error!(grain = %grain.name, %error, "an upgraded grain's changes can't be found");
+            tracing::error!(grain = %grain.name, %error, "cannot capture an upgraded grain's changes");
             UpgradeOutcome::Failed(CallFailure::before(
                 Code::Internal,
                 "the upgrade could not be committed",
@@ -173,7 +176,7 @@ fn no_instance(failure: CallFailure) -> UpgradeOutcome {
 
 /// The outcome when the guest itself refuses.
 fn refused((step, revision): (&str, u32), fault: &Fault) -> UpgradeOutcome {
-    let detail = format!("`{step}` of revision {revision} refused: {}", fault.message);
+    let detail = format!("`{step}` of revision {revision} returned an error: {}", fault.message);
     UpgradeOutcome::Failed(CallFailure::before(Code::GuestError, detail))
 }
 

@@ -246,8 +246,8 @@ impl Budget {
     pub(crate) fn overloaded(&self, bytes: u64) -> CallFailure {
         self.metrics.budget_refusals.inc();
         let detail = format!(
-            "the host's memory budget of {} bytes has no room for the {bytes} bytes that the grain needs: ask again later, or give the host \
-             more (--memory-budget)",
+            "the host's memory budget of {} bytes cannot fit the {bytes} bytes that the grain needs: \
+             retry later, or raise --memory-budget",
             self.limits.bytes
         );
         CallFailure::before(Code::Overloaded, detail)

@@ -35,6 +35,9 @@ pub(in crate::activation) fn charge(reservation: &mut Charge, parts: &[Delta]) -
     }
     Err(CallFailure::before(
         Code::Overloaded,
-        format!("the host's memory budget has no room for the {bytes} bytes of the grain's state: ask again later"),
+        format!(
+            "the host's memory budget cannot fit the grain's state of {bytes} bytes: retry later, or raise \
+         --memory-budget"
+        ),
     ))
 }

@@ -109,10 +109,10 @@ impl Comparison<'_> {
     fn referred(&mut self, giver: &Value, taker: &Value, at: &str, depth: usize) {
         let (giver_root, taker_root) = (self.giver_root, self.taker_root);
         let Some(to) = followed(giver_root, giver) else {
-            return self.find(at, "a reference can't be followed");
+            return self.find(at, "a reference cannot be resolved");
         };
         let Some(taken) = followed(taker_root, taker) else {
-            return self.find(at, "a reference of the other revision's schema can't be followed");
+            return self.find(at, "a reference in the other revision's schema cannot be resolved");
         };
         let pair = (address(to), address(taken));
         if self.lasting.contains(&pair.0) && self.lasting.contains(&pair.1) {
@@ -138,7 +138,7 @@ impl Comparison<'_> {
                     Some(whole) => self.fits(&whole, taker, &at, depth + 1),
                     None => self.find(
                         &at,
-                        "an alternative that overlaps with what stands beside it can't be compared",
+                        "an alternative that overlaps with its sibling keywords cannot be compared",
                     ),
                 }
             }
@@ -147,7 +147,7 @@ impl Comparison<'_> {
         if let Some(parts) = giver.get("allOf").and_then(Value::as_array) {
             match all_merged(self.giver_root, without(giver, "allOf"), parts) {
                 Some(whole) => self.fits(&whole, taker, at, depth + 1),
-                None => self.find(at, "`allOf` with parts that overlap can't be compared"),
+                None => self.find(at, "`allOf` with overlapping subschemas cannot be compared"),
             }
             return true;
         }
@@ -180,7 +180,7 @@ impl Comparison<'_> {
             });
             if !takes {
                 let what = match self.side {
-                    Side::Argument => format!("{} is no longer taken", shown(Some(giver))),
+                    Side::Argument => format!("{} is no longer accepted", shown(Some(giver))),
                     Side::Result => format!("{} is new", shown(Some(giver))),
                 };
                 self.find(at, &what);
@@ -326,8 +326,11 @@ impl Comparison<'_> {
                 (Some(other), _) => self.fits(schema, other, &at, depth + 1),
                 (None, Some(other)) if *other != Value::Bool(false) => self.fits(schema, other, &at, depth + 1),
                 (None, None) if self.side == Side::Result || taken.is_empty() => {}
-                _ if self.side == Side::Argument => self.find(&at, &format!("property `{name}` is gone")),
-                _ => self.find(&at, &format!("property `{name}` is new, and no others were to come")),
+                _ if self.side == Side::Argument => self.find(&at, &format!("property `{name}` was removed")),
+                _ => self.find(
+                    &at,
+                    &format!("property `{name}` is new, but additional properties were not allowed"),
+                ),
             }
         }
         let needed = |of: &Value| of["required"].as_array().cloned().unwrap_or_default();
@@ -335,9 +338,9 @@ impl Comparison<'_> {
         for name in needed(taker).iter().filter(|name| !always.contains(name)) {
             let name = name.as_str().unwrap_or_default();
             let what = match self.side {
-                Side::Argument => format!("property `{name}` is required now"),
-                Side::Result if given.contains_key(name) => format!("property `{name}` may be missing now"),
-                Side::Result => format!("property `{name}` is gone"),
+                Side::Argument => format!("property `{name}` is now required"),
+                Side::Result if given.contains_key(name) => format!("property `{name}` is now optional"),
+                Side::Result => format!("property `{name}` was removed"),
             };
             self.find(at, &what);
         }
@@ -351,7 +354,7 @@ impl Comparison<'_> {
                 match takes_more {
                     Some(other) => self.fits(more, other, &at, depth + 1),
                     None if self.side == Side::Argument && !taken.is_empty() => {
-                        self.find(&at, "properties of any name are no longer taken");
+                        self.find(&at, "additional properties are no longer accepted");
                     }
                     None => {}
                 }
@@ -368,7 +371,7 @@ impl Comparison<'_> {
             Side::Argument => (giver, taker),
             Side::Result => (taker, giver),
         };
-        self.find(at, &format!("{what} was {} and is {}", shown(old), shown(new)));
+        self.find(at, &format!("{what} was {} and is now {}", shown(old), shown(new)));
     }
 
     fn find(&mut self, at: &str, what: &str) {

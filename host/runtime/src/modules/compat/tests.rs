@@ -81,14 +81,14 @@ fn methods_are_gone_or_change_their_kind() {
     check(
         json!([method("a", "read")]),
         json!([method("b", "read")]),
-        &["`a` is gone"],
+        &["`a` was removed"],
     );
     check(
         json!([method("a", "read"), method("b", "write")]),
         json!([method("a", "write"), method("b", "read")]),
         &[
-            "`a` was a `read` method and is a `write` one: GET no longer calls it",
-            "`b` was a `write` method and is a `read` one: it commits nothing any more",
+            "`a` changed from a `read` to a `write` method: it can no longer be called with GET",
+            "`b` changed from a `write` to a `read` method: it no longer commits changes",
         ],
     );
     let new = json!([method("c", "read"), { "name": "a", "kind": "read", "doc": "New." }]);
@@ -107,7 +107,7 @@ fn durability_is_never_weakened() {
         ("relaxed", "committed", false),
     ] {
         let found = differences(&of(old), &of(new));
-        let expect = weaker.then(|| format!("replies were `{old}` and are only `{new}`"));
+        let expect = weaker.then(|| format!("durability was lowered from `{old}` to `{new}`"));
         assert_eq!(found, Vec::from_iter(expect), "{old} to {new}");
     }
 }
@@ -120,12 +120,12 @@ fn replies_grow_no_older() {
     check(
         read(json!(null)),
         read(json!(100)),
-        &["`top`: replies told of all that was acknowledged and may be 100 ms old now"],
+        &["`top`: replies were always fresh and may now be 100 ms old"],
     );
     check(
         read(json!(50)),
         read(json!(100)),
-        &["`top`: replies were at most 50 ms old and may be 100 ms old now"],
+        &["`top`: replies were at most 50 ms old and may now be 100 ms old"],
     );
 }
 
@@ -136,25 +136,25 @@ fn parameters_keep_name_and_place() {
     to(&[&a], &[&a, &optional("b")], &[]);
     to(&[&a], &[&optional("a")], &[]);
     to(&[&a], &[&a, &b], &["`do`: parameter `b` is new and required"]);
-    to(&[&a, &b], &[&a], &["`do`: parameter `b` is gone"]);
-    to(&[&a], &[&b], &["`do`: parameter `a` is called `b` now"]);
+    to(&[&a, &b], &[&a], &["`do`: parameter `b` was removed"]);
+    to(&[&a], &[&b], &["`do`: parameter `a` was renamed to `b`"]);
     to(
         &[&optional("a")],
         &[&json!({ "name": "a", "schema": { "type": ["integer", "null"] } })],
-        &["`do`: parameter `a` was optional and is required"],
+        &["`do`: parameter `a` was optional and is now required"],
     );
     to(
         &[&a, &b],
         &[&b, &a],
         &[
-            "`do`: parameter `a` was number 1 and is number 2: arguments by position change their meaning",
-            "`do`: parameter `b` was number 2 and is number 1: arguments by position change their meaning",
+            "`do`: parameter `a` moved from position 1 to 2, which breaks positional arguments",
+            "`do`: parameter `b` moved from position 2 to 1, which breaks positional arguments",
         ],
     );
     to(
         &[&a],
         &[&optional("b"), &a],
-        &["`do`: parameter `a` was number 1 and is number 2: arguments by position change their meaning"],
+        &["`do`: parameter `a` moved from position 1 to 2, which breaks positional arguments"],
     );
 }
 
@@ -163,18 +163,18 @@ fn a_difference_names_its_place() {
     let list = |kind: &str| json!({ "type": "object", "properties": { "a/b": { "type": "array", "items": { "type": kind } } } });
     assert_eq!(
         argument(&list("string"), &list("integer")),
-        [r#"`type` was `"string"` and is `"integer"`, at `/properties/a~1b/items` of its schema"#]
+        [r#"`type` was `"string"` and is now `"integer"`, at `/properties/a~1b/items` of its schema"#]
     );
     assert_eq!(
         result(&list("string"), &list("integer")),
-        [r#"`type` was `"string"` and is `"integer"`, at `/properties/a~1b/items` of its schema"#]
+        [r#"`type` was `"string"` and is now `"integer"`, at `/properties/a~1b/items` of its schema"#]
     );
     assert_eq!(
         argument(
             &json!({ "type": "integer", "maximum": 9 }),
             &json!({ "type": "integer", "maximum": 5 })
         ),
-        [r#"the range was `{"maximum":9}` and is `{"maximum":5}`"#]
+        [r#"the range was `{"maximum":9}` and is now `{"maximum":5}`"#]
     );
 }
 
@@ -319,22 +319,22 @@ fn structs_gain_what_is_optional_and_lose_nothing() {
     let more = object(json!({ "a": number(), "b": number() }), json!(["a"]));
     let all = object(json!({ "a": number(), "b": number() }), json!(["a", "b"]));
     assert_eq!(argument(&small, &more), [""; 0], "an optional property came");
-    assert_eq!(argument(&small, &all), ["property `b` is required now"]);
-    assert_eq!(argument(&more, &all), ["property `b` is required now"]);
+    assert_eq!(argument(&small, &all), ["property `b` is now required"]);
+    assert_eq!(argument(&more, &all), ["property `b` is now required"]);
     assert_eq!(
         argument(&more, &small),
-        ["property `b` is gone, at `/properties/b` of its schema"]
+        ["property `b` was removed, at `/properties/b` of its schema"]
     );
     assert_eq!(result(&small, &all), [""; 0], "results may gain");
-    assert_eq!(result(&all, &more), ["property `b` may be missing now"]);
-    assert_eq!(result(&all, &small), ["property `b` is gone"]);
+    assert_eq!(result(&all, &more), ["property `b` is now optional"]);
+    assert_eq!(result(&all, &small), ["property `b` was removed"]);
     let mut closed = small.clone();
     closed["additionalProperties"] = json!(false);
     let mut closed_more = more.clone();
     closed_more["additionalProperties"] = json!(false);
     assert_eq!(
         result(&closed, &closed_more),
-        ["property `b` is new, and no others were to come, at `/properties/b` of its schema"]
+        ["property `b` is new, but additional properties were not allowed, at `/properties/b` of its schema"]
     );
     assert_eq!(argument(&closed, &closed_more), [""; 0]);
 }
@@ -377,7 +377,7 @@ fn references_are_followed_and_circles_end() {
     let elsewhere = |to: &str| json!({ "type": "array", "items": { "$ref": to } });
     assert_eq!(
         argument(&elsewhere("https://example.com/a"), &elsewhere("https://example.com/b")),
-        ["a reference can't be followed, at `/items` of its schema"]
+        ["a reference cannot be resolved, at `/items` of its schema"]
     );
     let circle =
         json!({ "$ref": "#/$defs/A", "$defs": { "A": { "$ref": "#/$defs/B" }, "B": { "$ref": "#/$defs/A" } } });

@@ -121,7 +121,7 @@ impl Operations {
                         result.partial.add(&batch.reduction, &grain.key, json);
                     }
                     Err(_) => {
-                        let failure = CallFailure::before(Code::Internal, "the grain's answer is no text");
+                        let failure = CallFailure::before(Code::Internal, "the grain's reply is not valid UTF-8");
                         result.fail(&grain.key, &failure);
                     }
                 },

@@ -38,7 +38,8 @@ pub(super) fn check(revisions: &TypeRevisions, fold: &Fold) -> Result<(), CallFa
     if is_read && params == 1 {
         return Ok(());
     }
-    let detail = format!("`{name}` can't reduce values: that takes a #[read] method with one argument, a list of them");
+    let detail =
+        format!("`{name}` cannot reduce values: expected a #[read] method whose only argument is a list of values");
     Err(CallFailure::before(Code::BadArguments, detail))
 }
 
@@ -63,10 +64,10 @@ impl Operations {
         };
         let revisions = self.parts().modules.find(by.kind).await?;
         let combined = tokio::time::timeout(by.time, read_copy(self.parts(), &revisions, read)).await;
-        let combined = combined.map_err(|_| CallFailure::before(Code::Deadline, "it took too long"));
+        let combined = combined.map_err(|_| CallFailure::before(Code::Deadline, "timed out"));
         let combined = combined.flatten().and_then(|reply| reply.result);
         let combined = combined.map_err(|failure| CallFailure {
-            detail: format!("the values can't be reduced by `{method}`: {}", failure.detail),
+            detail: format!("cannot reduce the values with `{method}`: {}", failure.detail),
             ..failure
         })?;
         *values = vec![String::from_utf8_lossy(&combined).into_owned()];

@@ -68,7 +68,7 @@ impl FromStr for Condition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Condition, String> {
-        let wrong = || format!("`{text}` is no condition: write `/level>=3` or `/team=red`");
+        let wrong = || format!("invalid condition `{text}`: expected a comparison such as `/level>=3` or `/team=red`");
         let at = text.find(['<', '>', '=', '!']).ok_or_else(wrong)?;
         let (path, rest) = text.split_at(at);
         let relation = RELATIONS.iter().find(|(sign, _)| rest.starts_with(sign));

@@ -23,11 +23,12 @@ impl FromStr for Path {
             return Ok(Path::default());
         }
         let steps = text.strip_prefix('/');
-        let steps = steps.ok_or_else(|| format!("`{text}` is no path into a value: write `/name` or `/list/0`"))?;
+        let steps =
+            steps.ok_or_else(|| format!("invalid path `{text}`: expected a path such as `/name` or `/list/0`"))?;
         let steps = steps.split('/').map(|step| step.replace("~1", "/").replace("~0", "~"));
         let steps: Vec<String> = steps.take(STEPS_MOST + 1).collect();
         if steps.len() > STEPS_MOST {
-            return Err(format!("a path has at most {STEPS_MOST} steps"));
+            return Err(format!("a path may have at most {STEPS_MOST} segments"));
         }
         Ok(Path(steps))
     }
@@ -77,7 +78,7 @@ mod tests {
         ] {
             assert_eq!(path.parse::<Path>().unwrap().find(json), found, "{path}");
         }
-        assert!("team".parse::<Path>().unwrap_err().contains("write `/name`"));
+        assert!("team".parse::<Path>().unwrap_err().contains("such as `/name`"));
         assert!("/a".repeat(101).parse::<Path>().is_err());
     }
 }

@@ -83,7 +83,8 @@ impl FromStr for Fold {
                 let most = most.and_then(|most| most.parse().ok());
                 let most = most.filter(|most| (1..=TOP_MOST).contains(most)).ok_or_else(|| {
                     format!(
-                        "`{text}`: it's list, count, sum, min, max, avg, top, top(1) to top({TOP_MOST}), histogram, or a method of the type as `best()`"
+                        "invalid reduction `{text}`: expected list, count, sum, min, max, avg, top, \
+                         top(1) to top({TOP_MOST}), histogram, or a method of the type such as `best()`"
                     )
                 })?;
                 Fold::Top(most)
@@ -97,7 +98,7 @@ impl Reduction {
     pub fn check(&self) -> Result<(), CallFailure> {
         let groups = matches!(self.fold, Fold::Count | Fold::Sum | Fold::Min | Fold::Max | Fold::Avg);
         if self.group.is_some() && !groups {
-            let detail = "groups go with count, sum, min, max and avg only";
+            let detail = "grouping requires count, sum, min, max or avg";
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
         Ok(())
@@ -180,7 +181,7 @@ impl Partial {
         let path = reduction.group.as_ref();
         let name = path.map_or("", |path| path.find(json).unwrap_or("null"));
         if name.len() > GROUP_BYTES {
-            return Partial::TooMuch(format!("a group's name is longer than {GROUP_BYTES} bytes"));
+            return Partial::TooMuch(format!("a group name is longer than {GROUP_BYTES} bytes"));
         }
         Partial::Groups(BTreeMap::from([(name.to_owned(), Summary { count: 1, numbers })]))
     }
