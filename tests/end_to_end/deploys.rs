@@ -23,7 +23,7 @@ fn a_type_takes_the_module_s_own_name_or_the_one_that_is_given() {
     let deployed = granary(&host, &["deploy", counter.to_str().unwrap(), "--type", "clicks"]);
     assert!(deployed.ok().starts_with("clicks revision 1"), "{}", deployed.stdout);
     assert!(
-        deployed.stderr.contains("calls itself `counter`"),
+        deployed.stderr.contains("declares the type `counter`"),
         "{}",
         deployed.stderr
     );
@@ -31,6 +31,29 @@ fn a_type_takes_the_module_s_own_name_or_the_one_that_is_given() {
 
     let deployed = granary(&host, &["deploy", counter.to_str().unwrap()]);
     assert_eq!((deployed.code, deployed.stderr.as_str()), (0, ""));
+}
+
+#[test]
+fn a_type_named_after_the_file_is_used_until_the_module_s_type_exists() {
+    let host = Host::start();
+    let file = host.scratch().join("page_views.wasm");
+    fs::copy(built::module("counter"), &file).unwrap();
+    let file = file.to_str().unwrap();
+    granary(&host, &["deploy", file, "--type", "page-views"]).ok();
+
+    let deployed = granary(&host, &["deploy", file]);
+    assert!(
+        deployed.ok().starts_with("page-views revision 1"),
+        "{}",
+        deployed.stdout
+    );
+    assert!(deployed.stderr.contains("--type counter"), "{}", deployed.stderr);
+    assert!(!granary(&host, &["ls"]).ok().contains("counter"));
+
+    for words in [&["deploy", file, "--type", "counter"][..], &["deploy", file]] {
+        let deployed = granary(&host, words);
+        assert!(deployed.ok().starts_with("counter revision 1"), "{}", deployed.stdout);
+    }
 }
 
 #[test]

@@ -182,3 +182,39 @@ fn a_log_for_programs_is_an_object_a_line() {
         "{wrong}"
     );
 }
+
+/// The complete log of a host that serves one call with this `GRANARY_LOG`.
+fn log_with(filter: &'static str) -> String {
+    let mut host = Host::prepared(&[]);
+    host.set_variable("GRANARY_LOG", filter);
+    host.start_again();
+    host.deploy("probe");
+    write(&mut host.client(), "a", "hello");
+    assert!(host.stop().success());
+    host.log()
+}
+
+#[test]
+fn released_targets_are_filtered_and_printed() {
+    let log = log_with("off,granary_host::http=debug");
+    assert!(log.contains("DEBUG granary_host::http::exchange:"), "{log}");
+    assert!(
+        !log.contains("granary_http") && !log.contains("granary::guest"),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_span_directive_is_accepted() {
+    let log = log_with("info,[{key=a}]=debug");
+    assert!(log.contains("hello") && !log.contains("GRANARY_LOG"), "{log}");
+}
+
+#[test]
+fn an_invalid_filter_falls_back_to_the_default_with_a_warning() {
+    let log = log_with("granary_host=loud");
+    assert!(
+        log.contains("hello") && log.contains("ignoring invalid GRANARY_LOG"),
+        "{log}"
+    );
+}

@@ -22,7 +22,7 @@ impl std::str::FromStr for Address {
                 key: key.to_owned(),
             }),
             _ => Err(format!(
-                "`{text}` names no grain: write TYPE/KEY, for example counter/alice"
+                "invalid grain address `{text}`: expected TYPE/KEY, for example counter/alice"
             )),
         }
     }

@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::output::out;
 use crate::{Failure, Target};
 
-/// Renews what hosts of a cluster believe each other by
+/// Rotate the cluster's certificate authority
 #[derive(Args, Debug)]
 pub(crate) struct Authority {
     #[command(subcommand)]
@@ -16,7 +16,7 @@ pub(crate) struct Authority {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Goes over to a new certificate authority: whoever has the old one's key, or a removed host's, is shut out
+    /// Switch to a new certificate authority, revoking the old one and the certificates of removed hosts
     Rotate(Rotate),
 }
 
@@ -31,7 +31,7 @@ impl Authority {
         let Verb::Rotate(Rotate { target }) = self.verb;
         let answer = Client::new(&target).send(Method::POST, "/v1/cluster/rotate", Vec::new())?;
         let hosts = answer.value()?["hosts"].as_u64().unwrap_or_default();
-        out!("the cluster has a new authority; hosts that believe it: {hosts}");
+        out!("rotated the certificate authority; hosts that trust it: {hosts}");
         Ok(())
     }
 }

@@ -9,10 +9,10 @@ use crate::client::Client;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, units};
 
-/// Shows which grains have left their hosts for balance lately, and why
+/// Show recent or planned load-balancing migrations
 #[derive(Args, Debug)]
 pub(crate) struct Balance {
-    /// Shows which would leave now, also where hosts run with --no-balance; moves nothing
+    /// Show the migrations that would happen now without performing them, even on hosts with --no-balance
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -27,7 +27,7 @@ impl Balance {
         let found = Client::new(&self.target).value(&path)?;
         for host in found["silent"].as_array().into_iter().flatten() {
             note!(
-                "host {} doesn't answer: what left it is missing",
+                "host {} did not respond: its migrations are not shown",
                 host.as_str().unwrap_or("-")
             );
         }
@@ -39,8 +39,8 @@ impl Balance {
         let lines: Vec<String> = grains.map(|grain| line(grain, self.dry_run)).collect();
         match (lines.is_empty(), self.dry_run) {
             (false, _) => out!("{}", lines.join("\n")),
-            (true, false) => out!("no grain has left its host for balance lately"),
-            (true, true) => out!("no grain would leave its host now: none has much more work than the others"),
+            (true, false) => out!("no recent load-balancing migrations"),
+            (true, true) => out!("no migrations planned: the load is balanced"),
         }
         Ok(())
     }

@@ -16,22 +16,22 @@ use crate::client::Client;
 use crate::output::{Format, note};
 use crate::{Failure, Target, owner};
 
-/// Calls a method as often as it can for a while, and shows how many calls a second there were and how long they took
+/// Measure the throughput and latency of a method
 #[derive(Args, Debug)]
 pub(crate) struct Bench {
-    /// The grain, as TYPE/KEY
+    /// Grain address, as TYPE/KEY
     grain: Address,
-    /// The method. If it writes, its grains are changed for good
+    /// Method to call. A write method changes the grains permanently
     method: String,
-    /// The method's arguments, as for `granary call`
+    /// Method arguments, as for `granary call`
     arguments: Vec<String>,
-    /// How many callers there are, each with a connection of its own and one call at a time
+    /// Number of connections, each with one call in flight
     #[arg(short, long, value_name = "NUMBER", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1000))]
     connections: u32,
-    /// How long it calls; Ctrl-C ends it earlier
+    /// Length of the run in seconds; press Ctrl-C to stop early
     #[arg(short, long, value_name = "NUMBER", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// Calls so many grains in turn instead of one: KEY-1, KEY-2 and so on
+    /// Spread calls over this many grains: KEY-1, KEY-2 and so on
     #[arg(short, long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     keys: Option<u64>,
     #[command(flatten)]
@@ -50,7 +50,10 @@ impl Bench {
             target: self.target.clone(),
         };
         if self.writes() {
-            note!("granary: `{}` writes: what it does to its grains stays", self.method);
+            note!(
+                "granary: `{}` is a write method: its changes are permanent",
+                self.method
+            );
         }
         let (tally, time) = load.run(self.connections, Duration::from_secs(self.seconds))?;
         self.format.print(figures(&tally, time, self.connections), || {
@@ -58,12 +61,10 @@ impl Bench {
         });
         let is_here = self.target.data.is_some() || owner::is_here(&self.target.host);
         if is_here {
-            note!(
-                "granary: the host is on this machine and shares its processors with these callers: alone it does more"
-            );
+            note!("granary: the benchmark shares this machine's CPUs with the host, which lowers the results");
         }
         match tally.calls {
-            0 => Err(Failure::Refused("no call has succeeded".to_owned())),
+            0 => Err(Failure::Refused("no call succeeded".to_owned())),
             _ => Ok(()),
         }
     }
@@ -103,6 +104,8 @@ fn words(tally: &Tally, time: Duration, connections: u32) -> String {
     if tally.calls > 0 {
         let times = SHARES.map(|(name, share)| {
             let time = Duration::from_micros(tally.within_us(share));
+            // `most` is the released name of the JSON field.
+            let name = if name == "most" { "max" } else { name };
             format!("{name} {time:.1?}")
         });
         lines.push(times.join("  "));
@@ -129,7 +132,7 @@ mod tests {
         let said = words(&tally, Duration::from_secs(2), 8);
         let lines = [
             "500 calls/s: 1000 in 2.0 s over 8 connections",
-            "p50 500.0ms  p99 990.0ms  p99.9 999.0ms  most 1.0s",
+            "p50 500.0ms  p99 990.0ms  p99.9 999.0ms  max 1.0s",
             "3 failed: overloaded",
         ];
         assert_eq!(said.lines().collect::<Vec<_>>(), lines);

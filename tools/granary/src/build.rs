@@ -38,11 +38,11 @@ pub(crate) enum Aim {
     ShortBuild,
 }
 
-/// Builds the guest in this folder
+/// Build the guest in this directory
 #[derive(Args, Debug)]
 pub(crate) struct Build {
-    /// The guest's folder
-    #[arg(default_value = ".")]
+    /// Guest project directory
+    #[arg(value_name = "DIR", default_value = ".")]
     folder: PathBuf,
     #[command(flatten)]
     choice: Choice,
@@ -51,7 +51,7 @@ pub(crate) struct Build {
 /// Which crate, where a folder has several.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Choice {
-    /// The guest crate to build, in a workspace that has several
+    /// Guest crate to build, if the workspace has several
     #[arg(short, long, value_name = "NAME")]
     package: Option<String>,
 }
@@ -100,7 +100,7 @@ fn module_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<PathBuf, Failure
         let remedy = if has_target() {
             "see above".to_owned()
         } else {
-            format!("`rustup target add {TARGET}` adds what is missing")
+            format!("install the missing target with `rustup target add {TARGET}`")
         };
         return Err(Failure::Refused(format!("the build failed: {remedy}")));
     }
@@ -109,9 +109,12 @@ fn module_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<PathBuf, Failure
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())
         .filter_map(|message| wasm(&message, id));
-    modules
-        .next()
-        .ok_or_else(|| Failure::Refused(format!("cargo built `{}` and names no module of it", guest.name)))
+    modules.next().ok_or_else(|| {
+        Failure::Refused(format!(
+            "building `{}` produced no .wasm file: check `crate-type` in its Cargo.toml",
+            guest.name
+        ))
+    })
 }
 
 /// Whether there is a standard library for guests.
@@ -130,7 +133,7 @@ pub(crate) fn cargo(folder: &Path) -> Command {
 
 pub(crate) fn no_cargo(error: &std::io::Error) -> Failure {
     Failure::Refused(format!(
-        "cargo can't be started: {error}. Guests in Rust take a toolchain: https://rustup.rs installs one"
+        "cannot run cargo: {error}. Install a Rust toolchain from https://rustup.rs"
     ))
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Value, 
     while status["running"] == true {
         if interrupt.is_heard() {
             return Err(Failure::Interrupted(format!(
-                "the host goes on upgrading grains of `{kind}`; `granary status` shows how far it is"
+                "the upgrade of `{kind}` continues on the host; run `granary status` to see its progress"
             )));
         }
         progress.say(bar(&status));
@@ -67,17 +67,17 @@ pub(crate) fn verdict(status: &Value) -> Result<(), Failure> {
     let (failed, left) = (count("failed"), count("left"));
     if failed > 0 {
         let stay = if failed == 1 {
-            "grain stays on its older revision and serves"
+            "grain failed to upgrade and still runs its previous revision"
         } else {
-            "grains stay on their older revision and serve"
+            "grains failed to upgrade and still run their previous revision"
         };
         return Err(Failure::Refused(format!(
-            "{failed} {stay} as before; `granary inspect {kind}/KEY` says why"
+            "{failed} {stay}; run `granary inspect {kind}/KEY` for the cause"
         )));
     }
     if left > 0 {
         return Err(Failure::Refused(format!(
-            "the upgrade has ended with {left} grains to go, which are upgraded at their next call: the host's log says why"
+            "the upgrade stopped with {left} grains remaining, which will upgrade on their next call; see the host's log"
         )));
     }
     Ok(())

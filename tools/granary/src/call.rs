@@ -12,14 +12,14 @@ use crate::client::Client;
 use crate::output::{Format, out};
 use crate::{Failure, Target};
 
-/// Calls a grain's method and prints its value
+/// Call a grain method and print the result
 #[derive(Args, Debug)]
 pub(crate) struct Call {
-    /// The grain, as TYPE/KEY
+    /// Grain address, as TYPE/KEY
     grain: Address,
-    /// The method
+    /// Method to call
     method: String,
-    /// `name=value ...` (a value that's no JSON is a string), or one JSON object or array, or `-` to read that from stdin
+    /// `name=value` pairs (non-JSON values are strings), one JSON object or array, or `-` to read JSON from stdin
     arguments: Vec<String>,
     #[command(flatten)]
     format: Format,
@@ -51,11 +51,11 @@ pub(crate) fn body(arguments: &[String]) -> Result<Vec<u8>, String> {
             let mut text = Vec::new();
             std::io::stdin()
                 .read_to_end(&mut text)
-                .map_err(|error| format!("stdin can't be read: {error}"))?;
+                .map_err(|error| format!("cannot read stdin: {error}"))?;
             Ok(text)
         }
         [json] if json.starts_with(['{', '[']) => {
-            serde_json::from_str::<&RawValue>(json).map_err(|error| format!("`{json}` is no JSON: {error}"))?;
+            serde_json::from_str::<&RawValue>(json).map_err(|error| format!("invalid JSON `{json}`: {error}"))?;
             Ok(json.clone().into_bytes())
         }
         pairs => named(pairs),
@@ -66,7 +66,7 @@ fn named(pairs: &[String]) -> Result<Vec<u8>, String> {
     let mut object = BTreeMap::new();
     for pair in pairs {
         let (name, value) = pair.split_once('=').ok_or_else(|| {
-            format!("`{pair}` is no argument: write name=value, or all of them as one JSON object or array")
+            format!("invalid argument `{pair}`: expected name=value pairs, or a single JSON object or array")
         })?;
         if object.insert(name, json(value)).is_some() {
             return Err(format!("the argument `{name}` is given twice"));

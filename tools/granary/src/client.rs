@@ -139,7 +139,7 @@ impl Client {
             }
             // This user isn't the owner: the host's refusal holds.
             Err(error) if owner::is_shut(&error) => Ok(response),
-            Err(error) => Err(Failure::Unreachable(format!("no answer from the host: {error}"))),
+            Err(error) => Err(Failure::Unreachable(format!("no response from the host: {error}"))),
         }
     }
 
@@ -167,28 +167,28 @@ impl Client {
             return no_url(&self.target.host, error);
         }
         Failure::Unreachable(format!(
-            "no answer from {}: {error}. Is a host up there? `granary up` starts one",
+            "no response from {}: {error}. Check --host, or start a host with `granary up`",
             self.target.host
         ))
     }
 
     fn unreachable_by_socket(&self, error: &ureq::Error) -> Failure {
         let Some(data) = self.target.data.as_ref().filter(|_| owner::is_shut(error)) else {
-            return Failure::Unreachable(format!("no answer from the host: {error}"));
+            return Failure::Unreachable(format!("no response from the host: {error}"));
         };
         let data = data.display();
         Failure::Unreachable(match error {
             ureq::Error::Io(error) if error.kind() == ErrorKind::PermissionDenied => {
-                format!("{error}. Run this as the folder's owner, or use --host and a token instead of --data")
+                format!("{error}. Run this as the directory's owner, or use --host and a token instead of --data")
             }
-            _ => format!("no host serves on {data} ({error}): `granary up --data {data}` starts one"),
+            _ => format!("no host is running on {data} ({error}): start one with `granary up --data {data}`"),
         })
     }
 }
 
 fn no_url(host: &str, error: &dyn std::fmt::Display) -> Failure {
     Failure::Usage(format!(
-        "`{host}` is no URL of a host ({error}): it's like http://127.0.0.1:7777"
+        "invalid --host `{host}` ({error}): expected a URL such as http://127.0.0.1:7777"
     ))
 }
 
@@ -209,7 +209,7 @@ impl Answer {
     /// Reads the answer as some type.
     pub(crate) fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Failure> {
         serde_json::from_str(&self.text)
-            .map_err(|error| Failure::Refused(format!("the host's answer is no JSON: {error}")))
+            .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))
     }
 
     /// The code of an answer that is an error.
@@ -232,7 +232,7 @@ impl Answer {
 /// A problem document in words for a person.
 fn problem(status: StatusCode, text: &str) -> String {
     let Ok(problem) = serde_json::from_str::<Value>(text) else {
-        return format!("the host answered {status}: {text}");
+        return format!("the host returned {status}: {text}");
     };
     let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
     if problem["code"] == "breaking_change" {
@@ -240,24 +240,24 @@ fn problem(status: StatusCode, text: &str) -> String {
     }
     let mut said = format!("{} ({})", field("detail"), field("code"));
     if problem["code"] == "unauthenticated" {
-        said += "\n  here that's --token TOKEN, or GRANARY_TOKEN in the environment";
+        said += "\n  pass --token TOKEN or set GRANARY_TOKEN";
     }
     if !problem["error"].is_null() {
         said += &format!("\n  error: {}", problem["error"]);
     }
     if problem["committed"] == "unknown" {
-        said += "\n  whether it took effect is unknown";
+        said += "\n  the request may or may not have taken effect";
     }
     said + &format!("\n  request: {}", field("request_id"))
 }
 
 /// A refused deploy in words: what the module would take from callers, a line each.
 fn breaking(problem: &Value) -> String {
-    let mut said = "the module takes something from callers of the revision before (breaking_change):".to_owned();
+    let mut said = "the module would break callers of the current revision (breaking_change):".to_owned();
     for difference in problem["error"].as_array().into_iter().flatten() {
         said += &format!("\n  {}", difference.as_str().unwrap_or_default());
     }
-    said + "\nNothing was deployed. `--allow-breaking` deploys it nevertheless"
+    said + "\nNothing was deployed. Pass `--allow-breaking` to deploy anyway"
 }
 
 #[cfg(test)]
@@ -275,8 +275,8 @@ mod tests {
         let text = r#"{"code": "breaking_change", "detail": "...", "error": ["`get` is gone", "`put` is gone"]}"#;
         assert_eq!(
             problem(StatusCode::CONFLICT, text),
-            "the module takes something from callers of the revision before (breaking_change):\n  `get` is gone\n  \
-             `put` is gone\nNothing was deployed. `--allow-breaking` deploys it nevertheless"
+            "the module would break callers of the current revision (breaking_change):\n  `get` is gone\n  \
+             `put` is gone\nNothing was deployed. Pass `--allow-breaking` to deploy anyway"
         );
     }
 }

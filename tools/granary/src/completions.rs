@@ -6,10 +6,10 @@ use clap_complete::{Shell, generate};
 use crate::output::out_part;
 use crate::{Cli, Failure};
 
-/// Prints what a shell needs to complete this command line
+/// Generate a shell completion script
 #[derive(Args, Debug)]
 pub(crate) struct Completions {
-    /// For bash: `granary completions bash > ~/.local/share/bash-completion/completions/granary`
+    /// Target shell. Example: `granary completions bash > ~/.local/share/bash-completion/completions/granary`
     shell: Shell,
 }
 

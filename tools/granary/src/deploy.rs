@@ -14,29 +14,32 @@ use crate::output::{Format, note, out};
 use crate::progress::Progress;
 use crate::{Failure, Target, build, bulk_upgrade, type_name, units, workspace};
 
-/// Uploads a module
+/// Deploy a module file, or build and deploy the guest in this directory
 #[derive(Args, Debug)]
 pub(crate) struct Deploy {
-    /// The module; without it the crate in this folder is built
+    /// Module file [default: build the guest in this directory]
     file: Option<PathBuf>,
     #[command(flatten)]
     choice: build::Choice,
-    /// The grain type; by default what the module calls itself
+    /// Grain type [default: the name that the module declares, or the file name if only that type exists]
     #[arg(long = "type", value_name = "NAME")]
     kind: Option<String>,
-    /// How long to wait for the host to be there
+    /// How long to wait for the host to become ready
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     wait: Option<Duration>,
-    /// Upgrades every grain to this revision now, not only at its next call, and shows how far that is
+    /// Upgrade every grain now instead of on its next call, and show progress
     #[arg(long)]
     now: bool,
-    /// Deploys a module that takes something from its callers, too
+    /// Deploy even if the module has breaking API changes
     #[arg(long)]
     allow_breaking: bool,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
     target: Target,
+    /// Set by `granary dev`, where renaming a type in the source must take effect.
+    #[arg(skip)]
+    is_development: bool,
 }
 
 impl Deploy {
@@ -52,13 +55,14 @@ impl Deploy {
             allow_breaking: true,
             format: Format::default(),
             target,
+            is_development: true,
         }
     }
 
     pub(crate) fn run(self) -> Result<(), Failure> {
         let file = match self.file {
             Some(_) if self.choice.name().is_some() => {
-                let what = "name a module or a package, not both: a module is deployed as it is";
+                let what = "pass a module file or --package, not both";
                 return Err(Failure::Usage(what.to_owned()));
             }
             Some(file) => file,
@@ -70,23 +74,30 @@ impl Deploy {
         if file.is_dir() {
             let folder = file.display();
             let what = format!(
-                "{folder} is a folder: name a module, or build and deploy the crate by `cd {folder} && granary deploy`"
+                "{folder} is a directory: pass a module file, or run `cd {folder} && granary deploy` to build and deploy it"
             );
             return Err(Failure::Usage(what));
         }
         let bytes = std::fs::read(&file).map_err(|error| {
             Failure::Usage(format!(
-                "{} can't be read: {error}. Without a file, `granary deploy` builds the guest in this folder",
+                "cannot read {}: {error}. Omit the file to build and deploy the guest in this directory",
                 file.display()
             ))
         })?;
-        let (kind, remark) = name(&file, &bytes, self.kind)?;
-        if let Some(remark) = remark {
-            note!("granary: {remark}");
-        }
         let client = Client::new(&self.target);
         if let Some(limit) = self.wait {
             client.wait(limit)?;
+        }
+        let exists = |kind: &str| {
+            if self.is_development {
+                Ok(None)
+            } else {
+                type_exists(&client, kind)
+            }
+        };
+        let (kind, remark) = name(&file, &bytes, self.kind, exists)?;
+        if let Some(remark) = remark {
+            note!("granary: {remark}");
         }
         let query = if self.allow_breaking {
             "?allow_breaking=true"
@@ -96,7 +107,7 @@ impl Deploy {
         // Taken before the bytes are gone: a host that refuses them for their number can't count the debug information.
         let debug = debug_remedy(&bytes);
         let size = units::size(bytes.len() as u64);
-        let progress = Progress::new(format!("the host takes and compiles {kind}, {size}"));
+        let progress = Progress::new(format!("uploading and compiling {kind}, {size}"));
         let answer = client.answer(Method::PUT, &format!("/v1/modules/{}{query}", segment(&kind)), bytes)?;
         drop(progress);
         if !answer.status.is_success() {
@@ -106,7 +117,7 @@ impl Deploy {
         let was = if answer.status == 201 {
             "deployed"
         } else {
-            "is current already"
+            "is already current"
         };
         finish(&client, &kind, deployed, was, self.now, self.format)
     }
@@ -154,28 +165,57 @@ pub(crate) fn finish(
     verdict
 }
 
+/// Whether a type is deployed. `None` if the host rejects the name or the token.
+fn type_exists(client: &Client, kind: &str) -> Result<Option<bool>, Failure> {
+    let answer = client.answer(Method::GET, &format!("/v1/modules/{}", segment(kind)), Vec::new())?;
+    match answer.status.as_u16() {
+        200 => Ok(Some(true)),
+        404 => Ok(Some(false)),
+        // A guess could deploy to the wrong type.
+        429 | 500.. => Err(answer.refusal()),
+        _ => Ok(None),
+    }
+}
+
 /// The type name to deploy a module under, and a remark on the choice. A chosen name comes first, then the module's
 /// own, then the file's.
-fn name(file: &Path, module: &[u8], chosen: Option<String>) -> Result<(String, Option<String>), Failure> {
+///
+/// The first release named types after the file, including one built from a crate. Such a type keeps receiving the
+/// module unless a type with the module's own name exists.
+fn name(
+    file: &Path,
+    module: &[u8],
+    chosen: Option<String>,
+    exists: impl Fn(&str) -> Result<Option<bool>, Failure>,
+) -> Result<(String, Option<String>), Failure> {
     let written = type_name::written(module);
     if let Some(chosen) = chosen {
         let other = written.filter(|own| *own != chosen);
         let remark =
-            other.map(|own| format!("the module calls itself `{own}`: its own clients look for it by that name"));
+            other.map(|own| format!("the module declares the type `{own}`; its generated clients call that name"));
         return Ok((chosen, remark));
     }
     let of_file = type_of(file);
     match written.or_else(|| type_name::described(module)) {
         Some(own) => {
-            let other = of_file.filter(|of_file| *of_file != own);
-            let remark = other.map(|of_file| {
-                format!("deployed as `{own}`, which the module calls itself, not as `{of_file}`: --type chooses a name")
-            });
-            Ok((own, remark))
+            let Some(of_file) = of_file.filter(|of_file| *of_file != own) else {
+                return Ok((own, None));
+            };
+            if exists(&of_file)? == Some(true) && exists(&own)? == Some(false) {
+                let remark = format!(
+                    "using the existing type `{of_file}`, named after the file; pass --type {own} to use the module's name"
+                );
+                return Ok((of_file, Some(remark)));
+            }
+            let remark =
+                format!("using the module's name `{own}`, not the file name `{of_file}`; override with --type");
+            Ok((own, Some(remark)))
         }
         None => {
             let kind = of_file;
-            let kind = kind.ok_or_else(|| Failure::Usage(format!("{} names no type: use --type", file.display())))?;
+            let kind = kind.ok_or_else(|| {
+                Failure::Usage(format!("cannot derive a type name from {}: use --type", file.display()))
+            })?;
             Ok((kind, None))
         }
     }
@@ -235,7 +275,7 @@ mod tests {
     fn a_module_s_own_name_wins_over_its_file_s_and_another_name_is_said() {
         let named = |module: &[u8], chosen: Option<&str>| {
             let file = Path::new("target/chat_server.wasm");
-            name(file, module, chosen.map(str::to_owned)).unwrap()
+            name(file, module, chosen.map(str::to_owned), |_| Ok(Some(false))).unwrap()
         };
         let (kind, remark) = named(&module("room"), None);
         assert_eq!(kind, "room");
@@ -244,7 +284,7 @@ mod tests {
         assert_eq!(named(&module("room"), Some("room")), ("room".to_owned(), None));
         let (kind, remark) = named(&module("room"), Some("lobby"));
         assert_eq!(kind, "lobby");
-        assert!(remark.unwrap().contains("calls itself `room`"));
+        assert!(remark.unwrap().contains("declares the type `room`"));
         assert_eq!(named(b"no module", None).0, "chat-server");
     }
 }

@@ -17,15 +17,15 @@ use crate::output::{note, out};
 use crate::up::Up;
 use crate::{Failure, Target, build, serving, workspace};
 
-/// Serves the guest crate in this folder, and each change that's saved
+/// Serve the guest in this directory and redeploy it on every change
 #[derive(Args, Debug)]
 pub(crate) struct Dev {
     #[command(flatten)]
     choice: build::Choice,
-    /// Where HTTP listens
+    /// HTTP listen address
     #[arg(long, env = "GRANARY_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:7777")]
     listen: String,
-    /// The folder that keeps the grains' state
+    /// Data directory
     #[arg(long, value_name = "DIR", default_value = "target/granary")]
     data: PathBuf,
 }
@@ -58,7 +58,7 @@ fn follow(mut changes: Changes, choice: &build::Choice, target: &Target) {
     let mut saved = Instant::now();
     loop {
         match round(&mut changes, choice, target) {
-            Ok(()) => out!("served after {:.1} s", saved.elapsed().as_secs_f64()),
+            Ok(()) => out!("deployed in {:.1} s", saved.elapsed().as_secs_f64()),
             Err(failure) => note!("granary: {failure}"),
         }
         saved = changes.next();

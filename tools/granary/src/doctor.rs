@@ -26,19 +26,19 @@ use crate::progress::Progress;
 use crate::up::Up;
 use crate::{Failure, Target};
 
-/// Says whether a host can run on this machine, and what would make it run better
+/// Check that this machine can run a host and suggest improvements
 #[derive(Args, Debug)]
 pub(crate) struct Doctor {
-    /// The folder where a host would keep everything that lasts [default: as for `granary up`]
+    /// Data directory [default: as for `granary up`]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where HTTP would listen [default: as for `granary up`]
+    /// HTTP listen address [default: as for `granary up`]
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
-    /// Where other hosts would reach it (UDP) [default: as for `granary up`]
+    /// Cluster listen address (UDP) [default: as for `granary up`]
     #[arg(long, value_name = "ADDR")]
     cluster_listen: Option<String>,
-    /// The settings file of `granary up` [default: granary.toml, if it's there]
+    /// Host configuration file [default: granary.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -50,11 +50,13 @@ impl Doctor {
         let format = self.format;
         let config = self.settings()?;
         let interrupt = Interrupt::listen();
-        let progress = Progress::new("looking at this machine");
+        let progress = Progress::new("checking this machine");
         let findings = examine(config);
         drop(progress);
         if interrupt.is_heard() {
-            return Err(Failure::Interrupted("nothing was left behind".to_owned()));
+            return Err(Failure::Interrupted(
+                "interrupted; temporary files were removed".to_owned(),
+            ));
         }
         let starts = findings.iter().all(|finding| finding.state != State::Bad);
         format.print(json!({ "starts": starts, "findings": findings }), || {
@@ -64,7 +66,9 @@ impl Doctor {
         if starts {
             Ok(())
         } else {
-            Err(Failure::Refused("a host can't run here: see what is bad".to_owned()))
+            Err(Failure::Refused(
+                "a host cannot run here: fix the checks marked `bad`".to_owned(),
+            ))
         }
     }
 
@@ -97,7 +101,7 @@ fn examine(config: HostConfig) -> Vec<Finding> {
         Err(error) => findings.push(Finding::bad(
             "data folder",
             error.to_string(),
-            "give a host's user a folder to write in, and name it by --data",
+            "set --data to a directory that the host's user can write to",
         )),
     }
     findings
@@ -107,7 +111,7 @@ fn examine(config: HostConfig) -> Vec<Finding> {
 fn host_on(data: &Path) -> Option<Finding> {
     let view: Value = Client::new(&Target::of_folder(data)).value("/v1/cluster").ok()?;
     let address = view["address"].as_str().unwrap_or("another address");
-    let found = format!("one serves on {} already, at {address}", data.display());
-    let advice = "another one needs a folder and ports of its own: --data and --listen";
+    let found = format!("a host is already running on {}, at {address}", data.display());
+    let advice = "to run a second host, give it a different --data and --listen";
     Some(Finding::fair("running host", found, advice))
 }

@@ -14,10 +14,10 @@ use crate::{Failure, Target, units};
 /// The pause between two looks at the drain.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Migrates everything off a host; it can be stopped when this returns
+/// Move all grains and replicas off a host so that it can be stopped
 #[derive(Args, Debug)]
 pub(crate) struct Drain {
-    /// How long to wait for it; the host goes on by itself
+    /// How long to wait; draining continues after the timeout
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     wait: String,
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(crate) struct Drain {
 
 impl Drain {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let wait = units::duration(&self.wait).map_err(Failure::Usage)?;
+        let wait = units::duration_of("--wait", &self.wait).map_err(Failure::Usage)?;
         let client = Client::new(&self.target);
         client.send(Method::POST, "/v1/cluster/drain", Vec::new())?;
         let limit = Instant::now() + wait;
@@ -46,7 +46,9 @@ impl Drain {
             ));
             std::thread::sleep(PAUSE);
         }
-        Err(Failure::Refused("not drained yet; the host goes on with it".to_owned()))
+        Err(Failure::Refused(
+            "--wait expired and the host is still draining; run `granary drain` again to keep waiting".to_owned(),
+        ))
     }
 }
 

@@ -43,8 +43,12 @@ pub(crate) fn read(named: Option<&Path>) -> Result<File, Failure> {
     if named.is_none() && !path.exists() {
         return Ok(File::default());
     }
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| Failure::Usage(format!("{} can't be read: {error}", path.display())))?;
+    let text = std::fs::read_to_string(path).map_err(|error| {
+        Failure::Usage(format!(
+            "cannot read the configuration file {}: {error}",
+            path.display()
+        ))
+    })?;
     parse(&text).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))
 }
 

@@ -42,16 +42,16 @@ impl GrainToml {
             .current_dir(folder)
             .stdout(Stdio::from(stderr()));
         let status = shell.status();
-        let status = status.map_err(|error| Failure::Refused(format!("`sh` can't be started: {error}")))?;
+        let status = status.map_err(|error| Failure::Refused(format!("cannot run `sh`: {error}")))?;
         let module = folder.join(&self.module);
         match status.success() {
             true if module.is_file() => Ok(module),
             true => Err(Failure::Refused(format!(
-                "the build made no {}: see `module` in {NAME}",
+                "the build did not produce {}: check `module` in {NAME}",
                 module.display()
             ))),
             false => Err(Failure::Refused(format!(
-                "the build failed: see above; its command is in {NAME}"
+                "the build failed: see the output above and `build` in {NAME}"
             ))),
         }
     }
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn what_goes_wrong_is_told() {
         for (text, says) in [
-            ("build = \"true\"\nmodule = \"a.wasm\"", "made no"),
+            ("build = \"true\"\nmodule = \"a.wasm\"", "did not produce"),
             ("build = \"exit 1\"\nmodule = \"a.wasm\"", "failed"),
         ] {
             let folder = folder(text);

@@ -15,7 +15,7 @@ use crate::units;
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct HttpLimits {
-    /// The longest request body [default: 8MiB]
+    /// Maximum request body size [default: 8MiB]
     #[arg(
         id = "http-body-limit",
         long = "http-body-limit",
@@ -23,7 +23,7 @@ pub(crate) struct HttpLimits {
         value_name = "BYTES"
     )]
     body_limit: Option<String>,
-    /// The longest module [default: 16MiB]
+    /// Maximum module size [default: 16MiB]
     #[arg(
         id = "http-module-limit",
         long = "http-module-limit",
@@ -31,7 +31,7 @@ pub(crate) struct HttpLimits {
         value_name = "BYTES"
     )]
     module_limit: Option<String>,
-    /// Memory for all large request bodies and replies together [default: 256MiB]
+    /// Total memory for large request and response bodies [default: 256MiB]
     #[arg(
         id = "http-memory",
         long = "http-memory",
@@ -39,7 +39,7 @@ pub(crate) struct HttpLimits {
         value_name = "BYTES"
     )]
     memory: Option<String>,
-    /// The most levels of arrays and objects in arguments [default: 100]
+    /// Maximum JSON nesting depth of arguments [default: 100]
     #[arg(
         id = "http-depth-limit",
         long = "http-depth-limit",
@@ -47,7 +47,7 @@ pub(crate) struct HttpLimits {
         value_name = "N"
     )]
     depth_limit: Option<usize>,
-    /// The longest request line with headers, at least 8KiB [default: 32KiB]
+    /// Maximum size of the request line and headers, at least 8KiB [default: 32KiB]
     #[arg(
         id = "http-header-limit",
         long = "http-header-limit",
@@ -55,7 +55,7 @@ pub(crate) struct HttpLimits {
         value_name = "BYTES"
     )]
     header_limit: Option<String>,
-    /// The most open connections [default: 10000]
+    /// Maximum number of open connections [default: 10000]
     #[arg(
         id = "http-connections",
         long = "http-connections",
@@ -63,7 +63,7 @@ pub(crate) struct HttpLimits {
         value_name = "N"
     )]
     connections: Option<usize>,
-    /// The most open connections of one address [default: 8000]
+    /// Maximum number of open connections per client address [default: 8000]
     #[arg(
         id = "http-peer-connections",
         long = "http-peer-connections",
@@ -71,10 +71,10 @@ pub(crate) struct HttpLimits {
         value_name = "N"
     )]
     peer_connections: Option<usize>,
-    /// The most calls that wait for their replies [default: 8192]
+    /// Maximum number of calls in flight [default: 8192]
     #[arg(id = "http-calls", long = "http-calls", env = "GRANARY_HTTP_CALLS", value_name = "N")]
     calls: Option<usize>,
-    /// How long calls may be in flight on a busy host before a surplus is refused [default: 10ms]
+    /// Latency target above which a busy host sheds load [default: 10ms]
     #[arg(
         id = "http-latency",
         long = "http-latency",
@@ -82,7 +82,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     latency: Option<String>,
-    /// How long a request's headers may take [default: 10s]
+    /// Timeout for reading request headers [default: 10s]
     #[arg(
         id = "http-header-timeout",
         long = "http-header-timeout",
@@ -90,7 +90,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     header_timeout: Option<String>,
-    /// How long a body may take, besides a second for each 32KiB [default: 10s]
+    /// Timeout for reading a request body, plus one second per 32KiB [default: 10s]
     #[arg(
         id = "http-body-timeout",
         long = "http-body-timeout",
@@ -98,7 +98,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     body_timeout: Option<String>,
-    /// How long a client may take a reply's bytes, besides a second for each 32KiB [default: 10s]
+    /// Timeout for sending a response, plus one second per 32KiB [default: 10s]
     #[arg(
         id = "http-reply-timeout",
         long = "http-reply-timeout",
@@ -106,7 +106,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     reply_timeout: Option<String>,
-    /// How long a connection may rest [default: 75s]
+    /// Timeout for idle connections [default: 75s]
     #[arg(
         id = "http-idle-timeout",
         long = "http-idle-timeout",
@@ -114,7 +114,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     idle_timeout: Option<String>,
-    /// A call's deadline when the caller names none [default: 10s]
+    /// Deadline for calls that do not set one [default: 10s]
     #[arg(
         id = "http-deadline",
         long = "http-deadline",
@@ -122,7 +122,7 @@ pub(crate) struct HttpLimits {
         value_name = "DURATION"
     )]
     deadline: Option<String>,
-    /// The longest deadline that a caller may name [default: 60s]
+    /// Maximum deadline that a caller may set [default: 60s]
     #[arg(
         id = "http-deadline-limit",
         long = "http-deadline-limit",
@@ -138,57 +138,111 @@ const SMALLEST_HEADER_LIMIT: usize = 8 << 10;
 impl HttpLimits {
     /// Sets each limit that is given here, else in the file.
     pub(crate) fn apply(self, file: HttpLimits, config: &mut HttpConfig) -> Result<(), String> {
-        size(&mut config.body_limit, self.body_limit.or(file.body_limit))?;
-        size(&mut config.module_limit, self.module_limit.or(file.module_limit))?;
-        size(&mut config.body_memory_limit, self.memory.or(file.memory))?;
-        size(&mut config.header_limit, self.header_limit.or(file.header_limit))?;
-        count(&mut config.depth_limit, self.depth_limit.or(file.depth_limit))?;
-        count(&mut config.connection_limit, self.connections.or(file.connections))?;
+        self.clone().apply_durations(file.clone(), config)?;
+        size(
+            "--http-body-limit",
+            &mut config.body_limit,
+            self.body_limit.or(file.body_limit),
+        )?;
+        size(
+            "--http-module-limit",
+            &mut config.module_limit,
+            self.module_limit.or(file.module_limit),
+        )?;
+        size(
+            "--http-memory",
+            &mut config.body_memory_limit,
+            self.memory.or(file.memory),
+        )?;
+        size(
+            "--http-header-limit",
+            &mut config.header_limit,
+            self.header_limit.or(file.header_limit),
+        )?;
         count(
+            "--http-depth-limit",
+            &mut config.depth_limit,
+            self.depth_limit.or(file.depth_limit),
+        )?;
+        count(
+            "--http-connections",
+            &mut config.connection_limit,
+            self.connections.or(file.connections),
+        )?;
+        count(
+            "--http-peer-connections",
             &mut config.peer_connection_limit,
             self.peer_connections.or(file.peer_connections),
         )?;
-        count(&mut config.call_limit, self.calls.or(file.calls))?;
-        time(&mut config.latency_target, self.latency.or(file.latency))?;
-        time(&mut config.header_timeout, self.header_timeout.or(file.header_timeout))?;
-        time(&mut config.body_timeout, self.body_timeout.or(file.body_timeout))?;
-        time(&mut config.reply_timeout, self.reply_timeout.or(file.reply_timeout))?;
-        time(&mut config.idle_timeout, self.idle_timeout.or(file.idle_timeout))?;
-        time(&mut config.default_deadline, self.deadline.or(file.deadline))?;
-        time(&mut config.deadline_limit, self.deadline_limit.or(file.deadline_limit))?;
+        count("--http-calls", &mut config.call_limit, self.calls.or(file.calls))?;
         if config.header_limit < SMALLEST_HEADER_LIMIT {
-            return Err("a header limit is at least 8KiB".to_owned());
+            return Err("--http-header-limit must be at least 8KiB".to_owned());
         }
+        Ok(())
+    }
+
+    fn apply_durations(self, file: HttpLimits, config: &mut HttpConfig) -> Result<(), String> {
+        time(
+            "--http-latency",
+            &mut config.latency_target,
+            self.latency.or(file.latency),
+        )?;
+        time(
+            "--http-header-timeout",
+            &mut config.header_timeout,
+            self.header_timeout.or(file.header_timeout),
+        )?;
+        time(
+            "--http-body-timeout",
+            &mut config.body_timeout,
+            self.body_timeout.or(file.body_timeout),
+        )?;
+        time(
+            "--http-reply-timeout",
+            &mut config.reply_timeout,
+            self.reply_timeout.or(file.reply_timeout),
+        )?;
+        time(
+            "--http-idle-timeout",
+            &mut config.idle_timeout,
+            self.idle_timeout.or(file.idle_timeout),
+        )?;
+        time(
+            "--http-deadline",
+            &mut config.default_deadline,
+            self.deadline.or(file.deadline),
+        )?;
+        time(
+            "--http-deadline-limit",
+            &mut config.deadline_limit,
+            self.deadline_limit.or(file.deadline_limit),
+        )?;
         if config.default_deadline > config.deadline_limit {
-            return Err("the deadline of calls that name none is above the longest that they may name".to_owned());
+            return Err("--http-deadline must not exceed --http-deadline-limit".to_owned());
         }
         Ok(())
     }
 }
 
-fn size(setting: &mut usize, text: Option<String>) -> Result<(), String> {
+fn size(flag: &str, setting: &mut usize, text: Option<String>) -> Result<(), String> {
     if let Some(text) = text {
-        let bytes = units::bytes(&text)?;
-        *setting = usize::try_from(bytes).map_err(|_| format!("`{text}` is too large for this machine"))?;
+        *setting = units::bytes_of(flag, &text)?;
     }
     Ok(())
 }
 
-fn count(setting: &mut usize, number: Option<usize>) -> Result<(), String> {
+fn count(flag: &str, setting: &mut usize, number: Option<usize>) -> Result<(), String> {
     match number {
-        Some(0) => return Err("a limit of 0 would stop everything: write a higher one".to_owned()),
+        Some(0) => return Err(units::invalid(flag, "0", "must be at least 1")),
         Some(number) => *setting = number,
         None => {}
     }
     Ok(())
 }
 
-fn time(setting: &mut Duration, text: Option<String>) -> Result<(), String> {
+fn time(flag: &str, setting: &mut Duration, text: Option<String>) -> Result<(), String> {
     if let Some(text) = text {
-        *setting = match units::duration(&text)? {
-            Duration::ZERO => return Err("a time limit of 0 would stop everything: write a longer one".to_owned()),
-            time => time,
-        };
+        *setting = units::timeout_of(flag, &text)?;
     }
     Ok(())
 }

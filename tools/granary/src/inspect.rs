@@ -11,12 +11,12 @@ use crate::client::Client;
 use crate::output::{Format, out};
 use crate::{Failure, Target};
 
-/// Shows what a host knows of a grain
+/// Show a grain's status or state
 #[derive(Args, Debug)]
 pub(crate) struct Inspect {
-    /// The grain, as TYPE/KEY
+    /// Grain address, as TYPE/KEY
     grain: Address,
-    /// Shows the state instead: the last commit as the grain's code saves it
+    /// Show the last committed state, as serialized by the guest
     #[arg(long)]
     state: bool,
     #[command(flatten)]

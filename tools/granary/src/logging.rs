@@ -4,9 +4,11 @@
 //! All output of this process on stdout and stderr goes that way while it serves, panics too.
 
 mod escape;
+mod filter;
 mod form;
 mod record;
 mod short;
+mod target;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
@@ -18,10 +20,10 @@ use std::time::{Duration, SystemTime};
 use granary_host::outlet::{self, Outlet};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
-use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
+use self::filter::Filter;
 pub(crate) use self::form::Form;
 use self::record::{Record, Value};
 use crate::{Failure, progress};
@@ -42,9 +44,9 @@ pub(crate) struct Output {
 /// Logs to stderr what `GRANARY_LOG` lets through: a level, or levels by modules.
 pub(crate) fn start(form: Form) -> Result<Output, Failure> {
     let chosen = std::env::var(VARIABLE).unwrap_or_default();
-    let filter = filter(&chosen, form.levels()).map_err(Failure::Usage)?;
+    let (filter, warning) = Filter::new(&chosen, form.levels());
     let form = form.coloured(io::stderr().is_terminal());
-    let started = |error: io::Error| Failure::Refused(format!("the log's thread can't be started: {error}"));
+    let started = |error: io::Error| Failure::Refused(format!("cannot start the logging thread: {error}"));
     let log =
         Outlet::start("log", descriptor(&io::stderr()), move |dropped| missing(form, dropped)).map_err(started)?;
     let words = |dropped| format!("{dropped} lines were dropped");
@@ -54,6 +56,9 @@ pub(crate) fn start(form: Form) -> Result<Output, Failure> {
     let panics = Lines { form, log: log.clone() };
     std::panic::set_hook(Box::new(move |panic| panics.panic(panic)));
     tracing_subscriber::registry().with(filter).with(lines).init();
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     progress::leave_to_log();
     Ok(Output { log, out })
 }
@@ -89,7 +94,7 @@ fn descriptor(of: &impl AsFd) -> Box<dyn Write + Send> {
 /// The line that stands where records are missing.
 fn missing(form: Form, dropped: u64) -> String {
     let mut record = Record::new(SystemTime::now(), Level::WARN, module_path!());
-    record.message = format!("{dropped} records were dropped: the log couldn't be written, or its reader was too slow");
+    record.message = format!("{dropped} records were dropped: the log was not writable or its reader was too slow");
     form.line(&record).unwrap_or_default()
 }
 
@@ -103,7 +108,8 @@ struct Lines {
 impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let about = event.metadata();
-        let mut record = Record::new(SystemTime::now(), *about.level(), about.target());
+        let target = target::stable(about.target());
+        let mut record = Record::new(SystemTime::now(), *about.level(), &target);
         event.record(&mut record);
         self.push(&record);
     }
@@ -119,10 +125,10 @@ impl Lines {
     /// Logs a panic, whatever levels were chosen.
     fn panic(&self, panic: &PanicHookInfo<'_>) {
         let mut record = Record::new(SystemTime::now(), Level::ERROR, module_path!());
-        let said = panic.payload_as_str().unwrap_or("without a word");
+        let said = panic.payload_as_str().unwrap_or("no message");
         record.message = format!("panic: {said}");
         let thread = std::thread::current();
-        let name = thread.name().unwrap_or("without a name");
+        let name = thread.name().unwrap_or("unnamed");
         record.fields.push(("thread", Value::Text(name.to_owned())));
         if let Some(place) = panic.location() {
             record.fields.push(("place", Value::Text(place.to_string())));
@@ -133,41 +139,5 @@ impl Lines {
             record.fields.push(("backtrace", Value::Text(trace.to_string())));
         }
         self.push(&record);
-    }
-}
-
-fn filter(chosen: &str, default: &str) -> Result<Targets, String> {
-    let chosen = if chosen.trim().is_empty() { default } else { chosen };
-    chosen.parse().map_err(|_| {
-        format!(
-            "{VARIABLE}: `{chosen}` says no levels: write one of error, warn, info, debug, trace, off, or one for each module, for example \
-             info,granary_host::cluster=debug"
-        )
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing_subscriber::filter::LevelFilter;
-
-    use super::*;
-
-    #[test]
-    fn levels_go_by_module() {
-        let of = |chosen: &str| filter(chosen, DEFAULT).unwrap();
-        assert_eq!(of("").to_string(), of(DEFAULT).to_string());
-        assert_eq!(of("warn").default_level(), Some(LevelFilter::WARN));
-        let (mixed, debug) = (of("info,granary_host::cluster=debug"), LevelFilter::DEBUG.into_level());
-        let shows = |module| mixed.would_enable(module, &debug.unwrap());
-        assert!(shows("granary_host::cluster::thread") && !shows("granary_host::http"));
-    }
-
-    #[test]
-    fn what_says_no_levels_is_refused_with_an_example() {
-        let error = filter("granary_host=loud", DEFAULT).unwrap_err();
-        assert!(
-            error.contains("`granary_host=loud`") && error.contains("=debug"),
-            "{error}"
-        );
     }
 }

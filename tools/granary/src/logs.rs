@@ -18,22 +18,22 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause between two attempts to reach the host.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Shows what guests wrote
+/// Show guest logs
 #[derive(Args, Debug)]
 pub(crate) struct Logs {
-    /// Only of one type, or of one grain
+    /// Show only this type or grain
     #[arg(value_name = "TYPE[/KEY]")]
     of: Option<String>,
-    /// Goes on with what they write next
+    /// Keep printing new records
     #[arg(short, long)]
     follow: bool,
-    /// Only of this level and graver ones: trace, debug, info, warn or error
+    /// Minimum level: trace, debug, info, warn or error
     #[arg(long, value_name = "LEVEL")]
     level: Option<String>,
-    /// Only of the last time, like 10m
+    /// Maximum age of records, for example 10m
     #[arg(long, value_name = "DURATION")]
     since: Option<String>,
-    /// So many of the last records
+    /// Number of recent records to show
     #[arg(short = 'n', long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     last: u32,
     #[command(flatten)]
@@ -144,7 +144,7 @@ fn show(name: &str, data: &str, format: Format) {
     match name {
         "record" => format.print(&value, || line(&value)),
         "lost" => note!(
-            "granary: {} records were gone before they could be read",
+            "granary: {} records were discarded before they could be read",
             value["records"]
         ),
         "silent" => value["hosts"].as_array().into_iter().flatten().for_each(away),
@@ -154,7 +154,7 @@ fn show(name: &str, data: &str, format: Format) {
 
 fn away(host: &Value) {
     let host = host.as_str().unwrap_or_default();
-    note!("granary: host {host} doesn't answer; its records are missing");
+    note!("granary: host {host} did not respond: its records are not shown");
 }
 
 /// A record in a line for people: time, level, grain, message.

@@ -8,16 +8,16 @@ use crate::client::Client;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, query};
 
-/// Lists types, or the keys of a type
+/// List grain types, or the keys of one type
 #[derive(Args, Debug)]
 pub(crate) struct Ls {
-    /// The type whose keys to list; without it types are listed
+    /// List the keys of this type instead of listing types
     #[arg(value_name = "TYPE")]
     kind: Option<String>,
-    /// Only keys that start with this
+    /// List only keys with this prefix
     #[arg(long, requires = "kind")]
     prefix: Option<String>,
-    /// Only grains whose value is like this: a method that reads, a part of its value and a comparison, for example
+    /// List only grains that match a condition: a read method, a path into its result and a comparison, for example
     /// 'summary/level>=3'
     #[arg(long = "where", value_name = "CONDITION", requires = "kind")]
     condition: Option<String>,
@@ -48,7 +48,7 @@ fn types(client: &Client, format: Format) -> Result<(), Failure> {
     let modules = modules["modules"].as_array().map_or(&[][..], Vec::as_slice);
     if modules.is_empty() {
         note!(
-            "granary: no type is deployed: `granary deploy` does that in a guest's folder, and `granary new NAME` makes one"
+            "granary: no type is deployed: run `granary deploy` in a guest directory, or create one with `granary new NAME`"
         );
     }
     for module in modules {
@@ -70,8 +70,8 @@ pub(crate) fn upgrading(module: &Value) -> String {
     let upgrade = &module["upgrade"];
     let stuck = match upgrade["stuck"].as_u64().unwrap_or(0) {
         0 => None,
-        1 => Some("1 grain could not be upgraded to it".to_owned()),
-        more => Some(format!("{more} grains could not be upgraded to it")),
+        1 => Some("1 grain failed to upgrade".to_owned()),
+        more => Some(format!("{more} grains failed to upgrade")),
     };
     let upgrading = (upgrade["running"] == true).then(|| format!("upgrading, {} left", upgrade["left"]));
     let parts: Vec<String> = upgrading.into_iter().chain(stuck).collect();

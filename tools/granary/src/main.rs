@@ -55,7 +55,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
 
-/// Stateful functions whose memory is their state.
+/// Run stateful WebAssembly functions (grains) with durable memory
 #[derive(Debug, Parser)]
 #[command(name = "granary", version, arg_required_else_help = true)]
 struct Cli {
@@ -65,56 +65,56 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Makes a guest: a Rust crate, or a project in another language
+    /// Create a guest project in Rust or another language
     New(new::New),
-    /// Serves the guest in this folder, and each change that's saved
+    /// Serve the guest in this directory and redeploy it on every change
     Dev(dev::Dev),
-    /// Starts a host and serves until it's stopped
+    /// Start a host
     Up(Box<up::Up>),
-    /// Says whether a host can run on this machine, and what would make it run better
+    /// Check that this machine can run a host and suggest improvements
     Doctor(doctor::Doctor),
-    /// Builds the guest in this folder
+    /// Build the guest in this directory
     Build(build::Build),
-    /// Uploads a module: the one given, or that of the guest in this folder
+    /// Deploy a module file, or build and deploy the guest in this directory
     Deploy(deploy::Deploy),
-    /// Goes back to a type's revision before the current one
+    /// Roll a grain type back to its previous revision
     Rollback(rollback::Rollback),
-    /// Calls a grain's method and prints its value
+    /// Call a grain method and print the result
     Call(call::Call),
-    /// Calls a method as often as it can for a while, and shows how many calls a second there were
+    /// Measure the throughput and latency of a method
     Bench(bench::Bench),
-    /// Calls a read on all grains of a type and prints what becomes of the values
+    /// Run a read method on every grain of a type and aggregate the results
     Query(query::Query),
-    /// Lists types, or the keys of a type
+    /// List grain types, or the keys of one type
     Ls(ls::Ls),
-    /// Shows what a host knows of a grain
+    /// Show a grain's status or state
     Inspect(inspect::Inspect),
-    /// Shows the grains with the most work, of all hosts
+    /// Show the busiest grains in the cluster
     Top(top::Top),
-    /// Shows what guests wrote
+    /// Show guest logs
     Logs(logs::Logs),
-    /// Examines a data folder that a host refuses to start on, and repairs it
+    /// Check and repair the data directory of a stopped host
     Repair(repair::Repair),
-    /// Replaces a host's program, for a new release or other settings; grains stay in memory
+    /// Restart a host with a new binary or settings, keeping grains in memory
     Restart(restart::Restart),
-    /// Restarts all hosts of a cluster in turn, for a new release; stops at the first that doesn't come back
+    /// Restart the cluster one host at a time, stopping at the first failure
     Rollout(rollout::Rollout),
-    /// Deletes a grain
+    /// Delete a grain
     Rm(rm::Rm),
-    /// Shows a host, its cluster and what is deployed
+    /// Show the status of a host, its cluster and the deployed types
     Status(status::Status),
-    /// Prints a join token, good for one host
+    /// Print a join token for one new host
     Token(token::Token),
-    /// Renews what hosts of a cluster believe each other by
+    /// Rotate the cluster's certificate authority
     Authority(authority::Authority),
-    /// Migrates everything off a host; it can be stopped when this returns
+    /// Move all grains and replicas off a host so that it can be stopped
     Drain(drain::Drain),
-    /// Shows which grains have left their hosts for balance, or would now
+    /// Show recent or planned load-balancing migrations
     Balance(balance::Balance),
-    /// Migrates a grain to another host of the cluster
+    /// Migrate a grain to another host
     #[command(visible_alias = "move")]
     Migrate(migrate::Migrate),
-    /// Prints what a shell needs to complete this command line
+    /// Generate a shell completion script
     Completions(completions::Completions),
 }
 
@@ -124,7 +124,7 @@ const COMPILE_CHILD: &str = "compile-child";
 /// How a host is reached.
 #[derive(Args, Clone, Debug)]
 struct Target {
-    /// The host's URL
+    /// Host URL
     #[arg(
         long,
         env = "GRANARY_HOST",
@@ -132,10 +132,10 @@ struct Target {
         default_value = "http://127.0.0.1:7777"
     )]
     host: String,
-    /// The token to show, where the host wants one
+    /// Access token, if the host requires one
     #[arg(long, env = "GRANARY_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     token: Option<String>,
-    /// The host's data folder, instead of its URL: its owner needs no token
+    /// Connect through the admin socket in this data directory instead of --host; its owner needs no token
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }

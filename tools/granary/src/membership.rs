@@ -18,7 +18,7 @@ const REMOVE_AFTER_LEAST: Duration = Duration::from_secs(5);
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct Membership {
-    /// Where other hosts reach this one (UDP) [default: the port after HTTP's]
+    /// Cluster listen address (UDP) [default: the HTTP port plus 1]
     #[arg(
         id = "cluster_listen",
         long = "cluster-listen",
@@ -26,7 +26,7 @@ pub(crate) struct Membership {
         value_name = "ADDR"
     )]
     listen: Option<String>,
-    /// The address that other hosts are told, if it isn't the one listened on
+    /// Address to advertise to other hosts, if different from the listen address
     #[arg(
         id = "cluster_advertise",
         long = "cluster-advertise",
@@ -34,19 +34,19 @@ pub(crate) struct Membership {
         value_name = "ADDR"
     )]
     advertise: Option<String>,
-    /// A join token: joins the cluster of the host that printed it
+    /// Join a cluster with a token from `granary token`
     #[arg(long, env = "GRANARY_JOIN", value_name = "TOKEN", hide_env_values = true)]
     join: Option<String>,
-    /// `name:port` of a host to ask for others when nobody is known
+    /// Seed host (`name:port`) to contact when no peers are known
     #[arg(long, env = "GRANARY_SEED", value_name = "ADDR", value_delimiter = ',')]
     seed: Vec<String>,
-    /// Hosts of one zone may fail together: copies are spread over zones
+    /// Failure zone of this host; replicas are spread across zones
     #[arg(long, env = "GRANARY_ZONE", value_name = "NAME")]
     zone: Option<String>,
-    /// This host's share of the copies relative to the others' [default: 100]
+    /// Relative share of replicas placed on this host [default: 100]
     #[arg(long, env = "GRANARY_WEIGHT", value_name = "NUMBER")]
     weight: Option<u32>,
-    /// A host that is silent for so long is taken out of the configuration, and its copies are made anew [default: 60s]
+    /// Remove a host and rebuild its replicas after it has been unreachable this long [default: 60s]
     #[arg(
         id = "cluster_remove_after",
         long = "cluster-remove-after",
@@ -54,7 +54,7 @@ pub(crate) struct Membership {
         value_name = "DURATION"
     )]
     remove_after: Option<String>,
-    /// A host that joins gets its share of the grains when it has been there for so long [default: 3s]
+    /// Delay before a new host receives its share of grains [default: 3s]
     #[arg(
         id = "cluster_join_after",
         long = "cluster-join-after",
@@ -62,10 +62,10 @@ pub(crate) struct Membership {
         value_name = "DURATION"
     )]
     join_after: Option<String>,
-    /// Keeps this host out of balancing: it gives no grains away for it, and takes none
+    /// Exclude this host from load balancing, as both source and destination
     #[arg(long, env = "GRANARY_NO_BALANCE")]
     no_balance: bool,
-    /// No cluster: nobody can join, and no other host is listened for
+    /// Run standalone, without a cluster listener
     #[arg(long, env = "GRANARY_ALONE")]
     alone: bool,
 }
@@ -80,8 +80,7 @@ impl Membership {
         let seeds = if self.seed.is_empty() { file.seed } else { self.seed };
         let says_something = listen.is_some() || advertise.is_some() || join.is_some() || !seeds.is_empty();
         if self.alone || file.alone {
-            let mistake =
-                "a host that is alone has no cluster: leave out either `alone` or what is said of the cluster";
+            let mistake = "--alone cannot be combined with --cluster-listen, --cluster-advertise, --join or --seed";
             return if says_something {
                 Err(mistake.to_owned())
             } else {
@@ -89,13 +88,13 @@ impl Membership {
             };
         }
         let listen = match listen {
-            Some(listen) => resolve(&listen)?,
+            Some(listen) => resolve("--cluster-listen", &listen)?,
             None if http.ip().is_unspecified() && !says_something => return Ok(None),
             None => SocketAddr::new(http.ip(), port_after(http.port())),
         };
         let mut config = ClusterConfig::new(listen);
         config.advertise = match advertise {
-            Some(address) => Some(resolve(&address)?),
+            Some(address) => Some(resolve("--cluster-advertise", &address)?),
             None => None,
         };
         config.join = join;
@@ -108,7 +107,7 @@ impl Membership {
             config.remove_after = remove_after(&silence)?;
         }
         if let Some(presence) = self.join_after.or(file.join_after) {
-            config.join_after = units::duration(&presence)?;
+            config.join_after = units::duration_of("--cluster-join-after", &presence)?;
         }
         Ok(Some(config))
     }
@@ -116,10 +115,10 @@ impl Membership {
 
 /// Refuses a time shorter than suspicion: hosts that merely pause would lose their copies each time.
 fn remove_after(text: &str) -> Result<Duration, String> {
-    let silence = units::duration(text)?;
+    let silence = units::duration_of("--cluster-remove-after", text)?;
     if silence < REMOVE_AFTER_LEAST {
         return Err(format!(
-            "--cluster-remove-after {text} is too short: a host that pauses for less than {REMOVE_AFTER_LEAST:?} isn't even suspected"
+            "--cluster-remove-after {text} is too short: use at least {REMOVE_AFTER_LEAST:?} to allow for failure detection"
         ));
     }
     Ok(silence)

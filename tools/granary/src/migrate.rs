@@ -9,12 +9,12 @@ use crate::client::Client;
 use crate::output::out;
 use crate::{Failure, Target};
 
-/// Migrates a grain to another host of the cluster
+/// Migrate a grain to another host
 #[derive(Args, Debug)]
 pub(crate) struct Migrate {
-    /// The grain, as TYPE/KEY
+    /// Grain address, as TYPE/KEY
     grain: Address,
-    /// The host's id, as `granary status` shows it
+    /// ID of the destination host, as shown by `granary status`
     #[arg(value_name = "HOST")]
     to: String,
     #[command(flatten)]
@@ -29,7 +29,7 @@ impl Migrate {
             .into_bytes();
         let answer = Client::new(&self.target).send(Method::POST, "/v1/cluster/migrate", body)?;
         let pause = answer.value()?["pause_us"].as_u64().unwrap_or(0);
-        out!("moved; for {:.1} ms no host had it", pause as f64 / 1000.0);
+        out!("moved; the grain was paused for {:.1} ms", pause as f64 / 1000.0);
         Ok(())
     }
 }

@@ -16,19 +16,19 @@ use self::template::{File, Template};
 use crate::Failure;
 use crate::output::out;
 
-/// Makes a guest: a Rust crate, or a project in another language
+/// Create a guest project in Rust or another language
 #[derive(Args, Debug)]
 pub(crate) struct New {
-    /// The new folder; the guest and its grain type are called like it
+    /// Directory to create; also the name of the guest and its grain type
     #[arg(value_name = "NAME")]
     folder: PathBuf,
-    /// The language
+    /// Guest language
     #[arg(long, value_enum, default_value_t)]
     lang: Language,
-    /// What the guest begins as
+    /// Project template
     #[arg(long, value_enum, default_value_t)]
     template: Template,
-    /// The folder `guest-sdk` of Granary's sources, instead of a copy in the crate
+    /// Depend on this `guest-sdk` directory of a Granary checkout instead of vendoring the SDK
     #[arg(long, value_name = "PATH")]
     sdk: Option<PathBuf>,
 }
@@ -41,22 +41,22 @@ impl New {
             .and_then(|name| name.to_str())
             .unwrap_or_default();
         for kind in self.template.types(name) {
-            let wrong = |error| Failure::Usage(format!("`{kind}` can't name a grain type: {error}"));
+            let wrong = |error| Failure::Usage(format!("invalid grain type name `{kind}`: {error}"));
             GrainType::new(&kind).map_err(wrong)?;
         }
         let files = self.files(name)?;
         create(&self.folder, &files).map_err(|error| match error.kind() {
-            ErrorKind::AlreadyExists | ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory => Failure::Usage(
-                format!("{} is there already: choose another name", self.folder.display()),
-            ),
-            _ => Failure::Refused(format!("{} can't be made: {error}", self.folder.display())),
+            ErrorKind::AlreadyExists | ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory => {
+                Failure::Usage(format!("{} already exists: choose another name", self.folder.display()))
+            }
+            _ => Failure::Refused(format!("cannot create {}: {error}", self.folder.display())),
         })?;
         let folder = self.folder.display();
         let next = match self.lang {
-            Language::Rust => "cargo test     # its tests need no host",
-            _ => "cat sdk/README.md    # what it takes to build this",
+            Language::Rust => "cargo test     # run the tests; no host needed",
+            _ => "cat sdk/README.md    # build requirements",
         };
-        out!("made {folder}\n\n  cd {folder}\n  {next}\n  granary dev    # serves it, and each change that you save");
+        out!("created {folder}\n\n  cd {folder}\n  {next}\n  granary dev    # serve it and redeploy on every change");
         Ok(())
     }
 
@@ -66,13 +66,12 @@ impl New {
             return Ok(self.template.files(name, sdk.as_deref()));
         }
         if self.sdk.is_some() {
-            let what = "`--sdk` is for Rust: in other languages the SDK is a file or two in the project's `sdk`";
+            let what =
+                "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project's `sdk` directory";
             return Err(Failure::Usage(what.to_owned()));
         }
         let files = self.lang.files(self.template, name);
-        files.ok_or_else(|| {
-            Failure::Usage("this template is there in Rust only; others have counter and bank".to_owned())
-        })
+        files.ok_or_else(|| Failure::Usage("this --template is available in Rust only: use counter or bank".to_owned()))
     }
 }
 
@@ -85,7 +84,7 @@ fn sdk_in(folder: &Path) -> Result<String, Failure> {
     path.ok_or_else(|| {
         let folder = folder.display();
         Failure::Usage(format!(
-            "{folder} isn't the SDK: name the folder `guest-sdk` of Granary's sources"
+            "invalid --sdk `{folder}`: expected the `guest-sdk` directory of a Granary checkout"
         ))
     })
 }

@@ -30,11 +30,11 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Args, Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) struct Traces {
-    /// Sends traces to this collector, by OTLP over HTTP: http://127.0.0.1:4318
+    /// Export traces to this OTLP/HTTP collector, for example http://127.0.0.1:4318
     #[arg(long, env = "GRANARY_OTLP", value_name = "URL")]
     otlp: Option<String>,
-    /// The part of the requests to trace when their callers say nothing, from 0 to 1 [default: 1]
-    #[arg(long, env = "GRANARY_TRACED_SHARE", value_name = "PART")]
+    /// Fraction of requests to trace when the caller makes no sampling decision, from 0 to 1 [default: 1]
+    #[arg(long, env = "GRANARY_TRACED_SHARE", value_name = "FRACTION")]
     traced_share: Option<f64>,
 }
 
@@ -58,13 +58,13 @@ impl Traces {
         let is_http = |uri: Uri| uri.scheme_str() == Some("http") && uri.host().is_some();
         if !url.parse().is_ok_and(is_http) {
             return Err(format!(
-                "`{url}` is no collector that can be reached: write http://HOST:4318. One beside the host sends on by TLS"
+                "invalid --otlp `{url}`: expected http://HOST:4318; for TLS, forward through a local collector"
             ));
         }
         let traced_share = share.unwrap_or(1.0);
         if !(0.0..=1.0).contains(&traced_share) {
             return Err(format!(
-                "{traced_share} is no part of all requests: write a number from 0 to 1"
+                "invalid --traced-share `{traced_share}`: expected a number from 0 to 1"
             ));
         }
         Ok(Some(Collector { url, traced_share }))
@@ -94,7 +94,7 @@ impl Exporter {
             .with_protocol(Protocol::HttpBinary)
             .with_endpoint(format!("{}/v1/traces", collector.url.trim_end_matches('/')))
             .build();
-        let mut exporter = exporter.map_err(|error| format!("traces can't be sent to {}: {error}", collector.url))?;
+        let mut exporter = exporter.map_err(|error| format!("cannot export traces to {}: {error}", collector.url))?;
         exporter.set_resource(&resource(host));
         let (end, ended) = mpsc::channel();
         let taken = spans.clone();
@@ -103,7 +103,7 @@ impl Exporter {
             send_all(&exporter, &taken);
             let _ = end.send(());
         });
-        started.map_err(|error| format!("the thread that sends traces can't be started: {error}"))?;
+        started.map_err(|error| format!("cannot start the trace exporter thread: {error}"))?;
         Ok(Exporter { spans, ended })
     }
 
@@ -126,12 +126,12 @@ fn send_all(exporter: &SpanExporter, spans: &Spans) {
         let sent = runtime.block_on(exporter.export(batch.into_iter().map(span_data).collect()));
         let was_heard = std::mem::replace(&mut is_heard, sent.is_ok());
         match sent {
-            Ok(()) if !was_heard => tracing::info!("the collector takes traces again"),
+            Ok(()) if !was_heard => tracing::info!("trace export resumed"),
             Ok(()) => {}
             Err(error) => {
                 spans.lost(count);
                 if was_heard {
-                    tracing::warn!(%error, "the collector takes no traces: they are dropped until it does again");
+                    tracing::warn!(%error, "trace export failed; dropping traces until the collector recovers");
                 }
             }
         }

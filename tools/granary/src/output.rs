@@ -45,7 +45,7 @@ pub(crate) use {note, note_part, out, out_part};
 /// How a verb prints what it has found: one flag for all verbs.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct Format {
-    /// Prints JSON: the host's answer, or an object a line where there may be many
+    /// Print JSON: one document, or one object per line for lists and streams
     #[arg(long)]
     json: bool,
 }
@@ -91,7 +91,7 @@ fn write(to: &mut impl Write, text: Arguments<'_>, end: &str) -> io::Result<()> 
 fn end_unless(written: io::Result<()>) {
     if let Err(error) = written {
         if error.kind() != ErrorKind::BrokenPipe {
-            note!("granary: stdout can't be written: {error}");
+            note!("granary: cannot write to stdout: {error}");
         }
         exit(status(&error));
     }

@@ -74,7 +74,7 @@ impl Socket {
         let found = fs::metadata(path).map_err(say)?;
         let me = fs::metadata("/proc/self")?.uid();
         if !found.file_type().is_socket() || (found.uid() != me && me != 0) {
-            let why = format!("{} is no socket of this user", path.display());
+            let why = format!("{} is not a socket owned by this user", path.display());
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         // A socket's address has 108 bytes, a path 4,096: the folder is named by its descriptor.
@@ -165,6 +165,6 @@ mod tests {
         let open = || Socket(path.clone()).open().unwrap_err().to_string();
         assert!(open().contains("admin.sock: No such file"), "{}", open());
         fs::write(&path, "no socket").unwrap();
-        assert!(open().contains("no socket of this user"), "{}", open());
+        assert!(open().contains("not a socket owned by this user"), "{}", open());
     }
 }

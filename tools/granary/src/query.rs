@@ -13,35 +13,35 @@ use crate::client::Client;
 use crate::output::{Format, note};
 use crate::{Failure, Target};
 
-/// Calls a read on all grains of a type and prints what becomes of the values
+/// Run a read method on every grain of a type and aggregate the results
 #[derive(Args, Debug)]
 pub(crate) struct Query {
-    /// The grains' type
+    /// Grain type
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// A method that reads
+    /// Read method to call
     method: String,
-    /// The method's arguments, as for `granary call`
+    /// Method arguments, as for `granary call`
     arguments: Vec<String>,
-    /// list, count, sum, min, max, avg, histogram, top, top(N), or a method of the type as 'best()'
+    /// Aggregation: list, count, sum, min, max, avg, histogram, top, top(N), or a method of the type such as 'best()'
     #[arg(long, default_value = "list")]
     reduce: String,
-    /// The part of each value that counts, for example /score
+    /// Path of the field to aggregate, for example /score
     #[arg(long)]
     path: Option<String>,
-    /// One result for each value of this part, for example /team
+    /// Group results by this field, for example /team
     #[arg(long, value_name = "PATH")]
     group: Option<String>,
-    /// Only values like this, for example '/level>=3'; may be repeated
+    /// Include only results that match this condition, for example '/level>=3'; may be repeated
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
-    /// Only grains whose keys start with this
+    /// Query only keys with this prefix
     #[arg(long)]
     prefix: Option<String>,
-    /// Not more than so many lines of a list
+    /// Maximum number of rows in a list
     #[arg(long)]
     limit: Option<usize>,
-    /// How long the hosts have to answer
+    /// Deadline for the query
     #[arg(long, default_value = "10s")]
     deadline: String,
     #[command(flatten)]
@@ -111,8 +111,10 @@ pub(crate) fn keys(
     let ends = condition.find(['/', '<', '>', '=', '!']).unwrap_or(condition.len());
     let (method, condition) = condition.split_at(ends);
     if method.is_empty() || condition.is_empty() {
-        let example = "write a method and a condition on its value, for example 'summary/level>=3'";
-        return Err(Failure::Usage(format!("`{method}{condition}`: {example}")));
+        let example = "expected a method and a condition on its result, for example 'summary/level>=3'";
+        return Err(Failure::Usage(format!(
+            "invalid --where `{method}{condition}`: {example}"
+        )));
     }
     let url = url(kind, method, &[("where", condition), ("prefix", prefix)]);
     ask(client, &url, Vec::new(), |_, line| {
@@ -126,9 +128,9 @@ pub(crate) fn keys(
 fn ask(client: &Client, url: &str, arguments: Vec<u8>, mut take: impl FnMut(&str, Line<'_>)) -> Result<(), Failure> {
     let mut is_whole = false;
     for text in BufReader::new(client.lines(url, arguments)?).lines() {
-        let text = text.map_err(|error| Failure::Unreachable(format!("the answer broke off: {error}")))?;
+        let text = text.map_err(|error| Failure::Unreachable(format!("the response was interrupted: {error}")))?;
         let line: Line<'_> = serde_json::from_str(&text)
-            .map_err(|error| Failure::Refused(format!("the host's answer is no JSON: {error}")))?;
+            .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))?;
         if let Some(completeness) = &line.completeness {
             is_whole = true;
             missing(completeness)
@@ -140,7 +142,7 @@ fn ask(client: &Client, url: &str, arguments: Vec<u8>, mut take: impl FnMut(&str
     if is_whole {
         Ok(())
     } else {
-        Err(Failure::Refused("the answer broke off: ask again".into()))
+        Err(Failure::Refused("the response is incomplete: retry the query".into()))
     }
 }
 
@@ -162,11 +164,11 @@ fn missing(completeness: &Value) -> Vec<String> {
     match (completeness["per_cent"].as_f64(), count("expected"), count("answered")) {
         _ if completeness["cut"] == "limit" => {}
         (Some(share), Some(expected), Some(answered)) if share < 100.0 => {
-            said.push(format!("{answered} of {expected} grains have answered ({share} %)"));
+            said.push(format!("{answered} of {expected} grains responded ({share} %)"));
         }
         (None, _, Some(answered)) => {
             said.push(format!(
-                "{answered} grains have answered; how many there are wasn't known in time"
+                "{answered} grains responded; the total was not known by the deadline"
             ));
         }
         _ => {}
@@ -176,7 +178,7 @@ fn missing(completeness: &Value) -> Vec<String> {
         said.push(format!("{}: {} ({})", word("key"), word("detail"), word("code")));
     }
     for host in completeness["hosts"]["silent"].as_array().into_iter().flatten() {
-        said.push(format!("host {} doesn't answer", host.as_str().unwrap_or_default()));
+        said.push(format!("host {} did not respond", host.as_str().unwrap_or_default()));
     }
     said
 }
@@ -207,9 +209,9 @@ mod tests {
         completeness["failures"] = json!([{"key": "a", "code": "trap", "detail": "it trapped"}]);
         completeness["hosts"]["silent"] = json!(["ab"]);
         let said = [
-            "3 of 4 grains have answered (75 %)",
+            "3 of 4 grains responded (75 %)",
             "a: it trapped (trap)",
-            "host ab doesn't answer",
+            "host ab did not respond",
         ];
         assert_eq!(missing(&completeness), said);
     }

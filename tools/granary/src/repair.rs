@@ -15,16 +15,16 @@ use crate::Failure;
 use crate::logging::{self, Form};
 use crate::output::{Format, out, out_part};
 
-/// Examines a data folder and repairs it; no host may run on it
+/// Check and repair the data directory of a stopped host
 #[derive(Args, Debug)]
 pub(crate) struct Repair {
-    /// The host's data folder
+    /// Data directory
     #[arg(long, env = "GRANARY_DATA", value_name = "DIR", default_value = "granary-data")]
     data: PathBuf,
-    /// Repairs without asking, whatever it loses
+    /// Repair without confirmation, even if data will be lost
     #[arg(long)]
     yes: bool,
-    /// Makes of a folder of a cluster's member a new host, outside of any cluster, with what is left in it
+    /// Convert a cluster member's directory into a new host outside any cluster, keeping the remaining data
     #[arg(long)]
     as_new: bool,
     #[command(flatten)]
@@ -47,7 +47,7 @@ impl Repair {
         }
         if !self.agreed() {
             self.tell(&report, None);
-            let what = "nothing was changed: `granary repair --yes` repairs the folder".to_owned();
+            let what = "nothing was changed: run `granary repair --yes` to repair the directory".to_owned();
             return Err(Failure::Refused(what));
         }
         let whose = match is_member(&self.data) {
@@ -68,7 +68,7 @@ impl Repair {
         if self.format.is_json() || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
             return false;
         }
-        out_part!("Repair? Damaged files are kept in a folder `quarantine`. [y/N] ");
+        out_part!("Repair? Damaged files are kept in the `quarantine` directory. [y/N] ");
         // A terminal that fails says no.
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "Y" | "yes")
@@ -82,12 +82,12 @@ impl Repair {
             out!("{value:#}");
         } else if let Some(quarantine) = quarantine {
             let what = if has_lost_its_vote {
-                "its host mustn't vote in its cluster any more: start a new one on an empty folder with a token of another host, which has \
-                 copies, and delete this one then (if none has: `granary repair --as-new`)"
+                "this host must no longer vote in its cluster. Start a new host on an empty directory with a join token from \
+                 a host that has replicas, then delete this directory (if no host has any, run `granary repair --as-new`)"
             } else {
-                "a host starts on the folder"
+                "a host can now start on this directory"
             };
-            out!("repaired: {what}; what was damaged is in {}", quarantine.display());
+            out!("repaired: {what}; damaged files are in {}", quarantine.display());
         }
     }
 }

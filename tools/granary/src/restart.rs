@@ -16,10 +16,10 @@ use crate::{Failure, Target};
 const PAUSE: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Replaces a host's program, for a new release or other settings; grains stay in memory
+/// Restart a host with a new binary or settings, keeping grains in memory
 #[derive(Args, Debug)]
 pub(crate) struct Restart {
-    /// The new program [default: what is now where the host's own was started from]
+    /// New binary [default: the path that the host was started from]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     #[command(flatten)]
@@ -31,7 +31,7 @@ impl Restart {
         let binary = absolute(self.binary)?;
         let client = Client::new(&self.target);
         let body = json!({ "binary": binary }).to_string().into_bytes();
-        let progress = Progress::new("the host checks the new program and restarts");
+        let progress = Progress::new("checking the new binary and restarting");
         let begun = client.send(Method::POST, "/v1/cluster/restart", body)?.value()?;
         let ordered = Instant::now();
         while ordered.elapsed() < PATIENCE {
@@ -41,17 +41,17 @@ impl Restart {
                 && Duration::from_millis(uptime) < ordered.elapsed()
             {
                 let memories = match begun["keeps_memories"].as_bool() {
-                    Some(true) => "grains kept their memories",
-                    _ => "grains are read from the disk when they're called",
+                    Some(true) => "grains stayed in memory",
+                    _ => "grains will be loaded from disk on their next call",
                 };
                 drop(progress);
-                out!("restarted within {} ms: {memories}", ordered.elapsed().as_millis());
+                out!("restarted in {} ms: {memories}", ordered.elapsed().as_millis());
                 return Ok(());
             }
             std::thread::sleep(PAUSE);
         }
         Err(Failure::Refused(
-            "the new program doesn't serve yet; the host's log says why".to_owned(),
+            "timed out waiting for the new binary to serve; see the host's log".to_owned(),
         ))
     }
 }

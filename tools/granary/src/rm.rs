@@ -7,10 +7,10 @@ use crate::address::Address;
 use crate::client::Client;
 use crate::{Failure, Target};
 
-/// Deletes a grain
+/// Delete a grain
 #[derive(Args, Debug)]
 pub(crate) struct Rm {
-    /// The grain, as TYPE/KEY
+    /// Grain address, as TYPE/KEY
     grain: Address,
     #[command(flatten)]
     target: Target,

@@ -8,13 +8,13 @@ use crate::client::Client;
 use crate::output::Format;
 use crate::{Failure, Target, deploy};
 
-/// Makes the revision before the current one current again
+/// Roll a grain type back to its previous revision
 #[derive(Args, Debug)]
 pub(crate) struct Rollback {
-    /// The grain type
+    /// Grain type
     #[arg(value_name = "TYPE")]
     kind: String,
-    /// Takes every grain back now, not only at its next call, and shows how far that is
+    /// Roll back every grain now instead of on its next call, and show progress
     #[arg(long)]
     now: bool,
     #[command(flatten)]

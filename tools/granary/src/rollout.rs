@@ -19,13 +19,13 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// are still there. If two hosts do so at a time, calls to grains that are in nobody's memory wait.
 const BETWEEN: Duration = Duration::from_millis(3_500);
 
-/// Restarts all hosts of a cluster in turn, for a new release; stops at the first that doesn't come back
+/// Restart the cluster one host at a time, stopping at the first failure
 #[derive(Args, Debug)]
 pub(crate) struct Rollout {
-    /// The new program, at this path on every host's machine [default: what is now in the place of each host's own]
+    /// Path of the new binary on every host [default: the path that each host was started from]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// How long a host may take to come back, with all its copies
+    /// How long to wait for each host to be ready and fully replicated
     #[arg(long, value_name = "DURATION", default_value = "2m")]
     wait: String,
     #[command(flatten)]
@@ -35,16 +35,16 @@ pub(crate) struct Rollout {
 impl Rollout {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let binary = absolute(self.binary)?;
-        let wait = units::duration(&self.wait).map_err(Failure::Usage)?;
+        let wait = units::duration_of("--wait", &self.wait).map_err(Failure::Usage)?;
         let client = Client::new(&self.target);
-        let progress = Progress::new("looking whether the cluster is whole");
+        let progress = Progress::new("checking cluster health");
         let view = until(wait, |_| is_whole(&client));
         drop(progress);
         let view = view.map_err(|failure| Failure::NotNow(format!("no host was restarted: {failure}")))?;
         let hosts = in_turn(&view);
         for (done, host) in hosts.iter().enumerate() {
             let place = format!("{} of {}", done + 1, hosts.len());
-            let progress = Progress::new(format!("{place}: host {host} restarts"));
+            let progress = Progress::new(format!("{place}: restarting host {host}"));
             if done > 0 {
                 std::thread::sleep(BETWEEN);
             }
@@ -58,8 +58,7 @@ impl Rollout {
             });
             let version = back.map_err(|failure| {
                 let rest = hosts.len() - done - 1;
-                let why =
-                    format!("host {host}: {failure}\n{done} hosts were restarted before it, {rest} are as they were");
+                let why = format!("host {host}: {failure}\n{done} hosts were restarted before it, {rest} were skipped");
                 Failure::Refused(why)
             })?;
             drop(progress);
@@ -104,10 +103,10 @@ fn is_back(client: &Client, host: &str, since: Duration) -> Result<Result<String
     };
     let up = program["uptime_ms"].as_u64().map(Duration::from_millis);
     if up.is_none_or(|up| up > since) {
-        return Ok(Err("the program before goes on".to_owned()));
+        return Ok(Err("the previous binary is still running".to_owned()));
     }
     if program["restart_failed"] == true {
-        let why = "the new program has failed to start, and the one before goes on; the host's log says why";
+        let why = "the new binary failed to start and the previous one is still running; see the host's log";
         return Err(Failure::Refused(why.to_owned()));
     }
     Ok(match program["not_ready"].as_str() {
@@ -134,10 +133,10 @@ fn lacks(view: &Value) -> Option<String> {
     };
     if let Some(missing) = members.clone().find(|member| !is_there(member)) {
         let host = missing["host"].as_str().unwrap_or("?");
-        return Some(format!("host {host} isn't there; `granary status` shows more"));
+        return Some(format!("host {host} is unavailable; see `granary status`"));
     }
     let lacking = view["cluster"]["slots_degraded"].as_u64().filter(|slots| *slots > 0)?;
-    Some(format!("{lacking} slots lack a copy"))
+    Some(format!("{lacking} slots are under-replicated"))
 }
 
 #[cfg(test)]

@@ -34,12 +34,13 @@ pub(crate) fn run(
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
     let before = Handover::take();
-    let before = before.map_err(|error| Failure::Refused(format!("there is nothing to take over: {error}")))?;
+    let before =
+        before.map_err(|error| Failure::Refused(format!("cannot take over from the previous binary: {error}")))?;
     let mut before = before.map(Arc::new);
     let ended = settings().and_then(|settings| start(settings, &mut before, when_ready));
     match (ended, before) {
         (Err(failure), Some(before)) => {
-            note!("granary: {failure}; the program before goes on");
+            note!("granary: {failure}; falling back to the previous binary");
             Err(unreplaced(&before.give_back()))
         }
         (ended, _) => ended,
@@ -55,7 +56,7 @@ fn start(settings: Settings, before: &mut Option<Arc<Handover>>, when_ready: imp
         .global_queue_interval(2)
         .enable_all()
         .build();
-    let runtime = runtime.map_err(|error| Failure::Refused(format!("threads can't be started: {error}")))?;
+    let runtime = runtime.map_err(|error| Failure::Refused(format!("cannot start runtime threads: {error}")))?;
     if restart::asked() {
         return runtime.block_on(confirm(&settings.config));
     }
@@ -81,7 +82,7 @@ async fn serve(
         let started = Exporter::start(&collector, host.spans(), &host.id());
         // No reason to end a host that may have taken over from the program before.
         started
-            .inspect_err(|error| tracing::error!(error, "no traces are sent"))
+            .inspect_err(|error| tracing::error!(error, "trace export is disabled"))
             .ok()
     });
     if settings.print_token {
@@ -138,5 +139,5 @@ async fn confirm(config: &HostConfig) -> Result<(), Failure> {
 }
 
 fn unreplaced(error: &std::io::Error) -> Failure {
-    Failure::Refused(format!("the host's program can't be replaced: {error}"))
+    Failure::Refused(format!("cannot replace the host's binary: {error}"))
 }

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::output::{Format, out};
 use crate::{Failure, Target, ls, units};
 
-/// Shows a host, its cluster and what is deployed
+/// Show the status of a host, its cluster and the deployed types
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[command(flatten)]
@@ -47,7 +47,7 @@ fn host(view: &Value) -> Vec<String> {
     let size = |name: &str| units::size(memory[name].as_u64().unwrap_or(0));
     vec![
         format!("host    {} at {}", word(view, "host"), word(view, "address")),
-        format!("runs    granary {}, for {}", word(view, "version"), units::span(up)),
+        format!("version granary {}, up {}", word(view, "version"), units::span(up)),
         format!(
             "memory  {} of {}, {} grains",
             size("taken_bytes"),
@@ -55,7 +55,7 @@ fn host(view: &Value) -> Vec<String> {
             memory["grains_in_memory"]
         ),
         format!(
-            "pages   found by {}: {}",
+            "pages   tracked by {}: {}",
             word(view, "dirty_tracking"),
             word(view, "dirty_tracking_reason")
         ),
@@ -78,9 +78,9 @@ fn cluster(view: &Value) -> Vec<String> {
     let mut lines = table(&rows);
     let copies = match cluster["slots_degraded"].as_u64() {
         None => String::new(),
-        Some(0) => "; all slots have all their copies".to_owned(),
-        Some(1) => "; 1 slot lacks a copy".to_owned(),
-        Some(lacking) => format!("; {lacking} slots lack a copy"),
+        Some(0) => "; all slots are fully replicated".to_owned(),
+        Some(1) => "; 1 slot is under-replicated".to_owned(),
+        Some(lacking) => format!("; {lacking} slots are under-replicated"),
     };
     lines.push(format!("configuration {}{copies}", cluster["configuration"]));
     lines
@@ -99,7 +99,7 @@ fn member(member: &Value, answers: bool) -> [String; HEAD.len()] {
         .as_u64()
         .map_or("-".to_owned(), |wait| format!("{wait} ms"));
     let state = match (word(member, "state"), &member["in_configuration"]) {
-        (state @ ("alive" | "suspect"), Value::Bool(false)) => format!("{state}, not in yet"),
+        (state @ ("alive" | "suspect"), Value::Bool(false)) => format!("{state}, joining"),
         (state, _) => state.to_owned(),
     };
     let zone = member["zone"].as_str().filter(|zone| !zone.is_empty()).unwrap_or("-");
@@ -160,11 +160,11 @@ mod tests {
             ],
         });
         let says = [
-            "  HOST  ADDRESS        VERSION  STATE              ZONE   WEIGHT  SLOTS  GRAINS   CPU  MEMORY  WAIT",
-            "* aa    10.0.0.1:7778  0.1.0    alive              north     100   4096      12  13 %     8 %  3 ms",
-            "  bb    -              -        down               -          50   4096       -     -       -     -",
-            "  cc    10.0.0.3:7778  -        alive, not in yet  -           -      0       -     -       -     -",
-            "configuration 7; 12 slots lack a copy",
+            "  HOST  ADDRESS        VERSION  STATE           ZONE   WEIGHT  SLOTS  GRAINS   CPU  MEMORY  WAIT",
+            "* aa    10.0.0.1:7778  0.1.0    alive           north     100   4096      12  13 %     8 %  3 ms",
+            "  bb    -              -        down            -          50   4096       -     -       -     -",
+            "  cc    10.0.0.3:7778  -        alive, joining  -           -      0       -     -       -     -",
+            "configuration 7; 12 slots are under-replicated",
         ];
         assert_eq!(cluster(&view), says);
         assert!(cluster(&json!({ "host": "aa", "members": [{ "host": "aa" }] })).is_empty());

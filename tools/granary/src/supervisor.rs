@@ -24,7 +24,7 @@ pub(crate) fn tell(state: State) {
         State::Stopping => "STOPPING=1",
     };
     if let Err(error) = send(state) {
-        tracing::warn!(%error, state, "the supervisor can't be told how the host is");
+        tracing::warn!(%error, state, "cannot notify the service manager through NOTIFY_SOCKET");
     }
 }
 

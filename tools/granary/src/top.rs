@@ -10,16 +10,16 @@ use crate::client::Client;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, units};
 
-/// Shows the grains with the most work, of all hosts
+/// Show the busiest grains in the cluster
 #[derive(Args, Debug)]
 pub(crate) struct Top {
-    /// Only grains of this type
+    /// Show only grains of this type
     #[arg(value_name = "TYPE")]
     kind: Option<String>,
-    /// The kind of work: cpu, turns, memory, slowest (of the last turns) or failed ones among them
-    #[arg(long, value_name = "WORK", default_value = "cpu")]
+    /// Sort by cpu, turns, memory, slowest (recent turn) or failed (recent turns)
+    #[arg(long, value_name = "METRIC", default_value = "cpu")]
     by: String,
-    /// How many grains
+    /// Number of grains to show
     #[arg(short = 'n', long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
     #[command(flatten)]
@@ -37,7 +37,7 @@ impl Top {
         let found = Client::new(&self.target).value(&path)?;
         for host in found["silent"].as_array().into_iter().flatten() {
             note!(
-                "host {} doesn't answer: its grains are missing",
+                "host {} did not respond: its grains are not shown",
                 host.as_str().unwrap_or("-")
             );
         }

@@ -2,42 +2,71 @@
 
 use std::time::Duration;
 
-/// Reads a duration: `250ms`, `2s`, `5m`, `1h`.
+use bytesize::ByteSize;
+
+/// Parses a duration: `250ms`, `1.5s`, `5m`, `1h30m`, `2d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let (number, unit) = split(text);
-    let millis_each = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => {
-            return Err(format!(
-                "`{text}` is no duration: write a number and ms, s, m or h, for example 250ms"
-            ));
+    // humantime converts milliseconds to 64-bit nanoseconds, which would narrow their range.
+    if let Some(Ok(millis)) = text.strip_suffix("ms").map(str::parse) {
+        return Ok(Duration::from_millis(millis));
+    }
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
+        return Err("`M` is ambiguous (minutes or months); use m for minutes or d for days".to_owned());
+    }
+    match humantime::parse_duration(text) {
+        // The host counts in 64-bit milliseconds, where `500us` would silently become 0.
+        Ok(time) if u64::try_from(time.as_millis()).map(Duration::from_millis) == Ok(time) => Ok(time),
+        Ok(_) | Err(humantime::DurationError::NumberOverflow) => {
+            Err("out of range; use a whole number of milliseconds below 2^64".to_owned())
         }
-    };
-    let millis = number.and_then(|number| number.checked_mul(millis_each));
-    millis
-        .map(Duration::from_millis)
-        .ok_or_else(|| format!("`{text}` is no duration: its number can't be read"))
+        Err(_) => Err("expected a number with a unit (ms, s, m, h or d), for example 250ms".to_owned()),
+    }
 }
 
-/// Reads a size in bytes: `4096`, `64KiB`, `64MiB`, `2GiB`.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let (number, unit) = split(text);
-    let bytes_each = match unit {
-        "" => 1,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        _ => {
-            return Err(format!(
-                "`{text}` is no size: write a number of bytes, or one with KiB, MiB or GiB"
-            ));
-        }
-    };
-    let bytes = number.and_then(|number| number.checked_mul(bytes_each));
-    bytes.ok_or_else(|| format!("`{text}` is no size: its number can't be read"))
+/// Parses a size in bytes: `4096`, `64KiB`, `1.5GiB`, `500MB`.
+fn bytes(text: &str) -> Result<u64, String> {
+    let expected = "expected a number of bytes below 2^64 or a size in KiB, MiB or GiB, for example 64MiB";
+    let ByteSize(bytes) = text.parse().map_err(|_| expected)?;
+    let unit = text.trim_start_matches(|c: char| !c.is_alphabetic());
+    if unit.is_empty() {
+        return Ok(bytes);
+    }
+    // bytesize reads `512m` and `512mb` as decimal, whereas Docker reads both as binary.
+    if !(unit == "b" || unit.ends_with('B') || unit.contains(['i', 'I'])) {
+        let prefix = unit[..1].to_uppercase();
+        return Err(format!(
+            "`{unit}` is ambiguous; use {prefix}iB for powers of 1024 or {prefix}B for powers of 1000"
+        ));
+    }
+    // bytesize saturates on overflow.
+    if bytes == u64::MAX {
+        return Err("out of range; use a size below 16EiB".to_owned());
+    }
+    Ok(bytes)
+}
+
+/// The error for a bad value of a flag, or of the setting or environment variable that corresponds to it.
+pub(crate) fn invalid(flag: &str, text: &str, cause: &str) -> String {
+    format!("invalid {flag} `{text}`: {cause}")
+}
+
+/// Parses a flag's value as a duration.
+pub(crate) fn duration_of(flag: &str, text: &str) -> Result<Duration, String> {
+    duration(text).map_err(|cause| invalid(flag, text, &cause))
+}
+
+/// Parses a flag's value as a duration other than 0.
+pub(crate) fn timeout_of(flag: &str, text: &str) -> Result<Duration, String> {
+    match duration_of(flag, text)? {
+        Duration::ZERO => Err(invalid(flag, text, "must be longer than 0")),
+        time => Ok(time),
+    }
+}
+
+/// Parses a flag's value as a size in bytes.
+pub(crate) fn bytes_of<T: TryFrom<u64>>(flag: &str, text: &str) -> Result<T, String> {
+    let bytes = bytes(text).map_err(|cause| invalid(flag, text, &cause))?;
+    T::try_from(bytes).map_err(|_| invalid(flag, text, "too large for this machine"))
 }
 
 /// A duration for people: `12 s`, `5 min`, `3 h 20 min`, `2 d 5 h`.
@@ -60,12 +89,6 @@ pub(crate) fn size(bytes: u64) -> String {
     )
 }
 
-fn split(text: &str) -> (Option<u64>, &str) {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    (number.parse().ok(), unit)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -82,15 +105,27 @@ mod tests {
 
     #[test]
     fn durations() {
-        assert_eq!(duration("250ms"), Ok(Duration::from_millis(250)));
-        assert_eq!(duration("5m"), Ok(Duration::from_secs(300)));
+        for (text, millis) in [
+            ("0s", 0),
+            ("250ms", 250),
+            ("02s", 2_000),
+            ("5m", 300_000),
+            ("1h", 3_600_000),
+            ("1.5s", 1_500),
+            ("1h30m", 5_400_000),
+            ("1d", 86_400_000),
+            ("18446744073709551615ms", u64::MAX),
+        ] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+        assert!(duration("5M").unwrap_err().contains("minutes or months"));
         for bad in [
             "",
             "5",
             "s",
             "-1s",
-            "1.5s",
-            "1d",
+            "500us",
+            "18446744073709551615s",
             "99999999999999999999s",
             "18446744073709551615h",
         ] {
@@ -102,7 +137,21 @@ mod tests {
     fn sizes() {
         assert_eq!(bytes("4096"), Ok(4096));
         assert_eq!(bytes("64MiB"), Ok(64 << 20));
-        for bad in ["", "MiB", "1MB", "-1", "99999999999999999999GiB"] {
+        assert_eq!(bytes("1.5GiB"), Ok(3 << 29));
+        assert_eq!(bytes("1MB"), Ok(1_000_000));
+        assert_eq!(bytes("18014398509481983KiB"), Ok(u64::MAX - 1023));
+        assert_eq!(bytes("18446744073709551615"), Ok(u64::MAX));
+        for ambiguous in ["512m", "512mb", "2 G"] {
+            assert!(bytes(ambiguous).unwrap_err().contains("ambiguous"), "{ambiguous}");
+        }
+        for bad in [
+            "",
+            "MiB",
+            "17179869184GiB",
+            "18446744073709551616",
+            "-1",
+            "99999999999999999999GiB",
+        ] {
             assert!(bytes(bad).is_err(), "{bad}");
         }
     }

@@ -5,7 +5,6 @@
 use std::ffi::OsString;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{Args, Parser};
 use granary_host::config::HostConfig;
@@ -20,67 +19,67 @@ use crate::otlp::Traces;
 use crate::serving::{self, Settings};
 use crate::{COMPILE_CHILD, Failure, units};
 
-/// Starts a host and serves until it's stopped
+/// Start a host
 #[derive(Args, Debug)]
 pub(crate) struct Up {
-    /// The folder for everything that lasts [default: granary-data]
+    /// Data directory [default: granary-data]
     #[arg(long, env = "GRANARY_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where HTTP listens [default: 127.0.0.1:7777]
+    /// HTTP listen address [default: 127.0.0.1:7777]
     #[arg(long, env = "GRANARY_LISTEN", value_name = "ADDR")]
     listen: Option<String>,
-    /// A file of `NAME TOKEN [SCOPE[:PREFIX]...]` lines, scopes are call, read, deploy, admin: every request needs one of the tokens
+    /// Require an access token from this file. Each line is `NAME TOKEN [SCOPE[:PREFIX]...]`; scopes are call, read, deploy and admin
     #[arg(long, env = "GRANARY_TOKEN_FILE", value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// Lets a listener that isn't loopback start without tokens
+    /// Allow listening on a non-loopback address without access tokens
     #[arg(long, env = "GRANARY_INSECURE")]
     insecure: bool,
-    /// Shows no dashboard at `/`
+    /// Disable the dashboard at `/`
     #[arg(long, env = "GRANARY_NO_DASHBOARD")]
     no_dashboard: bool,
-    /// A name by which callers may reach this host, besides localhost and its addresses
+    /// Host name to accept in requests, in addition to localhost and the host's IP addresses
     #[arg(long, env = "GRANARY_ALLOW_HOST", value_name = "NAME", value_delimiter = ',')]
     allow_host: Vec<String>,
-    /// An origin whose web pages may call this host
+    /// Origin allowed to make cross-origin (CORS) requests
     #[arg(long, env = "GRANARY_ALLOW_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     allow_origin: Vec<String>,
-    /// How changed pages are found: auto, userfaultfd or compare
-    #[arg(long, env = "GRANARY_DIRTY_TRACKING", value_name = "HOW")]
+    /// Dirty page tracking method: auto, userfaultfd or compare
+    #[arg(long, env = "GRANARY_DIRTY_TRACKING", value_name = "METHOD")]
     dirty_tracking: Option<String>,
-    /// The most memory of a grain [default: 64MiB]
+    /// Maximum memory per grain [default: 64MiB]
     #[arg(long, env = "GRANARY_MEMORY_LIMIT", value_name = "BYTES")]
     memory_limit: Option<String>,
-    /// The most memory of the host [default: 60 % of the machine's, or of the cgroup's limit]
+    /// Memory budget of the host [default: 60% of physical memory or of the cgroup limit]
     #[arg(long, env = "GRANARY_MEMORY_BUDGET", value_name = "BYTES")]
     memory_budget: Option<String>,
-    /// The most grains in memory at a time [default: 100000]
+    /// Maximum number of grains in memory [default: 100000]
     #[arg(long, env = "GRANARY_MAX_RESIDENT", value_name = "N")]
     max_resident: Option<usize>,
-    /// The most processor time of a turn [default: 5s]
+    /// Maximum CPU time per turn [default: 5s]
     #[arg(long, env = "GRANARY_TURN_LIMIT", value_name = "DURATION")]
     turn_limit: Option<String>,
-    /// A grain that nobody has called for this long leaves memory [default: 5m]
+    /// Evict a grain from memory after it has been idle this long [default: 5m]
     #[arg(long, env = "GRANARY_IDLE_TIMEOUT", value_name = "DURATION")]
     idle_timeout: Option<String>,
-    /// The most requests that wait for one grain [default: 1024]
+    /// Maximum number of queued requests per grain [default: 1024]
     #[arg(long, env = "GRANARY_MAILBOX_MESSAGES", value_name = "N")]
     mailbox_messages: Option<usize>,
-    /// The most bytes of requests that wait for one grain [default: 4MiB]
+    /// Maximum total size of queued requests per grain [default: 4MiB]
     #[arg(long, env = "GRANARY_MAILBOX_BYTES", value_name = "BYTES")]
     mailbox_bytes: Option<String>,
-    /// The longest that compiling a module may take [default: 60s]
+    /// Time limit for compiling a module [default: 60s]
     #[arg(long, env = "GRANARY_COMPILE_DEADLINE", value_name = "DURATION")]
     compile_deadline: Option<String>,
-    /// The most memory that compiling a module may take [default: 2GiB]
+    /// Memory limit for compiling a module [default: 2GiB]
     #[arg(long, env = "GRANARY_COMPILE_MEMORY", value_name = "BYTES")]
     compile_memory: Option<String>,
-    /// The longest function of a module [default: 128KiB, at most 7654321]
+    /// Maximum size of a function in a module [default: 128KiB, at most 7654321]
     #[arg(long, env = "GRANARY_FUNCTION_LIMIT", value_name = "BYTES")]
     function_limit: Option<String>,
-    /// The form of the log on stderr: text, or json with an object a line [default: text]
-    #[arg(long, env = "GRANARY_LOG_FORMAT", value_name = "FORM")]
+    /// Format of the log on stderr: text, or json (one object per line) [default: text]
+    #[arg(long, env = "GRANARY_LOG_FORMAT", value_name = "FORMAT")]
     log_format: Option<String>,
-    /// Prints a join token for one more host, good for an hour
+    /// Print a join token for one new host, valid for an hour
     #[arg(long)]
     print_token: bool,
     #[command(flatten)]
@@ -89,7 +88,7 @@ pub(crate) struct Up {
     cluster: Membership,
     #[command(flatten)]
     http: Box<HttpLimits>,
-    /// The settings file [default: granary.toml, if it's there]
+    /// Host configuration file [default: granary.toml, if it exists]
     #[arg(long, env = "GRANARY_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -145,16 +144,16 @@ impl Up {
             args: vec![COMPILE_CHILD.to_owned()],
         };
         if let Some(limit) = self.compile_deadline.or(file.compile_deadline) {
-            config.wasm.compiler.deadline = positive(&limit)?;
+            config.wasm.compiler.deadline = units::timeout_of("--compile-deadline", &limit)?;
         }
         if let Some(limit) = self.compile_memory.or(file.compile_memory) {
-            config.wasm.compiler.memory = size(&limit)? as u64;
+            config.wasm.compiler.memory = units::bytes_of("--compile-memory", &limit)?;
         }
         if let Some(limit) = self.function_limit.or(file.function_limit) {
             config.wasm.module.body_bytes = function_length(&limit)?;
         }
         if let Some(listen) = self.listen.or(file.listen) {
-            config.listen = resolve(&listen)?;
+            config.listen = resolve("--listen", &listen)?;
         }
         config.http.token_file = self.token_file.or(file.token_file);
         config.http.insecure = self.insecure || file.insecure.unwrap_or(false);
@@ -168,34 +167,40 @@ impl Up {
             config.snapshot.choice = dirty_choice(&how)?;
         }
         if let Some(limit) = self.memory_limit.or(file.memory_limit) {
-            config.wasm.memory_limit = size(&limit)?;
+            config.wasm.memory_limit = units::bytes_of("--memory-limit", &limit)?;
         }
         if let Some(budget) = self.memory_budget.or(file.memory_budget) {
-            config.memory.budget = Some(units::bytes(&budget)?);
+            config.memory.budget = Some(units::bytes_of("--memory-budget", &budget)?);
         }
         if let Some(count) = self.max_resident.or(file.max_resident) {
             config.wasm.max_instances = count;
         }
         if let Some(limit) = self.turn_limit.or(file.turn_limit) {
-            config.wasm.turn_cpu = positive(&limit)?;
+            config.wasm.turn_cpu = units::timeout_of("--turn-limit", &limit)?;
         }
         if let Some(timeout) = self.idle_timeout.or(file.idle_timeout) {
-            config.idle_timeout = positive(&timeout)?;
+            config.idle_timeout = units::timeout_of("--idle-timeout", &timeout)?;
         }
         if let Some(count) = self.mailbox_messages.or(file.mailbox_messages) {
             config.limits.mailbox_messages = count;
         }
         if let Some(limit) = self.mailbox_bytes.or(file.mailbox_bytes) {
-            config.limits.mailbox_bytes = size(&limit)?;
+            config.limits.mailbox_bytes = units::bytes_of("--mailbox-bytes", &limit)?;
         }
         config.cluster = self.cluster.settings(file.cluster, config.listen)?;
         Ok(config)
     }
 }
 
-pub(crate) fn resolve(listen: &str) -> Result<SocketAddr, String> {
+pub(crate) fn resolve(flag: &str, listen: &str) -> Result<SocketAddr, String> {
     let found = listen.to_socket_addrs().ok().and_then(|mut found| found.next());
-    found.ok_or_else(|| format!("`{listen}` is no address to listen on: write HOST:PORT, for example 127.0.0.1:7777"))
+    found.ok_or_else(|| {
+        units::invalid(
+            flag,
+            listen,
+            "expected a resolvable HOST:PORT, for example 127.0.0.1:7777",
+        )
+    })
 }
 
 fn dirty_choice(how: &str) -> Result<Choice, String> {
@@ -204,7 +209,7 @@ fn dirty_choice(how: &str) -> Result<Choice, String> {
         "userfaultfd" => Ok(Choice::Userfaultfd),
         "compare" => Ok(Choice::Compare),
         other => Err(format!(
-            "dirty tracking `{other}` doesn't exist: it is auto, userfaultfd or compare"
+            "invalid --dirty-tracking `{other}`: expected auto, userfaultfd or compare"
         )),
     }
 }
@@ -217,31 +222,23 @@ fn one_of(flags: Vec<String>, file: Option<Vec<String>>) -> Vec<String> {
     }
 }
 
-fn size(text: &str) -> Result<usize, String> {
-    units::bytes(text)
-        .and_then(|bytes| usize::try_from(bytes).map_err(|_| format!("`{text}` is too large for this machine")))
-}
-
 fn function_length(text: &str) -> Result<usize, String> {
-    let longest = ModuleLimits::LONGEST_BODY;
-    match size(text)? {
-        0 => Err("functions of 0 bytes at most are none: write a larger limit".to_owned()),
+    let (flag, longest) = ("--function-limit", ModuleLimits::LONGEST_BODY);
+    match units::bytes_of(flag, text)? {
+        0 => Err(units::invalid(flag, text, "must be larger than 0")),
         bytes if bytes <= longest => Ok(bytes),
-        _ => Err(format!(
-            "`{text}` is longer than any function of WebAssembly: {longest} bytes are the most"
+        _ => Err(units::invalid(
+            flag,
+            text,
+            &format!("WebAssembly allows at most {longest} bytes"),
         )),
-    }
-}
-
-fn positive(text: &str) -> Result<Duration, String> {
-    match units::duration(text)? {
-        Duration::ZERO => Err("a time limit of 0 would stop everything: write a longer one".to_owned()),
-        time => Ok(time),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use clap::{CommandFactory, Parser};
 
     use super::*;
@@ -296,10 +293,10 @@ mod tests {
         for (line, word) in [
             ("up --dirty-tracking magic", "userfaultfd"),
             ("up --listen nowhere", "HOST:PORT"),
-            ("up --memory-limit 5MB", "MiB"),
+            ("up --memory-limit 5M", "--memory-limit `5M`: `M` is ambiguous; use MiB"),
             ("up --idle-timeout 0s", "longer"),
             ("up --function-limit 0", "larger"),
-            ("up --function-limit 8MiB", "7654321 bytes are the most"),
+            ("up --function-limit 8MiB", "at most 7654321 bytes"),
         ] {
             let error = settings(line, File::default()).unwrap_err();
             assert!(error.contains(word), "{line}: {error}");

@@ -35,7 +35,7 @@ pub(crate) fn guest(folder: &Path, chosen: Option<&str>) -> Result<Guest, Failur
     match <[Guest; 1]>::try_from(guests) {
         Ok([guest]) => Ok(guest),
         Err(guests) => Err(Failure::Usage(format!(
-            "the workspace has several guests: say which one by `--package NAME`{}",
+            "the workspace has several guests: select one with `--package NAME`{}",
             list(&guests)
         ))),
     }
@@ -52,8 +52,8 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
     let manifest = folder.join("Cargo.toml");
     let manifest = manifest.canonicalize().map_err(|_| {
         Failure::Usage(format!(
-            "{} has neither Cargo.toml nor grain.toml: go to a guest's folder (`granary new NAME` makes one), or name a .wasm \
-             file",
+            "{} has neither Cargo.toml nor grain.toml: change to a guest directory, create one with `granary new NAME`, \
+             or deploy a .wasm file",
             folder.display()
         ))
     })?;
@@ -63,10 +63,10 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
     let output = output.map_err(|error| no_cargo(&error))?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure::Refused(format!("cargo can't read the crate: {}", said.trim())));
+        return Err(Failure::Refused(format!("`cargo metadata` failed: {}", said.trim())));
     }
     let metadata = serde_json::from_slice(&output.stdout)
-        .map_err(|error| Failure::Refused(format!("cargo's description of the crate is no JSON: {error}")))?;
+        .map_err(|error| Failure::Refused(format!("invalid JSON from `cargo metadata`: {error}")))?;
     choose(&metadata, &manifest, chosen).map_err(Failure::Usage)
 }
 
@@ -78,7 +78,7 @@ fn choose(metadata: &Value, manifest: &Path, chosen: Option<&str>) -> Result<Vec
         let found = guests.iter().find(|guest| guest.name == chosen).cloned();
         return found.map(|guest| vec![guest]).ok_or_else(|| {
             match packages.iter().any(|package| package["name"] == chosen) {
-                true => format!("the package `{chosen}` makes no module: {CDYLIB}"),
+                true => format!("the package `{chosen}` does not build a module: {CDYLIB}"),
                 false => format!("the workspace has no package `{chosen}`{}", list(&guests)),
             }
         });
@@ -92,19 +92,19 @@ fn choose(metadata: &Value, manifest: &Path, chosen: Option<&str>) -> Result<Vec
     let is_root = metadata["workspace_root"].as_str().map(Path::new) == manifest.parent();
     match guests.is_empty() {
         false if is_root => Ok(guests),
-        _ if here.is_some() => Err(format!("the crate makes no module: {CDYLIB}")),
-        _ => Err(format!("no crate of the workspace makes a module: {CDYLIB}")),
+        _ if here.is_some() => Err(format!("the crate does not build a module: {CDYLIB}")),
+        _ => Err(format!("no crate in the workspace builds a module: {CDYLIB}")),
     }
 }
 
-const CDYLIB: &str = "it needs `[lib] crate-type = [\"cdylib\"]` in its Cargo.toml";
+const CDYLIB: &str = "add `[lib] crate-type = [\"cdylib\"]` to its Cargo.toml";
 
 fn list(guests: &[Guest]) -> String {
     if guests.is_empty() {
         return String::new();
     }
     let names: Vec<&str> = guests.iter().map(|guest| guest.name.as_str()).collect();
-    format!("; there are {}", names.join(", "))
+    format!("; available guests: {}", names.join(", "))
 }
 
 fn as_guest(package: &Value) -> Option<Guest> {
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(chosen(&all, "/w/cart/Cargo.toml", Some("user")), one("user"));
         assert_eq!(
             chosen(&all, "/w/Cargo.toml", Some("order")).unwrap_err(),
-            "the workspace has no package `order`; there are cart, user"
+            "the workspace has no package `order`; available guests: cart, user"
         );
         for error in [
             chosen(&all, "/w/tool/Cargo.toml", None),

@@ -58,7 +58,11 @@ impl Load {
             tallies.push(tally.clone());
             let caller = move || load.call_on(&run, &tally, &gave_up);
             let started = thread::Builder::new().name("caller".to_owned()).spawn(caller);
-            started.map_err(|error| Failure::Refused(format!("{connections} callers are too many here: {error}")))?;
+            started.map_err(|error| {
+                Failure::Refused(format!(
+                    "cannot start {connections} threads: {error}; lower --connections"
+                ))
+            })?;
         }
         wait(&failures, &interrupt, begun + time)?;
         let took = begun.elapsed();

@@ -31,6 +31,9 @@ fn open(url: &str) {
     match browser.spawn() {
         // It may outlive this program, and ends unnoticed.
         Ok(mut child) => drop(std::thread::spawn(move || child.wait())),
-        Err(error) => note!("granary: {} can't be started ({error}): open {url}", program.display()),
+        Err(error) => note!(
+            "granary: cannot run {} ({error}): open {url} in a browser",
+            program.display()
+        ),
     }
 }

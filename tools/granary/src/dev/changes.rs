@@ -49,7 +49,7 @@ impl Changes {
 }
 
 fn refused(error: notify::Error) -> Failure {
-    Failure::Refused(format!("changes can't be watched for: {error}"))
+    Failure::Refused(format!("cannot watch for file changes: {error}"))
 }
 
 fn take(event: notify::Result<Event>, to: &Sender<Instant>) {

@@ -24,7 +24,7 @@ pub(super) fn examine(config: &HostConfig, folder: &Path) -> Vec<Finding> {
     const ABOUT: &str = "durable write";
     let write = match writes(folder) {
         Ok(times) => write(ABOUT, &times),
-        Err(error) => Finding::bad(ABOUT, error.to_string(), "name a folder on another disk by --data"),
+        Err(error) => Finding::bad(ABOUT, error.to_string(), "set --data to a directory on another disk"),
     };
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let kind = file_system(&mounts, folder).map(kind);
@@ -33,10 +33,10 @@ pub(super) fn examine(config: &HostConfig, folder: &Path) -> Vec<Finding> {
 
 fn kind(kind: &str) -> Finding {
     let advice = match kind {
-        "tmpfs" | "ramfs" => "it's in memory and gone when the machine restarts: name a folder on a disk by --data",
-        "overlay" => "it's a container's own and gone with the container: mount a volume for the data folder",
+        "tmpfs" | "ramfs" => "data is held in memory and lost on reboot: set --data to a directory on a disk",
+        "overlay" => "data is lost when the container is removed: mount a volume for the data directory",
         "nfs" | "nfs4" | "cifs" | "smb3" | "9p" | "virtiofs" => {
-            "calls wait for the network, and locks may not hold: a disk of this machine is better"
+            "network file systems add latency and may not honour locks: use a local disk"
         }
         _ => return Finding::good("file system", kind),
     };
@@ -67,7 +67,7 @@ fn space(config: &HostConfig, folder: &Path) -> Finding {
         .reserve_bytes
         .max(total / 100 * u64::from(storage.reserve_percent));
     let text = format!("{} of {}", units::size(free), units::size(total));
-    let advice = format!("below {} a host refuses changes: make room", units::size(reserve));
+    let advice = format!("a host rejects writes below {}: free some space", units::size(reserve));
     let finding = match free {
         free if free <= reserve => Finding::bad(ABOUT, text, advice),
         free => Finding::good_if(free / 2 > reserve, ABOUT, text, &advice),
@@ -95,8 +95,8 @@ fn writes(folder: &Path) -> io::Result<Vec<Duration>> {
 fn write(about: &'static str, sorted: &[Duration]) -> Finding {
     let at = |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len() - 1));
     let (median, p99) = (at(50).copied().unwrap_or_default(), at(99).copied().unwrap_or_default());
-    let found = format!("median {median:.1?}, p99 {p99:.1?}: so long a call that changes a grain waits for the disk");
-    let advice = "calls at the same time share a write; types with `relaxed` durability don't wait; an SSD is faster";
+    let found = format!("median {median:.1?}, p99 {p99:.1?} of disk latency per write call");
+    let advice = "use an SSD, or `relaxed` durability to avoid the wait; concurrent calls share one disk write";
     let figures = json!({ "median_us": median.as_micros() as u64, "p99_us": p99.as_micros() as u64 });
     Finding::good_if(median < SLOW, about, found, advice).with(figures)
 }

@@ -15,7 +15,7 @@ const CLOCK: &str = "run/systemd/timesync/synchronized";
 
 pub(super) fn examine(config: &HostConfig) -> Vec<Finding> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let advice = "with 2 or more, calls go on while a module is compiled or a grain computes";
+    let advice = "use 2 or more CPUs so that compilation or a busy grain does not delay other calls";
     let processors = Finding::good_if(processors > 1, "processors", processors.to_string(), advice)
         .with(json!({ "processors": processors }));
     let found = [
@@ -30,13 +30,13 @@ pub(super) fn examine(config: &HostConfig) -> Vec<Finding> {
 fn files(connections: u64) -> Finding {
     const ABOUT: &str = "open files";
     let Some(most) = getrlimit(Resource::Nofile).maximum else {
-        return Finding::good(ABOUT, "as many as wanted");
+        return Finding::good(ABOUT, "unlimited");
     };
     let wanted = connections + FILES_OF_STORAGE;
     let advice = format!(
-        "{wanted} are enough for {connections} connections: LimitNOFILE= in a unit of systemd, `ulimit -Hn` in a shell"
+        "raise the limit to {wanted} for {connections} connections: LimitNOFILE= in a systemd unit, `ulimit -Hn` in a shell"
     );
-    Finding::good_if(most >= wanted, ABOUT, format!("{most} at most"), &advice).with(json!({ "open_files_most": most }))
+    Finding::good_if(most >= wanted, ABOUT, format!("limit {most}"), &advice).with(json!({ "open_files_most": most }))
 }
 
 /// Nothing where another service than systemd's sets the clock, since each has its own way to say so.
@@ -44,12 +44,8 @@ fn clock(root: &Path) -> Option<Finding> {
     let path = root.join(CLOCK);
     path.parent()?.exists().then(|| {
         let is_set = path.exists();
-        let found = if is_set {
-            "is set by a time server"
-        } else {
-            "no time server has set it yet"
-        };
-        let advice = "guests and certificates go by it: `timedatectl` says what is missing";
+        let found = if is_set { "synchronized" } else { "not synchronized" };
+        let advice = "guests and certificates need the correct time: check `timedatectl`";
         Finding::good_if(is_set, "clock", found.to_owned(), advice)
     })
 }

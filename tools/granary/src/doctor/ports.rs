@@ -22,13 +22,13 @@ fn port(about: &'static str, flag: &str, address: SocketAddr, bound: io::Result<
         Ok(()) => Finding::good(about, format!("{address} is free")),
         Err(error) if error.kind() == ErrorKind::AddrInUse => Finding::bad(
             about,
-            format!("{address} is taken by another program"),
-            format!("stop that program, or name another address by {flag}"),
+            format!("{address} is in use by another process"),
+            format!("stop that process, or set {flag} to another address"),
         ),
         Err(error) => Finding::bad(
             about,
-            format!("{address} can't be listened on: {error}"),
-            format!("name an address of this machine by {flag}"),
+            format!("cannot listen on {address}: {error}"),
+            format!("set {flag} to a local address"),
         ),
     }
 }

@@ -18,7 +18,7 @@ impl Scratch {
             .unwrap_or(Path::new("/"))
             .join(format!(".granary-doctor-{}", std::process::id()));
         let made = DirBuilder::new().mode(0o700).create(&path);
-        made.map_err(|error| io::Error::new(error.kind(), format!("{} can't be made: {error}", path.display())))?;
+        made.map_err(|error| io::Error::new(error.kind(), format!("cannot create {}: {error}", path.display())))?;
         Ok(Scratch(path))
     }
 

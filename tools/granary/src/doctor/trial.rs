@@ -33,11 +33,11 @@ pub(super) fn examine(mut config: HostConfig, folder: &Path) -> Vec<Finding> {
     config.cluster = None;
     match ask(config) {
         Ok((view, took)) => findings.extend([
-            Finding::good(ABOUT, format!("starts within {} ms", took.as_millis())),
+            Finding::good(ABOUT, format!("starts in {} ms", took.as_millis())),
             memory(&view, has_own_budget, machine_memory().unwrap_or(0)),
             changed_pages(&view),
         ]),
-        Err(why) => findings.push(Finding::refusal(ABOUT, format!("doesn't start: {why}"))),
+        Err(why) => findings.push(Finding::refusal(ABOUT, format!("failed to start: {why}"))),
     }
     findings
 }
@@ -46,7 +46,7 @@ pub(super) fn examine(mut config: HostConfig, folder: &Path) -> Vec<Finding> {
 fn ask(config: HostConfig) -> Result<(Value, Duration), String> {
     let by_socket = Target::of_folder(&config.data);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("threads can't be started: {error}"))?;
+    let runtime = runtime.map_err(|error| format!("cannot start runtime threads: {error}"))?;
     runtime.block_on(async {
         let begun = Instant::now();
         let host = Host::start(config, None).await.map_err(|error| error.to_string())?;
@@ -67,21 +67,17 @@ fn ask(config: HostConfig) -> Result<(Value, Duration), String> {
 fn memory(view: &Value, has_own_budget: bool, machine: u64) -> Finding {
     let budget = view["memory"]["budget_bytes"].as_u64().unwrap_or(0);
     let of = match has_own_budget {
-        true => ", as it's told",
+        true => ", set by --memory-budget",
         // Without a limit it's more than half of the machine's.
-        false if budget < machine / 2 => ", by the limit of a cgroup",
+        false if budget < machine / 2 => ", limited by a cgroup",
         false => "",
     };
-    let found = format!(
-        "a host takes {} of {} at most{of}",
-        units::size(budget),
-        units::size(machine)
-    );
+    let found = format!("budget {} of {}{of}", units::size(budget), units::size(machine));
     let figures = json!({ "budget_bytes": budget, "machine_bytes": machine });
     if has_own_budget && budget > machine {
-        return Finding::fair("memory", found, "the machine has less: set a lower --memory-budget").with(figures);
+        return Finding::fair("memory", found, "exceeds physical memory: lower --memory-budget").with(figures);
     }
-    let advice = "grains that find no room are read from the disk at each call: give it more";
+    let advice = "give the host more memory: grains that do not fit are loaded from disk on every call";
     Finding::good_if(budget >= MEMORY_LEAST, "memory", found, advice).with(figures)
 }
 
@@ -89,14 +85,14 @@ fn changed_pages(view: &Value) -> Finding {
     const ABOUT: &str = "changed pages";
     let method = view["dirty_tracking"].as_str().unwrap_or("-");
     match view["dirty_tracking_reason"].as_str() {
-        None => Finding::good(ABOUT, format!("are found by {method}")),
+        None => Finding::good(ABOUT, format!("tracked by {method}")),
         Some(reason) => Finding::fair(
             ABOUT,
-            format!("are found by comparing memories, which costs large grains time: {reason}"),
+            format!("tracked by comparing memory, which is slow for large grains: {reason}"),
             if reason.contains("not permitted") {
-                "userfaultfd isn't allowed here: a container needs a seccomp profile that lets it through"
+                "userfaultfd is not permitted: in a container, allow it in the seccomp profile"
             } else {
-                "userfaultfd with PAGEMAP_SCAN is there from Linux 6.7 on"
+                "userfaultfd with PAGEMAP_SCAN requires Linux 6.7 or later"
             },
         ),
     }

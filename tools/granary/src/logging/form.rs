@@ -42,7 +42,7 @@ impl Form {
         match word {
             None | Some("text") => Ok(Form::PLAIN),
             Some("json") => Ok(Form::Json),
-            Some(other) => Err(format!("the log has no form `{other}`: it is text or json")),
+            Some(other) => Err(format!("invalid --log-format `{other}`: expected text or json")),
         }
     }
 

@@ -8,10 +8,10 @@ use super::embedded;
 /// An example to begin with
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Template {
-    /// A number for each key
+    /// One counter per key
     #[default]
     Counter,
-    /// Accounts that call one another, with errors of their own
+    /// Accounts that call each other and return custom errors
     Bank,
     /// Two types in one workspace: players, and sessions that call them
     Presence,
@@ -96,7 +96,7 @@ fn presence(name: &str, sdk: &str) -> Vec<File> {
     );
     let player = format!(
         "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
-         [features]\n# Off where another guest depends on this crate for its client: a module exports one grain type.\n\
+         [features]\n# Disable in guests that use this crate only for its client: a module exports one grain type.\n\
          default = [\"export\"]\nexport = []\n\n[dependencies]\ngranary-sdk.workspace = true\n",
         package(&format!("{name}-player"))
     );
