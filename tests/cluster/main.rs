@@ -12,6 +12,7 @@ mod bulk_upgrades;
 mod chaos;
 mod circles;
 mod clocks;
+mod compatibility;
 mod copied_folders;
 mod dead_threads;
 mod deaths;

@@ -11,6 +11,7 @@ mod bank;
 mod bench;
 mod builds;
 mod command_line;
+mod compatibility;
 mod counter;
 mod deploys;
 mod doctor;

@@ -112,13 +112,17 @@ impl Client {
     /// connection is closed, and the request may have been seen.
     pub fn try_send(&mut self, request: &Request<'_>) -> io::Result<Reply> {
         self.write(request)?;
-        self.read()
+        self.read_reply(request.method != "HEAD")
     }
 
     /// Waits for the reply to what was written.
     pub fn read(&mut self) -> io::Result<Reply> {
+        self.read_reply(true)
+    }
+
+    fn read_reply(&mut self, has_body: bool) -> io::Result<Reply> {
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
-        let result = read_reply(stream);
+        let result = read_reply(stream, has_body);
         match &result {
             Ok(reply) if reply.header("connection") != Some("close") => {}
             _ => self.stream = None,
@@ -271,7 +275,7 @@ impl Reply {
     }
 }
 
-fn read_reply(stream: &mut impl BufRead) -> io::Result<Reply> {
+fn read_reply(stream: &mut impl BufRead, has_body: bool) -> io::Result<Reply> {
     let status_line = read_line(stream)?;
     let status = status_line
         .strip_prefix("HTTP/1.1 ")
@@ -292,7 +296,7 @@ fn read_reply(stream: &mut impl BufRead) -> io::Result<Reply> {
         headers,
         body: Vec::new(),
     };
-    if status < 200 || status == 204 || status == 304 {
+    if !has_body || status < 200 || status == 204 || status == 304 {
         return Ok(reply);
     }
     if reply.header("transfer-encoding") == Some("chunked") {

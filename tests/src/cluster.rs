@@ -1,6 +1,8 @@
 //! Several hosts of one cluster on this machine, as an operator starts them: the first founds the cluster, the others
 //! join with tokens.
 
+use std::net::SocketAddr;
+
 use serde_json::{Value, json};
 
 use crate::host::signal;
@@ -25,6 +27,18 @@ fn start(network: Option<&Network>, flags: &[&str], fault: Option<&'static str>)
     let mut host = Host::prepared(&all).sabotaged(fault);
     host.start_again();
     host
+}
+
+/// A host with a cluster port that is not started yet, so that a test can choose its binary or data directory.
+pub fn prepared_member(listen: SocketAddr, flags: &[&str]) -> Host {
+    let own = [
+        STILL,
+        "--cluster-join-after",
+        "200ms",
+        "--cluster-listen",
+        &listen.to_string(),
+    ];
+    Host::prepared(&[&own, flags].concat())
 }
 
 /// Hosts of one cluster, each a process of its own.
@@ -109,6 +123,14 @@ impl Cluster {
         flags.extend(own);
         self.hosts.push(start(self.network.as_ref(), &flags, self.fault));
         self.hosts.len() - 1
+    }
+
+    /// Starts a [`prepared_member`] with the first host's compilation cache and has it join.
+    pub fn admit(&mut self, mut host: Host) {
+        host.take_machine_code_of(&self.hosts[0]);
+        host.join_with(&self.token());
+        host.start_again();
+        self.hosts.push(host);
     }
 
     /// Empties a killed host's folder, and has the host join as a new one.

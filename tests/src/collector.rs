@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::trace::v1::Span;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use prost::Message;
 
 /// Takes spans until the test ends.
 #[derive(Debug)]
 pub struct Collector {
     url: String,
-    spans: Arc<Mutex<Vec<Span>>>,
+    spans: Arc<Mutex<Vec<ResourceSpans>>>,
 }
 
 impl Collector {
@@ -37,12 +37,26 @@ impl Collector {
         &self.url
     }
 
+    /// The `service.name` of the first spans that arrived.
+    pub fn service_name(&self) -> Option<String> {
+        let resource = self.spans.lock().unwrap().first()?.resource.clone()?;
+        let name = resource
+            .attributes
+            .into_iter()
+            .find(|fact| fact.key == "service.name")?;
+        match name.value?.value? {
+            Value::StringValue(name) => Some(name),
+            _ => None,
+        }
+    }
+
     /// The spans of a trace that have arrived, as a tree: a line for each, with its status and failure if it has them.
     /// Each is indented under the one that it's a part of, or at the margin when that hasn't arrived.
     pub fn tree(&self, trace: &str) -> String {
         let spans = self.spans.lock().unwrap();
         let of_trace = |span: &&Span| hex(&span.trace_id) == trace;
-        let mut spans: Vec<&Span> = spans.iter().filter(of_trace).collect();
+        let scopes = spans.iter().flat_map(|spans| &spans.scope_spans);
+        let mut spans: Vec<&Span> = scopes.flat_map(|scope| &scope.spans).filter(of_trace).collect();
         spans.sort_by_key(|span| span.start_time_unix_nano);
         let has_parent = |span: &&&Span| spans.iter().any(|other| other.span_id == span.parent_span_id);
         let mut open: Vec<(usize, &Span)> = spans
@@ -62,7 +76,7 @@ impl Collector {
 }
 
 /// Takes requests of one connection.
-fn take(stream: TcpStream, spans: &Mutex<Vec<Span>>) {
+fn take(stream: TcpStream, spans: &Mutex<Vec<ResourceSpans>>) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut stream = stream;
     loop {
@@ -82,8 +96,7 @@ fn take(stream: TcpStream, spans: &Mutex<Vec<Span>>) {
         let mut body = vec![0; length];
         reader.read_exact(&mut body).unwrap();
         let request = ExportTraceServiceRequest::decode(&*body).expect("spans come in OpenTelemetry's form");
-        let scopes = request.resource_spans.into_iter().flat_map(|spans| spans.scope_spans);
-        spans.lock().unwrap().extend(scopes.flat_map(|scope| scope.spans));
+        spans.lock().unwrap().extend(request.resource_spans);
         stream
             .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
             .unwrap();

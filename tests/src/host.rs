@@ -23,6 +23,7 @@ const LOG_LINES_SHOWN: usize = 60;
 #[derive(Debug)]
 pub struct Host {
     folder: TempDir,
+    binary: Option<PathBuf>,
     flags: Vec<String>,
     wrapper: Vec<String>,
     sabotage: Option<&'static str>,
@@ -73,6 +74,11 @@ impl Host {
         self.variables.push((name, value));
     }
 
+    /// Sets the binary for the next start.
+    pub fn set_binary(&mut self, binary: &Path) {
+        self.binary = Some(binary.to_owned());
+    }
+
     /// Other flags for the next start.
     pub fn set_flags(&mut self, flags: &[&str]) {
         self.flags = flags.iter().map(|&flag| flag.to_owned()).collect();
@@ -97,6 +103,7 @@ impl Host {
         Host {
             folder: tempfile::Builder::new().prefix("granary-test-").tempdir().unwrap(),
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
+            binary: None,
             wrapper: Vec::new(),
             sabotage: None,
             variables: Vec::new(),
@@ -119,7 +126,7 @@ impl Host {
         let granary = if self.sabotage.is_some() {
             built::sabotaged()
         } else {
-            built::granary()
+            self.binary.clone().unwrap_or_else(built::granary)
         };
         if !self.compiles && !self.data().exists() {
             self.take_machine_code();
@@ -168,13 +175,26 @@ impl Host {
 
     /// Gives the host the guests' machine code, as if it knew these modules.
     fn take_machine_code(&self) {
-        let Some(made) = built::compiled() else { return };
+        if let Some(made) = built::compiled() {
+            self.copy_machine_code(&made);
+        }
+    }
+
+    /// Copies another host's compilation cache, to avoid compiling the same modules again. Before the first start.
+    pub fn take_machine_code_of(&self, other: &Host) {
+        self.copy_machine_code(&other.data().join("compiled"));
+    }
+
+    fn copy_machine_code(&self, made: &Path) {
         let own = self.data().join("compiled");
         std::fs::create_dir_all(&own).unwrap();
         for file in std::fs::read_dir(made).unwrap() {
             let file = file.unwrap();
             // The mode is copied, too: a key that others may read is none.
-            std::fs::copy(file.path(), own.join(file.file_name())).unwrap();
+            if let Err(error) = std::fs::copy(file.path(), own.join(file.file_name())) {
+                // A running host may have renamed a temporary file.
+                assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+            }
         }
     }
 

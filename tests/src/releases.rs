@@ -1,0 +1,91 @@
+//! Fixtures of earlier releases, from `tests/releases`. See docs/compatibility.md for the layout.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::{Host, Reply, Request, built, cli, wait};
+
+mod fixture;
+mod routes;
+pub mod surface;
+
+pub use fixture::Fixture;
+
+/// A release, named by its commit.
+#[derive(Clone, Debug)]
+pub struct Release(pub String);
+
+/// All releases, oldest first.
+pub fn all() -> Vec<Release> {
+    let list = std::fs::read_to_string(root().join("RELEASES")).unwrap();
+    let names: Vec<&str> = list.lines().collect();
+    for entry in std::fs::read_dir(root()).unwrap().map(Result::unwrap) {
+        let is_listed = names.iter().any(|name| entry.file_name() == *name);
+        assert!(is_listed || entry.path().is_file(), "{entry:?} is not in RELEASES");
+    }
+    names.into_iter().map(|name| Release(name.to_owned())).collect()
+}
+
+impl Release {
+    /// The path of one of the release's fixtures.
+    pub fn path(&self, name: &str) -> PathBuf {
+        root().join(&self.0).join(name)
+    }
+
+    /// Unpacks the archive `stopped`, `killed` or `cluster`.
+    pub fn unpack(&self, name: &str) -> Fixture {
+        println!("release {}, fixture `{name}`", self.0);
+        let directory = tempfile::tempdir().unwrap();
+        let archive = self.path(&format!("{name}.tar.xz"));
+        let mut tar = Command::new("tar");
+        cli::run(
+            tar.args(["--no-same-owner", "-xmJf"])
+                .arg(archive)
+                .current_dir(&directory),
+        )
+        .ok();
+        Fixture::read(directory)
+    }
+}
+
+/// Sends a read or a keyed call, and retries while the error is retryable: a host may still be compiling or joining.
+pub fn send(host: &Host, request: &Request<'_>) -> Reply {
+    wait::within(4 * wait::PATIENCE, "the request has a final result", || {
+        let reply = host.client().send(request);
+        (reply.status < 400 || reply.json()["retryable"] != true).then_some(reply)
+    })
+}
+
+/// GETs a path and returns its value.
+pub fn get(host: &Host, path: &str) -> Value {
+    send(host, &Request::new("GET", path)).value()
+}
+
+/// Calls `TYPE/KEY/METHOD` with an idempotency key.
+pub fn keyed_call(host: &Host, path: &str, body: &str, key: &str) -> Reply {
+    let request = Request::new("POST", format!("/v1/grains/{path}"));
+    send(host, &request.header("idempotency-key", key).body(body))
+}
+
+/// The same code with an extra custom section, which makes it a new revision.
+pub fn revised(module: &[u8], tag: u8) -> Vec<u8> {
+    [module, &[0, 3, 1, b'r', tag]].concat()
+}
+
+/// A type's revisions, each as `[number, hash, is current]`.
+pub fn revisions(host: &Host, kind: &str) -> Value {
+    let module = get(host, &format!("/v1/modules/{kind}"));
+    let summary = |revision: &Value| ["revision", "blake3", "current"].map(|field| revision[field].clone());
+    module["revisions"].as_array().unwrap().iter().map(summary).collect()
+}
+
+fn root() -> PathBuf {
+    built::repository().join("tests/releases")
+}
+
+fn read_json(path: &Path) -> Value {
+    let bytes = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_json::from_slice(&bytes).unwrap()
+}
