@@ -47,7 +47,7 @@ impl<'a, const N: usize> Args<'a, N> {
             .and_then(|given| reader.end().map(|()| given))
             .map_err(|error| {
                 Fault::bad_arguments(format!(
-                    "the arguments of `{method}` must be one JSON array by position: {error}"
+                    "the arguments of `{method}` must be one JSON array in parameter order: {error}"
                 ))
             })?;
         if given > N {
@@ -76,7 +76,7 @@ impl<'a, const N: usize> Args<'a, N> {
             Some(value) => value.get(),
             None if required => {
                 return Err(Fault::bad_arguments(format!(
-                    "`{}` wants the argument `{name}`, which is missing",
+                    "`{}` is missing the required argument `{name}`",
                     self.method
                 )));
             }
@@ -95,7 +95,7 @@ impl<'a, const N: usize> Args<'a, N> {
 fn too_many(method: &str, params: &[Param], given: usize) -> String {
     let names: Vec<&str> = params.iter().map(|param| param.name).collect();
     match names.as_slice() {
-        [] => format!("`{method}` takes no argument, not {given}"),
+        [] => format!("`{method}` takes no arguments, not {given}"),
         [name] => format!("`{method}` takes one argument ({name}), not {given}"),
         names => format!(
             "`{method}` takes {} arguments ({}), not {given}",
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn a_message_names_the_argument_and_what_was_expected() {
         let message = |json: &str| read(json).expect_err("these arguments are wrong");
-        assert_eq!(message("[]"), "`add` wants the argument `n`, which is missing");
+        assert_eq!(message("[]"), "`add` is missing the required argument `n`");
         assert_eq!(
             message("[\"five\"]"),
             "argument `n` of `add`: invalid type: string \"five\", expected i64"

@@ -48,14 +48,14 @@ impl<'de> Deserialize<'de> for Bytes {
             type Value = Bytes;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("bytes as base64 text with padding")
+                formatter.write_str("a padded base64 string")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {
                 let bytes = decode(text.as_bytes());
                 bytes
                     .map(Bytes)
-                    .ok_or_else(|| E::custom("not base64 text with padding"))
+                    .ok_or_else(|| E::custom("invalid base64: expected a padded base64 string"))
             }
         }
 
@@ -177,6 +177,6 @@ mod tests {
         assert_eq!(json, "\"Zm9v\"");
         assert_eq!(serde_json::from_str::<Bytes>(&json).unwrap().as_slice(), b"foo");
         let error = serde_json::from_str::<Bytes>("[1]").unwrap_err().to_string();
-        assert!(error.contains("expected bytes as base64 text"), "{error}");
+        assert!(error.contains("expected a padded base64 string"), "{error}");
     }
 }

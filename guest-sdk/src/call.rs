@@ -37,7 +37,7 @@ impl Failure {
         match E::read(json, &message) {
             Ok(error) => CallError::Guest(error),
             Err(unreadable) => CallError::bad_reply(format!(
-                "the callee's error is not of the type that this grain was built with ({unreadable}): {message}"
+                "the callee's error does not match the type this grain was compiled with ({unreadable}): {message}"
             )),
         }
     }
@@ -46,7 +46,7 @@ impl Failure {
 /// A call that has been prepared but not made: [`Context::prepare`] makes it of a typed client's method,
 /// [`Context::all`] runs many at the same time.
 #[derive(Debug, Clone)]
-#[must_use = "a prepared call does nothing until `ctx.all` or `ctx.run` makes it"]
+#[must_use = "a prepared call does nothing until passed to `ctx.all` or `ctx.run`"]
 pub struct Call<T, E = AnyError> {
     /// The raw call, or why its arguments have no JSON form.
     call: Result<RawCall, String>,
@@ -63,7 +63,7 @@ impl<T, E> Call<T, E> {
                 method: method.to_owned(),
                 args,
             })
-            .map_err(|error| format!("an argument of `{method}` has no JSON form: {error}"));
+            .map_err(|error| format!("an argument of `{method}` cannot be serialized as JSON: {error}"));
         Self {
             call,
             reply: PhantomData,
@@ -98,7 +98,7 @@ impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
         let json = reply.map_err(Failure::read)?;
         serde_json::from_slice(&json).map_err(|error| {
             CallError::bad_reply(format!(
-                "the callee's value is not of the type that this grain was built with: {error}"
+                "the callee's return value does not match the type this grain was compiled with: {error}"
             ))
         })
     }
@@ -106,8 +106,8 @@ impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
 
 /// Calls that [`Context::all`] takes: an array, a `Vec`, or a tuple of two to four calls.
 #[diagnostic::on_unimplemented(
-    message = "`ctx.all` can't make calls of a `{Self}`",
-    label = "this is no array, `Vec` or tuple of up to four prepared calls",
+    message = "`ctx.all` does not accept `{Self}`",
+    label = "expected prepared calls in an array, a `Vec` or a tuple of up to four",
     note = "prepare each call: `ctx.prepare::<Counter>(\"alice\").add(5)`"
 )]
 pub trait CallList {
@@ -182,7 +182,7 @@ fn read_reply<T: DeserializeOwned, E: CalleeError>(reply: Reply) -> Result<T, Ca
 fn no_reply() -> Failure {
     Failure {
         code: CallError::<AnyError>::BAD_REPLY.to_owned(),
-        message: "the host gave fewer replies than it got calls".to_owned(),
+        message: "the host returned fewer replies than there were calls".to_owned(),
         error: None,
     }
 }

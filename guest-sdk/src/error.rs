@@ -38,8 +38,8 @@ use crate::{Fault, describe};
 /// stays a `deadlock`. A callee's own error arrives inside the variant, with the callee's sentence and status. If the
 /// callee has this very error type, `?` makes its error this grain's own.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be a grain's error",
-    label = "methods of a grain return `Result<T, E>` with an `E: GrainError`, a `CallError`, a `String`",
+    message = "`{Self}` is not a valid grain error type",
+    label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
     note = "derive it: `#[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]`"
 )]
 pub trait GrainError: Serialize + DeserializeOwned + JsonSchema {
@@ -67,8 +67,8 @@ impl GrainError for String {
 /// Types that may stand for `E` in a method's `Result<T, E>`: a [`GrainError`], a [`CallError`] that is passed on, or a
 /// `&'static str`.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be a grain's error",
-    label = "methods of a grain return `Result<T, E>` with an `E: GrainError`, a `CallError`, a `String`",
+    message = "`{Self}` is not a valid grain error type",
+    label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
     note = "derive it: `#[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]`"
 )]
 pub trait MethodError {
@@ -283,7 +283,7 @@ impl<E: GrainError> From<CallError<E>> for CallError<AnyError> {
                     message: GrainError::message(&error),
                 }),
                 Err(unwritable) => Self::bad_reply(format!(
-                    "the callee's error has no JSON form ({unwritable}): {}",
+                    "the callee's error cannot be serialized as JSON ({unwritable}): {}",
                     GrainError::message(&error)
                 )),
             },
@@ -309,6 +309,6 @@ pub fn passed_on<E: Serialize>(error: &E, inner: Fault) -> Fault {
 pub fn guest_error<E: Serialize + ?Sized>(error: &E, message: String, status: Option<u16>) -> Fault {
     match serde_json::to_vec(error) {
         Ok(json) => Fault::guest_error(message, json, status),
-        Err(unwritable) => panic!("an error has no JSON form: {unwritable}: {message}"),
+        Err(unwritable) => panic!("an error cannot be serialized as JSON: {unwritable}: {message}"),
     }
 }

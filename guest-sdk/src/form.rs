@@ -38,6 +38,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use self::choice::read_changed;
 pub(crate) use self::digest::{Digest, digest};
+pub(crate) use self::reader::to_json;
 use self::reader::{Reader, Way};
 use self::writer::Writer;
 
@@ -83,7 +84,7 @@ pub(crate) struct FormError(String);
 
 impl FormError {
     fn too_deep() -> Self {
-        Self(format!("it nests deeper than {MAX_DEPTH} levels"))
+        Self(format!("nested deeper than {MAX_DEPTH} levels"))
     }
 }
 
@@ -132,16 +133,21 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormError> {
 
 /// A state, and whether the other [`Way`] would have given other values to types that take any.
 fn read_by<T: DeserializeOwned>(bytes: &[u8], way: Way) -> Result<(Result<T, FormError>, bool), FormError> {
+    let mut reader = Reader::new(body(bytes)?, way);
+    let value = T::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
+    Ok((value, reader.had_choice()))
+}
+
+/// Checks the header and returns the bytes after it.
+fn body(bytes: &[u8]) -> Result<&[u8], FormError> {
     let Some((head, rest)) = bytes.split_first_chunk() else {
-        return Err(FormError("it ends too early".to_owned()));
+        return Err(FormError("unexpected end of input".to_owned()));
     };
     if *head != HEAD {
         return Err(FormError(format!(
-            "it's written in form {}, and this revision reads form {}",
+            "unsupported state format {}: this revision reads format {}",
             head[1], HEAD[1]
         )));
     }
-    let mut reader = Reader::new(rest, way);
-    let value = T::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
-    Ok((value, reader.had_choice()))
+    Ok(rest)
 }

@@ -37,9 +37,9 @@ pub enum Placement {
 
 /// A grain type. Implemented by `#[grain]` on an `impl` block, not by hand.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` is no grain",
+    message = "`{Self}` is not a grain type",
     label = "put `#[grain]` on an `impl {Self}` block",
-    note = "a grain's type also derives `Serialize` and `Deserialize`: that's how its state passes to a new revision"
+    note = "a grain type must also derive `Serialize` and `Deserialize`, which transfer its state to a new revision"
 )]
 pub trait Grain: Sized + 'static {
     /// The grain type's name: `[a-z][a-z0-9-]{0,62}`.
@@ -104,7 +104,7 @@ pub trait Grain: Sized + 'static {
 /// Types that a `#[check]` method may return.
 #[diagnostic::on_unimplemented(
     message = "a `#[check]` method can't return a `{Self}`",
-    label = "it returns `Result<(), E>` with an `E: GrainError` or a `String`"
+    label = "expected `Result<(), E>` where `E` is a `GrainError` or `String`"
 )]
 #[doc(hidden)]
 pub trait Checked {

@@ -64,6 +64,7 @@ mod fault;
 mod form;
 mod grain;
 mod instance;
+pub mod log;
 mod records;
 mod reply;
 mod saved;
@@ -82,7 +83,6 @@ pub use saved::{SavedState, StateError};
 
 #[doc(inline)]
 pub use granary_sdk_macros::{grain, read};
-pub use log;
 pub use schemars;
 pub use serde;
 pub use serde_json;
@@ -92,8 +92,8 @@ pub use serde_json;
 /// `Serialize`, `Deserialize` and `JsonSchema` are serde's and schemars' traits. Their derives need no other dependency
 /// than this crate and understand the same `#[serde(...)]` and `#[schemars(...)]` attributes.
 pub mod prelude {
-    pub use crate::log;
     pub use crate::{AnyError, Bytes, Call, CallError, Context, Grain, GrainError, SavedState, StateError};
+    pub use ::log;
     // Named here, these derives win over those of the same names that come with the traits.
     pub use granary_sdk_macros::{Deserialize, GrainError, JsonSchema, Serialize, grain, read};
     pub use traits::*;
@@ -145,6 +145,6 @@ macro_rules! export {
         $crate::__export!($grain);
     };
     ($($other:tt)*) => {
-        ::core::compile_error!("a module exports one grain: `granary_sdk::export!(Counter);`");
+        ::core::compile_error!("expected exactly one grain type: `granary_sdk::export!(Counter);`");
     };
 }

@@ -3,7 +3,9 @@
 //!
 //! Nothing is filtered here. Each line of `println!` and `eprintln!` becomes a record, too.
 
-use log::{LevelFilter, Log, Metadata, Record};
+use std::fmt;
+
+use log::{Level, LevelFilter, Log, Metadata, Record};
 
 #[cfg(target_arch = "wasm32")]
 use crate::bindings as outside;
@@ -17,6 +19,14 @@ pub(crate) fn start() {
     }
 }
 
+/// Sends one log record to the host.
+pub fn write(level: Level, message: fmt::Arguments<'_>) {
+    match message.as_str() {
+        Some(text) => outside::write_log(level, text),
+        None => outside::write_log(level, &message.to_string()),
+    }
+}
+
 struct ToHost;
 
 impl Log for ToHost {
@@ -25,10 +35,7 @@ impl Log for ToHost {
     }
 
     fn log(&self, record: &Record<'_>) {
-        match record.args().as_str() {
-            Some(text) => outside::write_log(record.level(), text),
-            None => outside::write_log(record.level(), &record.args().to_string()),
-        }
+        write(record.level(), *record.args());
     }
 
     fn flush(&self) {}

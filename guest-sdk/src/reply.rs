@@ -15,7 +15,7 @@ use crate::{Fault, MethodError};
 pub(crate) fn reply<T: Serialize>(method: &str, value: &T) -> Result<Vec<u8>, Fault> {
     match serde_json::to_vec(value) {
         Ok(json) => Ok(json),
-        Err(error) => panic!("the result of `{method}` has no JSON form: {error}"),
+        Err(error) => panic!("the result of `{method}` cannot be serialized as JSON: {error}"),
     }
 }
 

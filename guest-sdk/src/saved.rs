@@ -6,6 +6,7 @@
 //! **Not here:** when a grain is upgraded, and what becomes of one that can't be (the host).
 
 use std::fmt;
+use std::sync::OnceLock;
 
 use serde::de::DeserializeOwned;
 
@@ -50,11 +51,19 @@ use crate::{Fault, FaultKind, Grain, MethodError};
 /// assert_eq!(counter.get(), 5);
 /// # }
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 pub struct SavedState {
     version: u32,
     key: String,
     bytes: Vec<u8>,
+    /// Binary `bytes` converted to JSON, on first use.
+    json: OnceLock<Vec<u8>>,
+}
+
+impl PartialEq for SavedState {
+    fn eq(&self, other: &Self) -> bool {
+        self.version == other.version && self.key == other.key && self.bytes == other.bytes
+    }
 }
 
 impl SavedState {
@@ -63,6 +72,7 @@ impl SavedState {
             version,
             key: key.to_owned(),
             bytes,
+            json: OnceLock::new(),
         }
     }
 
@@ -79,6 +89,22 @@ impl SavedState {
     /// The state as it was saved: UTF-8 JSON, or the SDK's own form (docs/reference/states.md), which begins with the byte 255.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// The state as UTF-8 JSON, converted if it was saved in the binary format.
+    ///
+    /// As with `serde_json`, NaN, infinity and `Some(None)` become `null`. [`decode`](Self::decode) preserves them.
+    ///
+    /// # Panics
+    /// If the state cannot be converted, for example a map with tuple keys. The grain stays on its old revision.
+    pub fn json(&self) -> &[u8] {
+        if !form::is_form(&self.bytes) {
+            return &self.bytes;
+        }
+        self.json.get_or_init(|| {
+            form::to_json(&self.bytes)
+                .unwrap_or_else(|error| panic!("cannot convert the saved state to JSON: {error}; use `decode`"))
+        })
     }
 
     /// Reads the state as the type that it had. Fields that `T` doesn't know are passed over.
@@ -115,6 +141,10 @@ impl Drop for SavedState {
     fn drop(&mut self) {
         self.bytes.fill(0);
         std::hint::black_box(&self.bytes);
+        if let Some(json) = self.json.get_mut() {
+            json.fill(0);
+            std::hint::black_box(json);
+        }
     }
 }
 
@@ -130,8 +160,8 @@ impl fmt::Display for StateError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let version = self.version;
         match &self.reason {
-            None => write!(formatter, "nothing here reads a state of version {version}"),
-            Some(reason) => write!(formatter, "the state of version {version} can't be read: {reason}"),
+            None => write!(formatter, "no migration handles state version {version}"),
+            Some(reason) => write!(formatter, "cannot decode state version {version}: {reason}"),
         }
     }
 }
@@ -165,7 +195,7 @@ impl MethodError for StateError {
 /// ```
 #[diagnostic::on_unimplemented(
     message = "a migration can't take a `{Self}`",
-    label = "a migration takes the type that the older version had, with `Deserialize`, or a `SavedState`"
+    label = "expected the old state type, which must implement `Deserialize`, or `SavedState`"
 )]
 #[doc(hidden)]
 pub trait FromSaved: Sized {
@@ -203,7 +233,7 @@ impl FromSaved for SavedState {
 /// ```
 #[diagnostic::on_unimplemented(
     message = "a migration of `{G}` can't return a `{Self}`",
-    label = "a migration returns `{G}`, or `Result<{G}, E>` with an `E: GrainError`, a `StateError`, a `String`"
+    label = "expected `{G}`, or `Result<{G}, E>` where `E` is a `GrainError`, `StateError` or `String`"
 )]
 #[doc(hidden)]
 pub trait Migrated<G> {
@@ -264,19 +294,19 @@ pub(crate) fn read_as_it_is<G: Grain>(saved: &SavedState) -> Result<G, Fault> {
         let (name, own, version) = (G::NAME, G::VERSION, saved.version);
         let advice = match own.cmp(&version) {
             std::cmp::Ordering::Less => {
-                "this revision is older than the one that saved it. Deploy one that knows how to go back: \
+                "this revision is older than the one that saved the state. Deploy one that can read it: use \
                  `#[serde(alias = \"...\")]` for a renamed field, or `migrate(...)` with that version"
             }
             std::cmp::Ordering::Equal => {
-                "the shape of the type has changed: `#[serde(default)]` on new fields lets older states pass; \
-                 `#[grain(version = ..., migrate = ...)]` is for other changes"
+                "the state type has changed: add `#[serde(default)]` to new fields, or use `#[grain(version = ..., \
+                 migrate = ...)]` for other changes"
             }
             std::cmp::Ordering::Greater => {
-                "`#[serde(default)]` on new fields lets older states pass; `migrate = ...` is for other changes"
+                "add `#[serde(default)]` to new fields, or use `migrate = ...` for other changes"
             }
         };
         Fault::state(format!(
-            "a state of version {version} is none that `{name}` (state version {own}) can read: {error}; {advice}"
+            "`{name}` (state version {own}) cannot load a state of version {version}: {error}; {advice}"
         ))
     })
 }

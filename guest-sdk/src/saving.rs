@@ -50,10 +50,10 @@ impl<G: Grain + Serialize + DeserializeOwned> Passage<G> {
 /// # Errors
 /// When the type doesn't read back what it writes.
 fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, Fault> {
-    let mut bytes = form::write(state).map_err(|error| unwritten::<G>("can't be written", &error))?;
+    let mut bytes = form::write(state).map_err(|error| unwritten::<G>("cannot be serialized", &error))?;
     // The state that is read back needs the spare room.
     bytes.shrink_to_fit();
-    compare(state, form::read_changed(&bytes), "what its type writes", "")?;
+    compare(state, form::read_changed(&bytes), "its serialized form", "")?;
     Ok(bytes)
 }
 
@@ -62,12 +62,12 @@ fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
 /// # Errors
 /// When JSON can't hold the whole state, or the type doesn't read back what it writes.
 fn json<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, Fault> {
-    let json = serde_json::to_vec(state).map_err(|error| unwritten::<G>("has no JSON form", &error))?;
+    let json = serde_json::to_vec(state).map_err(|error| unwritten::<G>("cannot be serialized as JSON", &error))?;
     compare(
         state,
         serde_json::from_slice(&json),
         "its JSON",
-        "; JSON, which is all that the other revision reads, has no NaN, no infinity and no `Some(None)`",
+        "; the other revision reads only JSON, which cannot represent NaN, infinity or `Some(None)`",
     )?;
     Ok(json)
 }
@@ -78,7 +78,7 @@ fn compare<G: Grain + Serialize, E: Display>(
     what: &str,
     advice: &str,
 ) -> Result<(), Fault> {
-    let back = back.map_err(|error| unwritten::<G>(&format!("can't be read from {what}"), &error))?;
+    let back = back.map_err(|error| unwritten::<G>(&format!("cannot be deserialized from {what}"), &error))?;
     let digest = |state: &G| form::digest(state).map_err(|error| unwritten::<G>("can't be compared", &error));
     let (before, after) = (digest(state)?, digest(&back)?);
     if before == after {
@@ -92,7 +92,7 @@ fn changed<G: Grain>(before: &Digest, after: &Digest, what: &str, advice: &str) 
         Some(field) => format!("`{field}` in the state of `{}`", G::NAME),
         None => format!("the state of `{}`", G::NAME),
     };
-    Fault::state(format!("{place} would be another when read from {what}{advice}"))
+    Fault::state(format!("{place} would change when deserialized from {what}{advice}"))
 }
 
 fn unwritten<G: Grain>(how: &str, error: &dyn Display) -> Fault {

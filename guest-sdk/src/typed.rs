@@ -105,8 +105,8 @@ pub trait NotSaved<G> {
 
 /// Carries the text for a state that can't be saved. Nothing implements this.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be a grain's state: it would never pass to a new revision",
-    label = "this lacks `Serialize` or `Deserialize`",
+    message = "`{Self}` must be serializable to be a grain's state",
+    label = "missing `Serialize` or `Deserialize`",
     note = "derive them: `#[derive(Serialize, Deserialize)]`"
 )]
 pub trait Saved {}
@@ -136,8 +136,8 @@ pub trait NoFirstState<G> {
 
 /// Carries the text for a grain without a first state. Nothing implements this.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` has no first state for a new grain",
-    label = "this lacks `Default`",
+    message = "`{Self}` has no initial state for a new grain",
+    label = "missing `Default`",
     note = "derive it: `#[derive(Default)]`, or write `fn activate(ctx: &Context) -> Self` in the `#[grain]` block"
 )]
 pub trait FirstState {}
@@ -177,10 +177,10 @@ pub trait NotSent<T> {
 
 /// Carries the text for a value that can't be sent. Nothing implements this.
 #[diagnostic::on_unimplemented(
-    message = "`{Self}` can't be an argument or a result of a grain's method",
-    label = "this lacks `Serialize`, `Deserialize` or `JsonSchema`",
+    message = "`{Self}` cannot be an argument or return type of a grain method",
+    label = "missing `Serialize`, `Deserialize` or `JsonSchema`",
     note = "derive them: `#[derive(Serialize, Deserialize, JsonSchema)]`",
-    note = "for a type from another crate, take one of your own with the same contents"
+    note = "for a type from another crate, define your own type with the same fields"
 )]
 pub trait Sent {}
 
@@ -257,7 +257,8 @@ impl<T, E> Typed<Result<T, E>> {
 
 /// Carries the text for a `Result` under another name. Nothing implements this.
 #[diagnostic::on_unimplemented(
-    message = "a method's `Result<T, E>` is written out: under another name its `Err` would go to callers as a value",
+    message = "write `Result<T, E>` instead of a type alias: an aliased `Err` would reach callers as a successful \
+     value",
     label = "this is `{Self}`"
 )]
 pub trait SpelledOut {}

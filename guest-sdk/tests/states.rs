@@ -83,7 +83,10 @@ fn an_exactly_saved_state_is_loaded_by_the_names_of_its_fields() {
     lamp.load(&Host::new().context("a"), 1, b"".as_slice()).unwrap();
     assert_eq!(lamp.save_exactly(), Ok(Vec::new()), "never called");
     let refused = load::<scale::Scale>(saved).unwrap_err();
-    assert!(refused.contains("can read: missing field `grams`"), "{refused}");
+    assert!(
+        refused.contains("cannot load a state of version 1: missing field `grams`"),
+        "{refused}"
+    );
 }
 
 /// A state whose JSON is another's, and types that read something else than they write.
@@ -172,10 +175,10 @@ fn what_would_be_another_state_when_it_is_read_back_is_refused() {
     assert_eq!(both, [true, true, false, false, false, false, true]);
     let (text, choice) = (&exact[4], &exact[5]);
     assert!(
-        choice.starts_with("`choice` in the state of `odd` would be another"),
+        choice.starts_with("`choice` in the state of `odd` would change"),
         "{choice}"
     );
-    assert!(text.starts_with("the state of `odd` would be another"), "{text}");
+    assert!(text.starts_with("the state of `odd` would change"), "{text}");
     let moved: Vec<bool> = exact.iter().map(String::is_empty).collect();
     assert_eq!(moved, [true, true, true, true, false, false, true]);
 }
@@ -203,8 +206,7 @@ fn floats_are_saved_and_loaded_exactly() {
 fn a_state_that_does_not_fit_is_refused_with_the_reason() {
     let message = loaded(r#"{"lit":true}"#).unwrap_err();
     assert!(
-        message
-            .starts_with("a state of version 1 is none that `lamp` (state version 2) can read: missing field `watts`"),
+        message.starts_with("`lamp` (state version 2) cannot load a state of version 1: missing field `watts`"),
         "{message}"
     );
     assert_eq!(loaded(r#"{"lit":true,"watts":900}"#).unwrap_err(), "900 watts");
@@ -336,7 +338,7 @@ fn several_older_versions_have_a_migration_each() {
     );
     assert_eq!(
         message(testing::load::<v4::Counter>(1, r#"{"total": 5}"#)),
-        "the state of version 1 can't be read: missing field `value` at line 1 column 12"
+        "cannot decode state version 1: missing field `value` at line 1 column 12"
     );
 }
 
@@ -361,8 +363,8 @@ fn a_newer_version_is_read_as_far_as_it_is_understood() {
     assert_eq!(back, Ok(v2::Counter { total: 5 }));
     let refused = message(testing::load::<v1::Counter>(2, r#"{"total": 5}"#));
     assert!(
-        refused.starts_with("a state of version 2 is none that `counter` (state version 1) can read: missing field")
-            && refused.contains("this revision is older than the one that saved it")
+        refused.starts_with("`counter` (state version 1) cannot load a state of version 2: missing field")
+            && refused.contains("this revision is older than the one that saved the state")
             && refused.contains("serde(alias"),
         "{refused}"
     );
@@ -388,13 +390,16 @@ fn added_fields_need_no_version() {
     let upgraded = testing::upgrade::<v1::Counter, Counter>(&v1::Counter { value: 5 });
     assert_eq!(upgraded, Ok(Counter { value: 5, adds: 0 }));
     let refused = message(testing::load::<Counter>(1, r#"{"values": 5}"#));
-    assert!(refused.contains("the shape of the type has changed"), "{refused}");
+    assert!(refused.contains("the state type has changed"), "{refused}");
 }
 
 #[test]
 fn what_was_never_called_has_no_state_to_look_at() {
     let refused = message(testing::load::<v1::Counter>(1, ""));
-    assert_eq!(refused, "nothing was saved: the grain's state is made at its next call");
+    assert_eq!(
+        refused,
+        "the saved state is empty: the grain is initialized on its next call"
+    );
 }
 
 /// An address and goods of two revisions, which serde reads before it knows their types.

@@ -125,7 +125,7 @@ fn a_revision_of_an_older_sdk_gets_json_or_nothing() {
     assert_eq!(fetch(&mut client, "put_odd", "look"), (odd, 2), "JSON can't");
     let reason = reason(&mut client, "put_odd");
     assert!(
-        reason.contains("`save` of revision 2 refused") && reason.contains("JSON"),
+        reason.contains("`save` of revision 2 returned an error") && reason.contains("JSON"),
         "{reason}"
     );
 }
@@ -139,7 +139,7 @@ fn a_type_that_reads_other_values_than_it_writes_keeps_its_grain_where_it_is() {
     assert_eq!(fetch(&mut client, "put_amount", "look"), (before, 1));
     let reason = reason(&mut client, "put_amount");
     assert!(
-        reason.contains("`amount` in the state of `values` would be another"),
+        reason.contains("`amount` in the state of `values` would change"),
         "{reason}"
     );
 
@@ -148,4 +148,39 @@ fn a_type_that_reads_other_values_than_it_writes_keeps_its_grain_where_it_is() {
         .deploy("values", &[&second()[..], &[0, 3, 1, b'y', 0]].concat())
         .expect(201);
     assert_eq!(fetch(&mut client, "put_amount", "look").1, 3, "{reason}");
+}
+
+#[test]
+fn a_raw_value_survives_repeated_upgrades() {
+    let text = Value::from(r#"{ "b": 1.10, "a": [] }"#);
+    let args = format!("[{text}]");
+    let host = start(&older(), &[("put_raw", &args)]);
+    let mut client = host.client();
+    for revision in 2..=4_u8 {
+        let module = [&first()[..], &[0, 3, 1, b'x', revision]].concat();
+        client.deploy("values", &module).expect(201);
+        assert_eq!(fetch(&mut client, "put_raw", "raw"), (text.clone(), revision.into()));
+        if revision == 3 {
+            // Forces the last upgrade to use the binary format.
+            client.call("values/put_raw/put_odd", "[]").expect(200);
+        }
+    }
+}
+
+#[test]
+fn a_rollback_that_would_round_a_float_is_refused() {
+    let mut lossy = older();
+    let marker = b"exact float parser";
+    let at = lossy.windows(marker.len()).position(|bytes| bytes == marker).unwrap();
+    lossy[at..at + 5].copy_from_slice(b"lossy");
+    let host = start(&lossy, &[]);
+    let mut client = host.client();
+    client.deploy("values", &second()).expect(201);
+    client.call("values/exact/put_ratio", "[0.5]").expect(200);
+    client.call("values/rounded/put_ratio", "[0.3]").expect(200);
+    back(&mut client);
+    assert_eq!(fetch(&mut client, "exact", "ratio"), (0.5.into(), 1));
+    assert_eq!(fetch(&mut client, "rounded", "ratio"), (0.3.into(), 2));
+    let reason = reason(&mut client, "rounded");
+    assert!(reason.contains("revision 1 would change a float"), "{reason}");
 }

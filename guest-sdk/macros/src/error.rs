@@ -35,7 +35,10 @@ fn expand(input: &DeriveInput) -> Result<TokenStream> {
             Ok(implement(input, &quote!(#message), &status, None))
         }
         Data::Enum(data) => expand_enum(input, data, status),
-        Data::Union(_) => Err(Error::new(input.ident.span(), "a grain's error is a struct or an enum")),
+        Data::Union(_) => Err(Error::new(
+            input.ident.span(),
+            "`GrainError` can only be derived for a struct or an enum",
+        )),
     }
 }
 
@@ -51,7 +54,7 @@ fn expand_enum(input: &DeriveInput, data: &DataEnum, default: Option<u16>) -> Re
             if chosen.is_some() {
                 return Err(Error::new(
                     ident.span(),
-                    "a `#[from]` variant is passed on as what it holds and has no status of its own",
+                    "a `#[from]` variant cannot have a `#[status]`: it forwards the error it wraps",
                 ));
             }
             // The same words at the same place each time: a type that is no error is then one mistake.
@@ -180,7 +183,7 @@ fn from_type(variant: &Variant) -> Result<Option<&Type>> {
         Fields::Unnamed(fields) if fields.unnamed.len() == 1 => Ok(Some(&fields.unnamed[0].ty)),
         _ => Err(Error::new(
             variant.ident.span(),
-            "`#[from]` belongs on a variant that holds one value: `Call(CallError)`",
+            "`#[from]` requires a variant with exactly one value: `Call(CallError)`",
         )),
     }
 }
@@ -189,7 +192,7 @@ fn status(attrs: &[Attribute]) -> Result<Option<u16>> {
     let Some(attr) = attrs.iter().find(|attr| attr.path().is_ident("status")) else {
         return Ok(None);
     };
-    let wrong = |span| Error::new(span, "`#[status(N)]` wants an HTTP status from 400 to 599");
+    let wrong = |span| Error::new(span, "`#[status(N)]` requires an HTTP status from 400 to 599");
     let literal: LitInt = attr.parse_args().map_err(|error| wrong(error.span()))?;
     match literal.base10_parse::<u16>() {
         Ok(status @ 400..=599) => Ok(Some(status)),

@@ -12,6 +12,7 @@ use crate::signature::{Method, Param};
 
 /// `#[grain(options)] block`.
 pub(crate) fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
+    let block = crate::log_write::resolve(block.clone()).unwrap_or(block);
     let expanded = expand(options, block.clone());
     expanded.unwrap_or_else(|mistakes| {
         // The block stays: without it every use of its functions would be a mistake, too.
@@ -24,7 +25,7 @@ pub(crate) fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
 /// `#[read]` outside of a `#[grain]` block.
 pub(crate) fn stray_read(item: TokenStream) -> TokenStream {
     let mistake =
-        Error::new(item.span(), "`#[read]` belongs on a method inside a `#[grain]` block").into_compile_error();
+        Error::new(item.span(), "`#[read]` must be on a method inside a `#[grain]` block").into_compile_error();
     quote!(#mistake #item)
 }
 
@@ -56,7 +57,7 @@ fn misplaced(item: TokenStream, error: Error) -> Error {
     };
     Error::new_spanned(
         place,
-        format!("`#[grain]` belongs on an `impl` block: `#[grain] impl {name} {{ ... }}`"),
+        format!("`#[grain]` must be on an `impl` block: `#[grain] impl {name} {{ ... }}`"),
     )
 }
 

@@ -11,6 +11,7 @@ mod delegate;
 mod docs;
 mod error;
 mod expand;
+mod log_write;
 mod options;
 mod parse;
 mod signature;

@@ -56,13 +56,17 @@ impl ReadOptions {
         }
         read.parse_nested_meta(|meta| {
             if !meta.path.is_ident("stale_ms") || options.stale_ms.is_some() {
-                return Err(meta.error("`#[read]` knows one option, `#[read(stale_ms = N)]`"));
+                return Err(meta.error("unknown option: expected `#[read(stale_ms = N)]`"));
             }
             let rule = format!(
-                "a reply may be 1 to {STALE_MS_LIMIT} milliseconds old; a plain `#[read]` sees all that was acknowledged"
+                "`stale_ms` must be 1 to {STALE_MS_LIMIT} milliseconds; use a plain `#[read]` to see every \
+                 acknowledged write"
             );
             let literal: LitInt = value(&meta, &rule)?;
-            let stale_ms = literal.base10_parse().ok().filter(|ms| (1..=STALE_MS_LIMIT).contains(ms));
+            let stale_ms = literal
+                .base10_parse()
+                .ok()
+                .filter(|ms| (1..=STALE_MS_LIMIT).contains(ms));
             options.stale_ms = Some(stale_ms.ok_or_else(|| syn::Error::new(literal.span(), rule))?);
             Ok(())
         })?;
@@ -95,7 +99,7 @@ impl Options {
                 return Err(meta.error(UNKNOWN));
             };
             if seen.contains(option) {
-                return Err(meta.error(format!("`{option}` is given twice")));
+                return Err(meta.error(format!("duplicate option `{option}`")));
             }
             seen.push(option.clone());
             options.set(&option.to_string(), &meta)
@@ -109,7 +113,7 @@ impl Options {
         if let Some(option) = seen.iter().find(is_of_state).filter(|_| options.stateless) {
             return Err(syn::Error::new(
                 option.span(),
-                format!("a `stateless` grain has no state, and so no `{option}`"),
+                format!("a `stateless` grain has no state, so it cannot use `{option}`"),
             ));
         }
         if let Some(migrate) = seen.iter().find(|option| *option == "migrate") {
@@ -123,7 +127,7 @@ impl Options {
         if !has_version {
             return Err(syn::Error::new(
                 option.span(),
-                "`migrate` wants `version = N`, too: a number above that of the states that are to be migrated",
+                "`migrate` requires `version = N`, where N is greater than the versions being migrated",
             ));
         }
         let Some(Migrate::Each(steps)) = &self.migrate else {
@@ -131,9 +135,9 @@ impl Options {
         };
         for (place, step) in steps.iter().enumerate() {
             let mistake = if step.version == self.version {
-                "a state of the current version is read as it is and needs no migration"
+                "the current state version is loaded directly and needs no migration"
             } else if steps[..place].iter().any(|before| before.version == step.version) {
-                "this version has a migration already"
+                "duplicate migration for this version"
             } else {
                 continue;
             };
@@ -148,7 +152,7 @@ impl Options {
             "durability" => self.durability = durability(&value(meta, DURABILITY)?)?,
             "placement" => self.placement = placement(&value(meta, PLACEMENT)?)?,
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
-            "stateless" => return Err(meta.error("`stateless` has no value: write `#[grain(stateless)]`")),
+            "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
             "version" => self.version = version(&value(meta, VERSION)?)?,
             "migrate" => self.migrate = Some(migrate(meta)?),
             _ => return Err(meta.error(UNKNOWN)),
@@ -163,10 +167,10 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
     literal.map_err(|error| syn::Error::new(error.span(), rule))
 }
 
-const UNKNOWN: &str = "`#[grain]` knows `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, `stateless`, \
-     `version = N` and `migrate = path`";
+const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
+ \"...\"`, `stateless`, `version = N` or `migrate = path`";
 
-const NAME: &str = "a grain type's name stands in quotes: `name = \"chat-room\"`";
+const NAME: &str = "the grain type name must be a string literal: `name = \"chat-room\"`";
 
 fn name(literal: &LitStr) -> Result<String> {
     let name = literal.value();
@@ -176,8 +180,8 @@ fn name(literal: &LitStr) -> Result<String> {
     Err(syn::Error::new(literal.span(), NAME_RULE))
 }
 
-pub(crate) const NAME_RULE: &str = "a grain type's name starts with a letter a-z, goes on with letters a-z, digits and `-`, \
-     and has at most 63 of them";
+pub(crate) const NAME_RULE: &str = "a grain type name must start with a letter a-z, contain only a-z, digits and `-`, and be \
+ at most 63 characters long";
 
 pub(crate) fn is_type_name(name: &str) -> bool {
     let mut bytes = name.bytes();
@@ -186,8 +190,8 @@ pub(crate) fn is_type_name(name: &str) -> bool {
         && bytes.all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
-const DURABILITY: &str = "durability is \"committed\" (a reply is durable), \"relaxed\" (durable within 100 ms) or \
-     \"volatile\" (memory only)";
+const DURABILITY: &str = "durability must be \"committed\" (durable before the reply), \"relaxed\" (durable within \
+ 100 ms) or \"volatile\" (memory only)";
 
 fn durability(literal: &LitStr) -> Result<&'static str> {
     match literal.value().as_str() {
@@ -198,8 +202,8 @@ fn durability(literal: &LitStr) -> Result<&'static str> {
     }
 }
 
-const PLACEMENT: &str = "placement is \"primary\" (the first host that keeps the grain's copies), \"prefer-local\" \
-     (where the first call comes in), \"random\" or \"balanced\" (the less loaded of two)";
+const PLACEMENT: &str = "placement must be \"primary\" (the first replica host), \"prefer-local\" (the host that \
+ receives the first call), \"random\" or \"balanced\" (the less loaded of two hosts)";
 
 fn placement(literal: &LitStr) -> Result<&'static str> {
     match literal.value().as_str() {
@@ -211,7 +215,7 @@ fn placement(literal: &LitStr) -> Result<&'static str> {
     }
 }
 
-const VERSION: &str = "a state's version is a whole number from 0 to 4294967295";
+const VERSION: &str = "the state version must be an integer from 0 to 4294967295";
 
 fn version(literal: &LitInt) -> Result<u32> {
     literal
@@ -219,8 +223,8 @@ fn version(literal: &LitInt) -> Result<u32> {
         .map_err(|_| syn::Error::new(literal.span(), VERSION))
 }
 
-const MIGRATE: &str = "write `migrate = Self::migrate` for a function that takes an older state, or \
-     `migrate(1 => from_v1, 2 => from_v2)` for one a version";
+const MIGRATE: &str = "write `migrate = Self::migrate` for a function that takes an older state, or `migrate(1 => \
+ from_v1, 2 => from_v2)` for one function per version";
 
 fn migrate(meta: &ParseNestedMeta<'_>) -> Result<Migrate> {
     if !meta.input.peek(token::Paren) {

@@ -62,7 +62,7 @@ impl GrainBlock {
         if !is_type_name(&name) {
             mistakes.add(Error::new_spanned(
                 &ident,
-                format!("`{name}` is no grain type's name: {NAME_RULE}. Say `#[grain(name = \"...\")]`"),
+                format!("invalid grain type name `{name}`: {NAME_RULE}. Set one with `#[grain(name = \"...\")]`"),
             ));
         }
         let mut methods: Vec<Method> = Vec::new();
@@ -74,16 +74,19 @@ impl GrainBlock {
             };
             let marks = Marks::take(&mut function.attrs);
             if let Some(conditional) = &marks.conditional {
-                mistakes.add(Error::new_spanned(conditional,
-                    "`#[read]` and `#[check]` hang on no condition: write the method twice, each with a `#[cfg]` of its own",
+                mistakes.add(Error::new_spanned(
+                    conditional,
+                    "`#[read]` and `#[check]` cannot be conditional: write the method twice, each with its own \
+                     `#[cfg]`",
                 ));
                 continue;
             }
             match role(function, &marks) {
                 Role::Activate => activate = mistakes.keep(parse_activate(function, &ident)),
-                Role::Check if check.is_some() => {
-                    mistakes.add(Error::new_spanned(&function.sig.ident, "a grain has one `#[check]`"))
-                }
+                Role::Check if check.is_some() => mistakes.add(Error::new_spanned(
+                    &function.sig.ident,
+                    "a grain can have only one `#[check]` method",
+                )),
                 Role::Check => check = mistakes.keep(parse_check(function)),
                 Role::Method => {
                     let read = marks.read.as_ref().map(ReadOptions::parse).transpose();
@@ -97,7 +100,7 @@ impl GrainBlock {
                     if let Some(read) = marks.read {
                         mistakes.add(Error::new_spanned(
                             &read,
-                            "`#[read]` belongs on a `pub fn` that takes `&self`: only those are methods of a grain",
+                            "`#[read]` must be on a `pub fn` that takes `&self`",
                         ));
                     }
                 }
@@ -106,7 +109,7 @@ impl GrainBlock {
         if methods.is_empty() && !mistakes.any() {
             mistakes.add(Error::new_spanned(
                 &ident,
-                "nobody can call this grain: its methods are the block's functions that are `pub` and take `self`",
+                "this grain has no callable methods: add a `pub fn` that takes `&self` or `&mut self`",
             ));
         }
         Ok(Self {
@@ -188,13 +191,13 @@ fn self_type(block: &ItemImpl) -> Result<Ident> {
     if let Some((_, path, _)) = &block.trait_ {
         return Err(Error::new_spanned(
             path,
-            "`#[grain]` belongs on the type's own `impl` block, not on a trait's",
+            "`#[grain]` must be on an inherent `impl` block, not a trait implementation",
         ));
     }
     if !block.generics.params.is_empty() {
         return Err(Error::new_spanned(
             &block.generics,
-            "a grain type has no type parameters: a module holds one type, fully known",
+            "a grain type cannot have type parameters: a module exports one concrete type",
         ));
     }
     match bare(&block.self_ty) {
@@ -202,16 +205,16 @@ fn self_type(block: &ItemImpl) -> Result<Ident> {
             Some(ident) => Ok(ident.clone()),
             None if path.path.segments.iter().any(|part| !part.arguments.is_none()) => Err(Error::new_spanned(
                 path,
-                "a grain type has no parameters: a module holds one type, fully known, that owns its values",
+                "a grain type cannot have generic arguments: a module exports one concrete type that owns its data",
             )),
             None => Err(Error::new_spanned(
                 path,
-                "`#[grain]` belongs into the type's own module: `impl Counter`, without a path",
+                "`#[grain]` must be in the module that defines the type: write `impl Counter`, without a path",
             )),
         },
         other => Err(Error::new_spanned(
             other,
-            "`#[grain]` wants a struct or enum of this module",
+            "`#[grain]` requires a struct or enum defined in this module",
         )),
     }
 }

@@ -96,19 +96,19 @@ fn plain_function(signature: &Signature) -> Result<()> {
     if let Some(keyword) = &signature.asyncness {
         return Err(Error::new_spanned(
             keyword,
-            "a grain's method is no `async fn`: a call of another grain waits for the reply by itself. Write `fn`",
+            "a grain method cannot be `async`: calls to other grains block until they return. Remove `async`",
         ));
     }
     if !signature.generics.params.is_empty() {
         return Err(Error::new_spanned(
             &signature.generics,
-            "a grain's method has no type or lifetime parameters: its arguments come as JSON",
+            "a grain method cannot have type or lifetime parameters: its arguments are deserialized from JSON",
         ));
     }
     if let Some(keyword) = &signature.unsafety {
         return Err(Error::new_spanned(
             keyword,
-            "a grain's method is safe to call: anybody may",
+            "a grain method cannot be `unsafe`: any client can call it",
         ));
     }
     Ok(())
@@ -125,7 +125,7 @@ fn unconditional(signature: &Signature) -> Result<()> {
         if let Some(condition) = attrs.iter().find(is_condition) {
             return Err(Error::new_spanned(
                 condition,
-                "an argument has no `#[cfg]`: write the method twice, each with a `#[cfg]` of its own",
+                "an argument cannot have `#[cfg]`: write the method twice, each with its own `#[cfg]`",
             ));
         }
     }
@@ -139,14 +139,15 @@ fn check_receiver(receiver: &Receiver, read: bool) -> Result<()> {
         _ => {
             return Err(Error::new_spanned(
                 receiver,
-                "a grain's method takes `&mut self` or, with `#[read]`, `&self`: the grain lives on after the call",
+                "a grain method must take `&mut self` or, with `#[read]`, `&self`: the grain outlives the call",
             ));
         }
     };
     if read && reference.mutability.is_some() {
         return Err(Error::new_spanned(
             receiver,
-            "a `#[read]` method takes `&self`: what it changed would not be committed. Take `&self`, or drop `#[read]`",
+            "a `#[read]` method must take `&self`, because its changes would not be committed. Take `&self`, or \
+             remove `#[read]`",
         ));
     }
     Ok(())
@@ -159,7 +160,7 @@ fn distinct(params: &[Param]) -> Result<()> {
         if params[..place].iter().any(|before| before.name() == name) {
             return Err(Error::new_spanned(
                 &param.ident,
-                format!("two arguments are `{name}` for callers, who see no leading `_`: give one another name"),
+                format!("duplicate argument name `{name}` (a leading `_` is ignored): rename one of them"),
             ));
         }
     }
@@ -168,30 +169,30 @@ fn distinct(params: &[Param]) -> Result<()> {
 
 fn parse_param(input: &FnArg, grain: &Ident) -> Result<Param> {
     let FnArg::Typed(typed) = input else {
-        return Err(Error::new_spanned(input, "`self` comes first"));
+        return Err(Error::new_spanned(input, "`self` must be the first parameter"));
     };
     if is_context(&typed.ty) {
         return Err(Error::new_spanned(
             typed,
-            "the context comes first, right after `self`, and once",
+            "the context must appear only once, directly after `self`",
         ));
     }
     if speaks_of_context(&typed.ty) {
         return Err(Error::new_spanned(
             &typed.ty,
-            "the context is taken as `ctx: &Context`, right after `self`",
+            "the context must be declared as `ctx: &Context`, directly after `self`",
         ));
     }
     let Pat::Ident(name) = &*typed.pat else {
         return Err(Error::new_spanned(
             &typed.pat,
-            "an argument wants a plain name: it's its name for callers",
+            "an argument must be a plain name, not a pattern: callers refer to it by name",
         ));
     };
     if plain(&name.ident).trim_start_matches('_').is_empty() {
         return Err(Error::new_spanned(
             name,
-            "an argument wants a name: it's its name for callers",
+            "an argument must have a name: callers refer to it by name",
         ));
     }
     let ty = owned(&typed.ty, grain, "an argument")?;
@@ -206,16 +207,16 @@ fn parse_output(output: &ReturnType, grain: &Ident) -> Result<(Type, Option<Type
         return Ok((parse_quote!(()), None));
     };
     let Some(parts) = result_parts(ty) else {
-        return Ok((owned(ty, grain, "a method's value")?, None));
+        return Ok((owned(ty, grain, "a return value")?, None));
     };
     let parts: Vec<&Type> = parts.collect();
     let [value, error] = parts.as_slice() else {
         return Err(Error::new_spanned(
             ty,
-            "write both types of `Result<T, E>`: callers want to know the error's",
+            "write both types of `Result<T, E>`: the error type is part of the method's schema",
         ));
     };
-    let value = owned(value, grain, "a method's value")?;
+    let value = owned(value, grain, "a return value")?;
     Ok((value, Some(types::error(error, grain)?)))
 }
 
@@ -233,7 +234,7 @@ pub(crate) fn parse_activate(function: &ImplItemFn, grain: &Ident) -> Result<Act
         Some(fallible) if takes_context => Ok(Activate { fallible }),
         _ => Err(Error::new_spanned(
             signature,
-            "the first state is made by `fn activate(ctx: &Context) -> Self`, or `-> Result<Self, E>`",
+            "`activate` must be declared as `fn activate(ctx: &Context) -> Self`, or `-> Result<Self, E>`",
         )),
     }
 }
@@ -250,7 +251,7 @@ pub(crate) fn parse_check(function: &ImplItemFn) -> Result<Ident> {
     if !reads_self || signature.inputs.len() != 1 || !fallible {
         return Err(Error::new_spanned(
             signature,
-            "`#[check]` belongs on `fn(&self) -> Result<(), E>`",
+            "`#[check]` requires the signature `fn(&self) -> Result<(), E>`",
         ));
     }
     Ok(signature.ident.clone())

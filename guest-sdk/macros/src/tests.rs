@@ -113,7 +113,7 @@ fn a_grain_without_state_says_so() {
         refuses(
             &format!("stateless, {option}"),
             "impl Room { pub fn say(&mut self) {} }",
-            &format!("a `stateless` grain has no state, and so no `{name}`"),
+            &format!("a `stateless` grain has no state, so it cannot use `{name}`"),
         );
     }
 }
@@ -136,8 +136,8 @@ fn migrations_expand() {
 
 #[test]
 fn migrations_have_versions() {
-    let form = "write `migrate = Self::migrate` for a function that takes an older state, or \
-                `migrate(1 => from_v1, 2 => from_v2)` for one a version";
+    let form = "write `migrate = Self::migrate` for a function that takes an older state, or `migrate(1 => from_v1, 2 \
+     => from_v2)` for one function per version";
     for wrong in [
         "migrate",
         "migrate = 1",
@@ -151,17 +151,17 @@ fn migrations_have_versions() {
     refuses(
         "migrate = Self::migrate",
         "impl Counter {}",
-        "`migrate` wants `version = N`, too: a number above that of the states that are to be migrated",
+        "`migrate` requires `version = N`, where N is greater than the versions being migrated",
     );
     refuses(
         "version = 2, migrate(1 => a, 2 => b)",
         "impl Counter {}",
-        "a state of the current version is read as it is and needs no migration",
+        "the current state version is loaded directly and needs no migration",
     );
     refuses(
         "migrate(1 => a, 1 => b), version = 2",
         "impl Counter {}",
-        "this version has a migration already",
+        "duplicate migration for this version",
     );
 }
 
@@ -207,25 +207,26 @@ fn a_grain_error_expands() {
 fn a_read_method_cannot_change_the_state() {
     refuses_item(
         "#[read] pub fn get(&mut self) -> i64 { 0 }",
-        "a `#[read]` method takes `&self`: what it changed would not be committed. Take `&self`, or drop `#[read]`",
+        "a `#[read]` method must take `&self`, because its changes would not be committed. Take `&self`, or \
+         remove `#[read]`",
     );
 }
 
 #[test]
 fn an_old_reply_has_a_known_age() {
     for (options, expect) in [
-        ("stale = 5", "`#[read]` knows one option, `#[read(stale_ms = N)]`"),
+        ("stale = 5", "unknown option: expected `#[read(stale_ms = N)]`"),
         (
             "stale_ms = 5, stale_ms = 6",
-            "`#[read]` knows one option, `#[read(stale_ms = N)]`",
+            "unknown option: expected `#[read(stale_ms = N)]`",
         ),
         (
             "stale_ms = 0",
-            "a reply may be 1 to 60000 milliseconds old; a plain `#[read]` sees all that was acknowledged",
+            "`stale_ms` must be 1 to 60000 milliseconds; use a plain `#[read]` to see every acknowledged write",
         ),
         (
             "stale_ms = 60_001",
-            "a reply may be 1 to 60000 milliseconds old; a plain `#[read]` sees all that was acknowledged",
+            "`stale_ms` must be 1 to 60000 milliseconds; use a plain `#[read]` to see every acknowledged write",
         ),
     ] {
         refuses_item(&format!("#[read({options})] pub fn get(&self) {{}}"), expect);
@@ -234,7 +235,7 @@ fn an_old_reply_has_a_known_age() {
 
 #[test]
 fn read_belongs_on_methods() {
-    let message = "`#[read]` belongs on a `pub fn` that takes `&self`: only those are methods of a grain";
+    let message = "`#[read]` must be on a `pub fn` that takes `&self`";
     refuses_item("#[read] fn get(&self) -> i64 { 0 }", message);
     refuses_item("#[read] pub fn get() -> i64 { 0 }", message);
     for conditional in [
@@ -244,39 +245,42 @@ fn read_belongs_on_methods() {
     ] {
         refuses_item(
             conditional,
-            "`#[read]` and `#[check]` hang on no condition: write the method twice, each with a `#[cfg]` of its own",
+            "`#[read]` and `#[check]` cannot be conditional: write the method twice, each with its own `#[cfg]`",
         );
     }
     let stray = mistakes(expand::stray_read(tokens("fn get() {}")));
-    assert_eq!(stray, ["`#[read]` belongs on a method inside a `#[grain]` block"]);
+    assert_eq!(stray, ["`#[read]` must be on a method inside a `#[grain]` block"]);
 }
 
 #[test]
 fn arguments_travel() {
     refuses_item(
         "pub fn say(&mut self, text: &str) {}",
-        "an argument is owned, because it travels: `String` instead of `&str`, `Vec<T>` instead of `&[T]`",
+        "an argument must be owned, because it is serialized: use `String` instead of `&str`, `Vec<T>` instead \
+         of `&[T]`",
     );
     refuses_item(
         "#[read] pub fn name(&self) -> &str { \"\" }",
-        "a method's value is owned, because it travels: `String` instead of `&str`, `Vec<T>` instead of `&[T]`",
+        "a return value must be owned, because it is serialized: use `String` instead of `&str`, `Vec<T>` \
+         instead of `&[T]`",
     );
     for borrowing in ["Option<&str>", "Vec<&str>", "(u8, &[u8])", "[&str; 2]", "Cow<'_, str>"] {
         refuses_item(
             &format!("pub fn say(&mut self, text: {borrowing}) {{}}"),
-            "an argument is owned, because it travels: `String` instead of `&str`, `Vec<T>` instead of `&[T]`",
+            "an argument must be owned, because it is serialized: use `String` instead of `&str`, `Vec<T>` instead \
+             of `&[T]`",
         );
     }
     for unnamed in ["impl Into<String>", "Vec<impl Into<String>>", "Box<dyn Any>"] {
         refuses_item(
             &format!("pub fn say(&mut self, text: {unnamed}) {{}}"),
-            "an argument has one type, written out, because it travels: `String` instead of `impl Into<String>` or \
-             `Box<dyn Error>`, `Vec<T>` instead of an iterator",
+            "an argument must have a concrete type, because it is serialized: use `String` instead of `impl \
+             Into<String>` or `Box<dyn Error>`, `Vec<T>` instead of an iterator",
         );
     }
     refuses_item(
         "pub fn say(&mut self) -> Result<i64, &str> { Ok(0) }",
-        "a method's error is owned, because it travels: `String`, or `&'static str`",
+        "a method's error cannot borrow, because it is serialized: use `String` or `&'static str`",
     );
     assert_eq!(
         mistakes(expand::grain(
@@ -287,11 +291,11 @@ fn arguments_travel() {
     );
     refuses_item(
         "pub fn say(&mut self, (a, b): (i64, i64)) {}",
-        "an argument wants a plain name: it's its name for callers",
+        "an argument must be a plain name, not a pattern: callers refer to it by name",
     );
     refuses_item(
         "pub fn say(&mut self, _: i64) {}",
-        "an argument wants a plain name: it's its name for callers",
+        "an argument must be a plain name, not a pattern: callers refer to it by name",
     );
     let params: Vec<String> = (0..17).map(|n| format!("p{n}: i64")).collect();
     refuses_item(
@@ -305,7 +309,7 @@ fn arguments_hang_on_no_condition() {
     for conditional in ["#[cfg(test)] n: i64", "#[cfg_attr(test, cfg(test))] ctx: &Context"] {
         refuses_item(
             &format!("pub fn add(&mut self, {conditional}) {{}}"),
-            "an argument has no `#[cfg]`: write the method twice, each with a `#[cfg]` of its own",
+            "an argument cannot have `#[cfg]`: write the method twice, each with its own `#[cfg]`",
         );
     }
 }
@@ -314,13 +318,13 @@ fn arguments_hang_on_no_condition() {
 fn two_arguments_with_one_name_for_callers_are_refused() {
     refuses_item(
         "pub fn add(&mut self, n: i64, _n: i64) {}",
-        "two arguments are `n` for callers, who see no leading `_`: give one another name",
+        "duplicate argument name `n` (a leading `_` is ignored): rename one of them",
     );
 }
 
 #[test]
 fn a_block_that_nobody_can_call_is_refused() {
-    let message = "nobody can call this grain: its methods are the block's functions that are `pub` and take `self`";
+    let message = "this grain has no callable methods: add a `pub fn` that takes `&self` or `&mut self`";
     refuses("", "impl Counter {}", message);
     refuses_item("fn add(&mut self) {} pub fn make() -> Self { Self }", message);
 }
@@ -332,12 +336,13 @@ fn a_receiver_may_be_written_out() {
     for receiver in ["self: Box<Self>", "self: Rc<Self>", "mut self"] {
         refuses_item(
             &format!("pub fn say({receiver}) {{}}"),
-            "a grain's method takes `&mut self` or, with `#[read]`, `&self`: the grain lives on after the call",
+            "a grain method must take `&mut self` or, with `#[read]`, `&self`: the grain outlives the call",
         );
     }
     refuses_item(
         "#[read] pub fn get(self: &mut Self) {}",
-        "a `#[read]` method takes `&self`: what it changed would not be committed. Take `&self`, or drop `#[read]`",
+        "a `#[read]` method must take `&self`, because its changes would not be committed. Take `&self`, or \
+         remove `#[read]`",
     );
 }
 
@@ -359,12 +364,12 @@ fn the_context_comes_first() {
     for context in ["Context", "&mut Context", "granary_sdk::Context"] {
         refuses_item(
             &format!("pub fn say(&mut self, ctx: {context}) {{}}"),
-            "the context is taken as `ctx: &Context`, right after `self`",
+            "the context must be declared as `ctx: &Context`, directly after `self`",
         );
     }
     refuses_item(
         "pub fn say(&mut self, text: String, ctx: &Context) {}",
-        "the context comes first, right after `self`, and once",
+        "the context must appear only once, directly after `self`",
     );
 }
 
@@ -372,39 +377,39 @@ fn the_context_comes_first() {
 fn methods_are_plain_functions() {
     refuses_item(
         "pub async fn say(&mut self) {}",
-        "a grain's method is no `async fn`: a call of another grain waits for the reply by itself. Write `fn`",
+        "a grain method cannot be `async`: calls to other grains block until they return. Remove `async`",
     );
     refuses_item(
         "pub fn say<T>(&mut self, value: T) {}",
-        "a grain's method has no type or lifetime parameters: its arguments come as JSON",
+        "a grain method cannot have type or lifetime parameters: its arguments are deserialized from JSON",
     );
     refuses_item(
         "pub unsafe fn say(&mut self) {}",
-        "a grain's method is safe to call: anybody may",
+        "a grain method cannot be `unsafe`: any client can call it",
     );
     refuses_item(
         "pub fn say(self) {}",
-        "a grain's method takes `&mut self` or, with `#[read]`, `&self`: the grain lives on after the call",
+        "a grain method must take `&mut self` or, with `#[read]`, `&self`: the grain outlives the call",
     );
     refuses_item(
         "pub fn say(&mut self) -> io::Result<i64> { Ok(0) }",
-        "write both types of `Result<T, E>`: callers want to know the error's",
+        "write both types of `Result<T, E>`: the error type is part of the method's schema",
     );
 }
 
 #[test]
 fn activate_and_check_have_one_form() {
-    let activate = "the first state is made by `fn activate(ctx: &Context) -> Self`, or `-> Result<Self, E>`";
+    let activate = "`activate` must be declared as `fn activate(ctx: &Context) -> Self`, or `-> Result<Self, E>`";
     refuses_item("fn activate() -> Self { Self }", activate);
     refuses_item("fn activate(ctx: &Context) {}", activate);
     let named = "impl C { fn activate(ctx: &Context) -> C { C } pub fn say(&mut self) {} }";
     assert_eq!(mistakes(expand::grain(tokens(""), tokens(named))), [""; 0]);
-    let check = "`#[check]` belongs on `fn(&self) -> Result<(), E>`";
+    let check = "`#[check]` requires the signature `fn(&self) -> Result<(), E>`";
     refuses_item("#[check] fn sound(&mut self) -> Result<(), String> { Ok(()) }", check);
     refuses_item("#[check] fn sound(&self) -> bool { true }", check);
     refuses_item(
         "#[check] fn a(&self) -> Result<(), String> { Ok(()) } #[check] fn b(&self) -> Result<(), String> { Ok(()) }",
-        "a grain has one `#[check]`",
+        "a grain can have only one `#[check]` method",
     );
 }
 
@@ -413,62 +418,62 @@ fn a_grain_is_one_known_type() {
     refuses(
         "",
         "impl Clone for Counter {}",
-        "`#[grain]` belongs on the type's own `impl` block, not on a trait's",
+        "`#[grain]` must be on an inherent `impl` block, not a trait implementation",
     );
     refuses(
         "",
         "impl<T> Counter<T> {}",
-        "a grain type has no type parameters: a module holds one type, fully known",
+        "a grain type cannot have type parameters: a module exports one concrete type",
     );
     refuses(
         "",
         "impl other::Counter {}",
-        "`#[grain]` belongs into the type's own module: `impl Counter`, without a path",
+        "`#[grain]` must be in the module that defines the type: write `impl Counter`, without a path",
     );
     refuses(
         "",
         "struct Page;",
-        "`#[grain]` belongs on an `impl` block: `#[grain] impl Page { ... }`",
+        "`#[grain]` must be on an `impl` block: `#[grain] impl Page { ... }`",
     );
 }
 
 #[test]
 fn options_are_known_and_right() {
-    let unknown = "`#[grain]` knows `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, `stateless`, `version = N` and \
-                   `migrate = path`";
+    let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
+     `stateless`, `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(
         "durability = \"eventual\"",
         "impl Counter {}",
-        "durability is \"committed\" (a reply is durable), \"relaxed\" (durable within 100 ms) or \
+        "durability must be \"committed\" (durable before the reply), \"relaxed\" (durable within 100 ms) or \
          \"volatile\" (memory only)",
     );
     refuses(
         "placement = \"nearest\"",
         "impl Counter {}",
-        "placement is \"primary\" (the first host that keeps the grain's copies), \"prefer-local\" (where the first call comes \
-         in), \"random\" or \"balanced\" (the less loaded of two)",
+        "placement must be \"primary\" (the first replica host), \"prefer-local\" (the host that receives the \
+         first call), \"random\" or \"balanced\" (the less loaded of two hosts)",
     );
-    let name = "a grain type's name starts with a letter a-z, goes on with letters a-z, digits and `-`, \
-                and has at most 63 of them";
+    let name = "a grain type name must start with a letter a-z, contain only a-z, digits and `-`, and be at most 63 \
+     characters long";
     for wrong in ["", "Counter", "1st", "a_b", "-a", &"a".repeat(64)] {
         refuses(&format!("name = {wrong:?}"), "impl Counter {}", name);
     }
     refuses(
         "version = 4294967296",
         "impl Counter {}",
-        "a state's version is a whole number from 0 to 4294967295",
+        "the state version must be an integer from 0 to 4294967295",
     );
     refuses(
         "version = 1, version = 2",
         "impl Counter {}",
-        "`version` is given twice",
+        "duplicate option `version`",
     );
     refuses(
         "",
         "impl Zähler {}",
-        "`zähler` is no grain type's name: a grain type's name starts with a letter a-z, goes on with letters a-z, \
-         digits and `-`, and has at most 63 of them. Say `#[grain(name = \"...\")]`",
+        "invalid grain type name `zähler`: a grain type name must start with a letter a-z, contain only a-z, \
+         digits and `-`, and be at most 63 characters long. Set one with `#[grain(name = \"...\")]`",
     );
 }
 
@@ -484,13 +489,13 @@ fn errors_have_statuses_of_http() {
     for wrong in ["399", "600", "70000", "\"409\""] {
         let item = format!("enum E {{ #[status({wrong})] A }}");
         let found = mistakes(error::derive(tokens(&item)));
-        assert_eq!(found, ["`#[status(N)]` wants an HTTP status from 400 to 599"]);
+        assert_eq!(found, ["`#[status(N)]` requires an HTTP status from 400 to 599"]);
     }
 }
 
 #[test]
 fn from_wraps_one_value() {
-    let message = "`#[from]` belongs on a variant that holds one value: `Call(CallError)`";
+    let message = "`#[from]` requires a variant with exactly one value: `Call(CallError)`";
     for wrong in ["A", "A { inner: CallError }", "A(CallError, u8)"] {
         let item = format!("enum E {{ #[from] {wrong} }}");
         assert_eq!(mistakes(error::derive(tokens(&item))), [message]);
@@ -498,6 +503,6 @@ fn from_wraps_one_value() {
     let both = mistakes(error::derive(tokens("enum E { #[from] #[status(409)] A(CallError) }")));
     assert_eq!(
         both,
-        ["a `#[from]` variant is passed on as what it holds and has no status of its own"]
+        ["a `#[from]` variant cannot have a `#[status]`: it forwards the error it wraps"]
     );
 }

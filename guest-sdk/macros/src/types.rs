@@ -11,13 +11,16 @@ pub(crate) fn owned(ty: &Type, grain: &Ident, what: &str) -> Result<Type> {
         None => Ok(with_self_named(ty, grain)),
         Some(Obstacle::Borrows(place)) => Err(Error::new_spanned(
             place,
-            format!("{what} is owned, because it travels: `String` instead of `&str`, `Vec<T>` instead of `&[T]`"),
+            format!(
+                "{what} must be owned, because it is serialized: use `String` instead of `&str`, `Vec<T>` \
+             instead of `&[T]`"
+            ),
         )),
         Some(Obstacle::HasNoName(place)) => Err(Error::new_spanned(
             place,
             format!(
-                "{what} has one type, written out, because it travels: `String` instead of `impl Into<String>` or \
-                 `Box<dyn Error>`, `Vec<T>` instead of an iterator"
+                "{what} must have a concrete type, because it is serialized: use `String` instead of `impl \
+                 Into<String>` or `Box<dyn Error>`, `Vec<T>` instead of an iterator"
             ),
         )),
     }
@@ -69,7 +72,7 @@ pub(crate) fn error(ty: &Type, grain: &Ident) -> Result<Type> {
             Some(lifetime) if lifetime.ident == "static" => Ok(ty.clone()),
             _ => Err(Error::new_spanned(
                 ty,
-                "a method's error is owned, because it travels: `String`, or `&'static str`",
+                "a method's error cannot borrow, because it is serialized: use `String` or `&'static str`",
             )),
         },
         other => owned(other, grain, "a method's error"),

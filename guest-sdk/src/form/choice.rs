@@ -22,8 +22,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::reader::{Way, values};
 use super::{FormError, read_by, write};
 
-const LOST: &str = "some of it would be lost: where a field is flattened or an enum is `untagged` or has a `tag`, a `Some(None)`, a \
-     map's key that is no text, or bytes have become another type. A migration can say what is right";
+const LOST: &str = "data would be lost: a `Some(None)`, non-string map key or byte string changed type inside a \
+ flattened field or an enum with `tag` or `untagged`. Write a migration to convert it";
 
 /// Reads a state, whatever type has written it.
 ///

@@ -7,12 +7,15 @@
 //! from. Where JSON's value would lose something, the [`Way`] decides.
 
 mod found;
+mod json;
 mod parts;
 mod values;
 
 use serde::de::{Deserializer, Error, Expected, IntoDeserializer, Unexpected, Visitor};
 
 use self::found::{Number, Text};
+pub(crate) use self::json::to_json;
+use self::json::{RAW_VALUE, visit_raw};
 use self::parts::{Items, Packed, Single, Variant, all_read};
 pub(crate) use self::values::values;
 use super::{FormError, MAX_DEPTH, tag};
@@ -58,7 +61,7 @@ impl<'de> Reader<'de> {
     pub(crate) fn end(&self) -> Result<(), FormError> {
         match self.rest.len() {
             0 => Ok(()),
-            left => Err(FormError(format!("{left} bytes follow it"))),
+            left => Err(FormError(format!("{left} trailing bytes"))),
         }
     }
 
@@ -93,7 +96,7 @@ impl<'de> Reader<'de> {
                 return Ok(number);
             }
         }
-        Err(FormError("a number has too many digits".to_owned()))
+        Err(FormError("varint is too long".to_owned()))
     }
 
     fn zigzag(&mut self) -> Result<i64, FormError> {
@@ -107,7 +110,7 @@ impl<'de> Reader<'de> {
 
     fn text(&mut self) -> Result<&'de str, FormError> {
         let len = self.length()?;
-        std::str::from_utf8(self.bytes(len)?).map_err(|_| FormError("a text isn't UTF-8".to_owned()))
+        std::str::from_utf8(self.bytes(len)?).map_err(|_| FormError("invalid UTF-8 in a string".to_owned()))
     }
 
     fn name(&mut self) -> Result<&'de str, FormError> {
@@ -117,13 +120,13 @@ impl<'de> Reader<'de> {
             self.names.push(name);
         }
         let name = self.names.get(place).copied();
-        name.ok_or_else(|| FormError("a name was never introduced".to_owned()))
+        name.ok_or_else(|| FormError("undefined name index".to_owned()))
     }
 
     fn char(&mut self) -> Result<char, FormError> {
         let number = u32::try_from(self.varint()?).ok();
         let letter = number.and_then(char::from_u32);
-        letter.ok_or_else(|| FormError("a letter is none of Unicode".to_owned()))
+        letter.ok_or_else(|| FormError("invalid Unicode code point".to_owned()))
     }
 
     /// Goes past `Some`, for types that aren't optional. Returns the next tag.
@@ -170,7 +173,7 @@ impl<'de> Reader<'de> {
         if let Some(text) = self.key_text()? {
             return match Number::of_text(text) {
                 Some(number) => Ok(Some(number)),
-                None => Err(Error::invalid_type(Unexpected::Str(text), &"a key that is a number")),
+                None => Err(Error::invalid_type(Unexpected::Str(text), &"a numeric key")),
             };
         }
         let tag = self.unwrap_some();
@@ -360,17 +363,28 @@ impl<'de> Reader<'de> {
 }
 
 fn ends_too_early() -> FormError {
-    FormError("it ends too early".to_owned())
+    FormError("unexpected end of input".to_owned())
 }
 
 fn unknown(tag: u8) -> FormError {
-    FormError(format!("nothing begins with {tag:#04x}"))
+    FormError(format!("unknown tag {tag:#04x}"))
+}
+
+/// If the next value is a `RawValue`, returns the result of deserializing its JSON text.
+macro_rules! return_if_raw {
+    ($reader:ident.$method:ident($($argument:expr),*)) => {
+        if let Some(text) = $reader.raw_value()? {
+            let mut json = serde_json::Deserializer::from_slice(text.as_bytes());
+            return json.$method($($argument),*).map_err(Error::custom);
+        }
+    };
 }
 
 /// Finds what a type asks for by a method of the reader's. Fails when something else comes.
 macro_rules! by {
     ($find:ident: $($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+            return_if_raw!(self.$method(visitor));
             match self.$find()? {
                 Some(found) => found.visit(visitor),
                 None => Err(self.mismatch(&visitor)),
@@ -389,6 +403,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     /// Serves above all the buffers that serde makes for `flatten`, `tag` and `untagged`. A buffer that holds a `Some`
     /// can't give a type that isn't optional, and one that holds a letter can't give a text.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_any(visitor));
         let is_key = std::mem::take(&mut self.is_key);
         if self.is_some_of_nothing() && !self.takes_json() {
             self.byte()?;
@@ -418,6 +433,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     by! { text_hint: deserialize_char deserialize_str deserialize_string deserialize_identifier }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_bool(visitor));
         if let Some(text) = self.key_text()? {
             return match text.parse() {
                 Ok(value) => visitor.visit_bool(value),
@@ -434,6 +450,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_unit(visitor));
         if !matches!(self.unwrap_some(), tag::UNIT | tag::NONE) {
             return Err(self.mismatch(&visitor));
         }
@@ -458,20 +475,31 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
                 self.byte()?;
                 visitor.visit_some(self)
             }
-            _ => visitor.visit_some(self),
+            _ => {
+                return_if_raw!(self.deserialize_option(visitor));
+                visitor.visit_some(self)
+            }
         }
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, FormError> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, FormError> {
+        if name == RAW_VALUE {
+            return visit_raw(self.json_text()?, visitor);
+        }
         visitor.visit_newtype_struct(self)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        _: &'static [&'static str],
+        name: &'static str,
+        variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_enum(name, variants, visitor));
         if let Some(word) = self.text_hint()? {
             return visitor.visit_enum(word.into_deserializer());
         }
@@ -493,6 +521,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_bytes(visitor));
         self.unwrap_some();
         if let Some(bytes) = self.bytes_value()? {
             return visitor.visit_borrowed_bytes(bytes);
@@ -508,6 +537,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_seq(visitor));
         self.unwrap_some();
         self.sequence(visitor)
     }
@@ -526,16 +556,18 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_map(visitor));
         self.unwrap_some();
         self.map(visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        _: &'static [&'static str],
+        name: &'static str,
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormError> {
+        return_if_raw!(self.deserialize_struct(name, fields, visitor));
         match self.unwrap_some() {
             tag::SEQ | tag::PACKED => self.sequence(visitor),
             _ => self.map(visitor),

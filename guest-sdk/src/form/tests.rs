@@ -9,6 +9,7 @@ use self::tree::{Chance, Tree};
 use super::*;
 
 mod changed;
+mod raw;
 mod tree;
 
 /// The bytes differ only by details that the reader hides from types that take any value (`Tree::told`).
@@ -161,12 +162,15 @@ fn whatever_bytes_are_there_nothing_but_an_error_comes_of_it() {
         }
     }
     let long = [&HEAD[..], &[tag::SEQ, 0xff, 0xff, 0xff, 0xff, 0x0f, tag::UNIT]].concat();
-    assert_eq!(read::<Vec<()>>(&long).unwrap_err().to_string(), "it ends too early");
+    assert_eq!(
+        read::<Vec<()>>(&long).unwrap_err().to_string(),
+        "unexpected end of input"
+    );
     let ints = [&HEAD[..], &[tag::UNIT, tag::UNIT]].concat();
-    assert_eq!(read::<()>(&ints).unwrap_err().to_string(), "1 bytes follow it");
+    assert_eq!(read::<()>(&ints).unwrap_err().to_string(), "1 trailing bytes");
     assert_eq!(
         read::<()>(&[HEAD[0], 7, tag::UNIT]).unwrap_err().to_string(),
-        "it's written in form 7, and this revision reads form 1"
+        "unsupported state format 7: this revision reads format 1"
     );
 }
 
@@ -394,12 +398,12 @@ fn what_nests_too_deep_is_refused_on_both_ways() {
     read::<List>(&bytes).unwrap();
     assert_eq!(
         write(&list(MAX_DEPTH + 1)).unwrap_err().to_string(),
-        "it nests deeper than 128 levels"
+        "nested deeper than 128 levels"
     );
     let deeper = [&HEAD[..], &[tag::SEQ, 1], &bytes[2..]].concat();
     assert_eq!(
         read::<List>(&deeper).unwrap_err().to_string(),
-        "it nests deeper than 128 levels"
+        "nested deeper than 128 levels"
     );
 }
 

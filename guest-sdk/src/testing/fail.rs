@@ -18,8 +18,8 @@ pub enum Fail {
     },
 }
 
-impl From<&str> for Fail {
-    fn from(code: &str) -> Self {
-        Self::Refused(code.to_owned())
+impl<T: AsRef<str> + ?Sized> From<&T> for Fail {
+    fn from(code: &T) -> Self {
+        Self::Refused(code.as_ref().to_owned())
     }
 }

@@ -123,7 +123,7 @@ impl Host {
     /// # Panics
     /// When `limit` is 0.
     pub fn choose(&self, limit: usize) -> usize {
-        assert!(limit > 0, "there is no number below 0");
+        assert!(limit > 0, "`choose` requires a limit greater than 0");
         self.caller.place.catalog.schedule.choose(limit)
     }
 
@@ -170,7 +170,7 @@ impl Drop for Host {
         if thread::panicking() {
             let known = self.caller.place.catalog.known();
             eprint!(
-                "\nThe last calls; those with the same number followed one another:\n{}",
+                "\nRecent calls (calls with the same number ran sequentially):\n{}",
                 known.journal
             );
         }

@@ -55,7 +55,7 @@ impl<G: Grain> AnyInstance for Instance<G> {
     fn copy(&self) -> Result<Vec<u8>, Fault> {
         // No revision changes here, so nothing is compared.
         let state = self.state().map_or(Ok(Vec::new()), G::passage().copy);
-        state.map_err(|error| Fault::state(format!("the state of `{}` can't be written: {error}", G::NAME)))
+        state.map_err(|error| Fault::state(format!("the state of `{}` cannot be serialized: {error}", G::NAME)))
     }
 
     fn save(&self) -> Result<Vec<u8>, Fault> {

@@ -37,7 +37,7 @@ pub(super) fn overlap<T: Send, F: FnOnce(ChainId) -> T + Send>(
             let calls = &overlap;
             let run = move || calls.run(running, call);
             if let Err(error) = thread::Builder::new().name(name).spawn_scoped(scope, run) {
-                stuck::give_up(&format!("a call that overlaps others got no thread: {error}"));
+                stuck::give_up(&format!("cannot spawn a thread for a concurrent call: {error}"));
             }
         }
     });

@@ -41,7 +41,7 @@ fn load_bytes<G: Grain>(version: u32, saved: Vec<u8>) -> Result<G, Fault> {
     instance.check()?;
     instance
         .into_state()
-        .ok_or_else(|| Fault::state("nothing was saved: the grain's state is made at its next call".to_owned()))
+        .ok_or_else(|| Fault::state("the saved state is empty: the grain is initialized on its next call".to_owned()))
 }
 
 /// Turns a state of one type into one of the other, as a host upgrades a grain: `Old` saves, `New` loads and

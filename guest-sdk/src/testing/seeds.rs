@@ -32,14 +32,14 @@ use super::{Host, take_logs};
 pub fn seeds(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
     let one = std::env::var("GRANARY_SEED").ok().map(|seed| {
         let number = seed.parse::<u64>();
-        number.unwrap_or_else(|_| panic!("GRANARY_SEED is a whole number, not `{seed}`"))
+        number.unwrap_or_else(|_| panic!("invalid GRANARY_SEED `{seed}`: expected an unsigned integer"))
     });
     let run = |seed| {
         // The run before may have left records.
         take_logs();
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(Host::seeded(seed)))) {
             let name = thread::current().name().unwrap_or_default().to_owned();
-            eprintln!("\nIt failed with seed {seed}. To repeat that: GRANARY_SEED={seed} cargo test {name}");
+            eprintln!("\nFailed with seed {seed}. To reproduce: GRANARY_SEED={seed} cargo test {name}");
             resume_unwind(panic);
         }
     };

@@ -84,8 +84,8 @@ fn look(watched: &mut Vec<Watched>) {
         };
         if let Some(call) = watched.stuck_in(&pulse) {
             give_up(&format!(
-                "no grain has called or answered for {LOOKS} s, and the last call was {call}: \
-                 an endless loop, or a lock that two grains share? A real host ends such a turn with `turn_timeout`"
+                "no grain has made or returned from a call for {LOOKS} s; the last call was {call}. Check for an \
+                 infinite loop or a lock shared between grains. A real host would fail the turn with `turn_timeout`"
             ));
         }
         true

@@ -68,24 +68,27 @@ impl Place {
         let grain = GrainName::from(&request.call);
         let fail = self.catalog.known().failures.remove(&grain);
         if let Some(Fail::Refused(code)) = fail {
-            return Err(failure(&code, "the test wanted this call to fail"));
+            return Err(failure(&code, "failure injected by the test"));
         }
         if !(1..=1024).contains(&grain.key.len()) {
-            return Err(failure("bad_arguments", "a key has 1 to 1,024 bytes"));
+            return Err(failure("bad_arguments", "a key must be 1 to 1,024 bytes long"));
         }
         if request.depth > DEPTH_LIMIT {
-            let why = format!("calls are nested {DEPTH_LIMIT} deep, as deep as they may be: `{grain}` wasn't called");
+            let why = format!("call depth limit of {DEPTH_LIMIT} reached: `{grain}` was not called");
             return Err(failure("chain_too_deep", &why));
         }
         let Some(kind) = self.catalog.kind(&grain) else {
             let why = format!(
-                "this test's host has no grain type `{}`: give it one by `.with::<...>()`",
+                "the test host has no grain type `{}`: register it with `.with::<...>()`",
                 grain.grain_type
             );
             return Err(failure("unknown_type", &why));
         };
         if !kind.stateless && self.catalog.schedule.enter(self.chain, &grain).is_err() {
-            return Err(failure("deadlock", &format!("{grain} waits for this very call")));
+            return Err(failure(
+                "deadlock",
+                &format!("call cycle: {grain} is waiting for this call"),
+            ));
         }
         let mut known = self.catalog.known();
         known.journal.begins(self.chain, request.depth, &request.call);
@@ -99,7 +102,7 @@ impl Place {
             self.catalog.schedule.leave(&grain);
         }
         match fail {
-            Some(Fail::ReplyLost) => Err(failure("deadline", "the test wanted this call's reply to be lost")),
+            Some(Fail::ReplyLost) => Err(failure("deadline", "lost reply injected by the test")),
             _ => reply,
         }
     }
@@ -110,17 +113,14 @@ impl Place {
             if replied.call == request.call {
                 return replied.reply.clone();
             }
-            let why = "the idempotency key was used with another method or other arguments";
+            let why = "the idempotency key was already used with a different method or arguments";
             return Err(failure("idempotency_mismatch", why));
         }
         let ended = catch_unwind(AssertUnwindSafe(|| self.run(grain, &kept, request, fail)));
         let Ended { instance, state, reply } = match ended {
             Ok(ended) => ended.map_err(call_error)?,
             Err(panic) if panic.is::<HostDied>() => {
-                return Err(failure(
-                    "deadline",
-                    "the grain's host stopped answering: the test wanted it to die",
-                ));
+                return Err(failure("deadline", "host crash injected by the test"));
             }
             Err(panic) => return Err(failure("trap", &panic_text(panic.as_ref()))),
         };
@@ -154,7 +154,7 @@ impl Place {
         let reply = instance.call(&ctx, &request.call.method, &request.call.args);
         match fail {
             Some(Fail::HostDies { .. }) => die(),
-            Some(Fail::Trap) => resume_unwind(Box::new("the test wanted this call to trap")),
+            Some(Fail::Trap) => resume_unwind(Box::new("trap injected by the test")),
             _ => {}
         }
         let state = instance.copy()?;

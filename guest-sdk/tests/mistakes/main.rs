@@ -57,23 +57,29 @@ fn a_grain_without_a_mistake_compiles() {
 #[test]
 fn a_mistake_in_a_signature_is_the_only_error() {
     for (function, expect) in [
-        ("pub fn say(&mut self, text: &str) {}", "an argument is owned"),
-        ("pub fn say(&mut self, text: Option<&str>) {}", "an argument is owned"),
-        ("pub fn say(&mut self, text: Vec<&str>) {}", "an argument is owned"),
+        ("pub fn say(&mut self, text: &str) {}", "an argument must be owned"),
+        (
+            "pub fn say(&mut self, text: Option<&str>) {}",
+            "an argument must be owned",
+        ),
+        ("pub fn say(&mut self, text: Vec<&str>) {}", "an argument must be owned"),
         (
             "#[read] pub fn name(&self) -> &str { \"\" }",
-            "a method's value is owned",
+            "a return value must be owned",
         ),
-        ("pub async fn say(&mut self) {}", "no `async fn`"),
+        ("pub async fn say(&mut self) {}", "cannot be `async`"),
         (
             "pub fn say<'a>(&mut self, text: &'a str) {}",
-            "no type or lifetime parameters",
+            "cannot have type or lifetime parameters",
         ),
         ("pub fn say(&mut self, ctx: Context) {}", "`ctx: &Context`"),
         ("pub fn say(&mut self, ctx: &mut Context) {}", "`ctx: &Context`"),
         ("pub fn say(self) {}", "`&mut self`"),
-        ("#[read] pub fn say(&mut self) {}", "`#[read]` method takes `&self`"),
-        ("pub fn say(&mut self, n: i64, _n: i64) {}", "two arguments are `n`"),
+        ("#[read] pub fn say(&mut self) {}", "`#[read]` method must take `&self`"),
+        (
+            "pub fn say(&mut self, n: i64, _n: i64) {}",
+            "duplicate argument name `n`",
+        ),
         (
             "fn activate() -> Self { Cart { n: 1 } }",
             "`fn activate(ctx: &Context) -> Self`",
@@ -86,7 +92,7 @@ fn a_mistake_in_a_signature_is_the_only_error() {
 #[test]
 fn a_mistake_in_the_options_is_the_only_error() {
     let source = module("").replace("#[grain]", "#[grain(durability = \"eventual\")]");
-    one(&source, "durability is");
+    one(&source, "durability must be");
 }
 
 #[test]
@@ -114,7 +120,7 @@ fn a_type_that_can_not_be_sent_is_one_error_where_it_stands() {
 
 #[track_caller]
 fn type_is_refused(item: &str) {
-    let expect = "`Item` can't be an argument or a result of a grain's method";
+    let expect = "`Item` cannot be an argument or return type of a grain method";
     one(&module_with(item, "pub fn put(&mut self, item: Item) {}"), expect);
     one(
         &module_with(item, "pub fn take(&mut self) -> Item { Item { n: 1 } }"),
@@ -134,7 +140,7 @@ fn a_result_under_another_name_is_refused() {
     let alias = "type Res<T> = Result<T, String>;";
     one(
         &module_with(alias, "pub fn take(&mut self) -> Res<i64> { Err(\"no\".to_owned()) }"),
-        "a method's `Result<T, E>` is written out",
+        "write `Result<T, E>` instead of a type alias",
     );
 }
 
@@ -145,17 +151,14 @@ fn a_block_that_nobody_can_call_is_one_error() {
         "pub fn ask(ctx: &Context) -> Result<i64, CallError> { ctx.grain::<Cart>(\"a\") }",
         "",
     );
-    one(&source, "nobody can call this grain");
+    one(&source, "this grain has no callable methods");
 }
 
 #[test]
 fn a_state_that_can_not_be_saved_is_one_error() {
     for derived in ["Default", "Default, Serialize", "Default, Deserialize"] {
         let source = module("").replace("Default, Serialize, Deserialize", derived);
-        one(
-            &source,
-            "`Cart` can't be a grain's state: it would never pass to a new revision",
-        );
+        one(&source, "`Cart` must be serializable to be a grain's state");
     }
 }
 
@@ -167,7 +170,7 @@ fn an_error_that_is_none_of_a_grain_is_one_error() {
                 "#[derive(Debug, Serialize, Deserialize, JsonSchema)] pub enum Full { Full }",
                 &format!("pub fn take(&mut self) -> Result<i64, {error}> {{ Ok(1) }}"),
             ),
-            "can't be a grain's error",
+            "is not a valid grain error type",
         );
     }
 }
@@ -178,7 +181,7 @@ fn a_mark_may_have_its_whole_name_and_no_condition() {
     assert_eq!(errors(&module(read)), [""; 0]);
     one(
         &module("#[cfg_attr(all(), read)] pub fn get(&self) -> i64 { self.n }"),
-        "hang on no condition",
+        "cannot be conditional",
     );
 }
 
@@ -186,7 +189,7 @@ fn a_mark_may_have_its_whole_name_and_no_condition() {
 fn an_argument_has_no_condition() {
     one(
         &module("pub fn add(&mut self, #[cfg(all())] n: i64) {}"),
-        "an argument has no `#[cfg]`",
+        "an argument cannot have `#[cfg]`",
     );
 }
 

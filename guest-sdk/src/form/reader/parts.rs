@@ -7,6 +7,7 @@ use serde::de::{
 };
 use serde::forward_to_deserialize_any;
 
+use super::json::{RAW_VALUE, visit_raw};
 use super::{Reader, Text};
 use crate::form::FormError;
 
@@ -14,10 +15,7 @@ use crate::form::FormError;
 pub(super) fn all_read<T>(count: usize, left: usize, value: T) -> Result<T, FormError> {
     match left {
         0 => Ok(value),
-        _ => Err(FormError(format!(
-            "it has {count} elements, and its type takes {}",
-            count - left
-        ))),
+        _ => Err(FormError(format!("found {count} elements, expected {}", count - left))),
     }
 }
 
@@ -117,7 +115,14 @@ impl<'de> Deserializer<'de> for Byte {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, FormError> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, FormError> {
+        if name == RAW_VALUE {
+            return visit_raw(self.0.to_string(), visitor);
+        }
         visitor.visit_newtype_struct(self)
     }
 

@@ -247,7 +247,7 @@ fn what_a_changed_type_would_lose_without_a_word_is_refused() {
         value: Some(None),
         after: 7,
     }]);
-    assert!(message.contains("some of it would be lost"), "{message}");
+    assert!(message.contains("data would be lost"), "{message}");
     // Without a buffer the loss is refused, too.
     let old = Pair {
         value: Some(None::<u8>),

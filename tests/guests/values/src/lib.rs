@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use granary_sdk::prelude::*;
+use granary_sdk::serde_json::value::RawValue;
 
 /// Values of many kinds.
 #[derive(Default, Serialize, Deserialize)]
@@ -20,6 +21,9 @@ pub struct Values {
     /// It reads something else than it writes, unless it's whole.
     #[serde(deserialize_with = "whole")]
     amount: f64,
+    raw: Option<Box<RawValue>>,
+    #[serde(deserialize_with = "parse_float")]
+    ratio: f64,
     touched: u32,
 }
 
@@ -57,6 +61,28 @@ impl Values {
     /// What `amount` is.
     pub fn put_amount(&mut self, amount: f64) {
         self.amount = amount;
+    }
+
+    /// Stores JSON text verbatim.
+    pub fn put_raw(&mut self, json: String) {
+        self.raw = RawValue::from_string(json).ok();
+    }
+
+    /// The stored JSON text.
+    #[read]
+    pub fn raw(&self) -> Option<String> {
+        self.raw.as_ref().map(|raw| raw.get().to_owned())
+    }
+
+    /// Sets `ratio`.
+    pub fn put_ratio(&mut self, ratio: f64) {
+        self.ratio = ratio;
+    }
+
+    /// Returns `ratio`.
+    #[read]
+    pub fn ratio(&self) -> f64 {
+        self.ratio
     }
 
     /// Changes something else.
@@ -102,6 +128,13 @@ fn byte(place: u32) -> u8 {
 
 fn whole<'de, D: granary_sdk::serde::Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
     Ok(f64::deserialize(deserializer)?.trunc())
+}
+
+/// Imitates an inexact JSON parser if a test has patched the marker in the compiled module.
+fn parse_float<'de, D: granary_sdk::serde::Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
+    let is_lossy = std::hint::black_box("exact float parser").starts_with("lossy");
+    let bits = f64::deserialize(deserializer)?.to_bits();
+    Ok(f64::from_bits(bits & !u64::from(is_lossy)))
 }
 
 granary_sdk::export!(Values);
