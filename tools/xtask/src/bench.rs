@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use crate::test::ANCHOR;
 use crate::work::run_quietly;
 use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
@@ -23,9 +24,9 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let modules = build_guests(&workspace)?;
     run_quietly(
         "bench",
-        &mut workspace.cargo(&["build", "--release", "--locked", "--package", "bench"]),
+        &mut workspace.cargo(&["build", "--profile=dist", "--locked", ANCHOR, "--package=bench"]),
     )?;
-    let status = Command::new(workspace.target.join("release/bench"))
+    let status = Command::new(workspace.target.join("dist/bench"))
         .args(args)
         .env("GRANARY_BIN", workspace.shipped())
         .env("GRANARY_GUESTS", modules)

@@ -1,60 +1,79 @@
-//! `cargo xtask check`: the checks before a merge that are no tests.
-//!
-//! All of them run in the release profile, so that clippy and rustdoc share what they learn of the dependencies.
+//! `cargo xtask check`: the checks other than tests that must pass before a merge, cheapest first.
 
 use std::time::Instant;
 
+use crate::test::TOGETHER;
 use crate::work::{in_words, run_quietly};
 use crate::workspace::{GUEST_TARGET, Workspace};
-use crate::{counts, features, guests, tidy};
+use crate::{counts, features, guests, plugin, tidy};
 
-/// Runs every check, also after one has failed, and names those that failed.
+/// The packages that [`TOGETHER`] leaves out.
+const SEPARATE: [&str; 3] = ["--profile=tools", "--package=granary-sim", "--package=bindings"];
+
+/// Runs the checks that compile nothing and, if they pass, the others. Each stage reports all of its failures.
 pub(crate) fn run() -> Result<(), String> {
     let started = Instant::now();
-    let workspace = Workspace::find()?;
-    guests::add_target()?;
-    let mut clippy_guests = vec!["clippy", "--release", "--locked", "--target", GUEST_TARGET];
-    let guests = workspace.guests();
-    guests
-        .iter()
-        .for_each(|guest| clippy_guests.extend(["--package", &guest.name]));
-    clippy_guests.extend(["--", "-D", "warnings"]);
-
-    let mut results = vec![run_quietly(
-        "format",
-        &mut workspace.cargo(&["fmt", "--all", "--check"]),
-    )];
-    results.push(run_quietly(
-        "clippy",
-        &mut workspace.cargo(&[
-            "clippy",
-            "--release",
-            "--locked",
-            "--workspace",
-            "--all-targets",
-            "--",
-            "-D",
-            "warnings",
-        ]),
-    ));
-    results.push(run_quietly("clippy for guests", &mut workspace.cargo(&clippy_guests)));
-    results.push(run_quietly(
-        "docs",
-        workspace
-            .cargo(&["doc", "--release", "--locked", "--workspace", "--no-deps"])
-            .env("RUSTDOCFLAGS", "-D warnings"),
-    ));
-    results.push(run_quietly(
-        "bindings",
-        &mut workspace.cargo(&["run", "--locked", "--package", "bindings", "--", "--check"]),
-    ));
-    results.push(features::check(&workspace));
-    results.push(tidy::run());
-    results.push(counts::run(false));
-    let failed: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-    if !failed.is_empty() {
-        return Err(failed.join("\n\nerror: "));
-    }
-    println!("  all checks hold, {}", in_words(started.elapsed()));
+    let workspace = &Workspace::find()?;
+    let bindings = [
+        "run",
+        "--profile=tools",
+        "--locked",
+        "--package=bindings",
+        "--",
+        "--check",
+    ];
+    all([
+        run_quietly("format", &mut workspace.cargo(&["fmt", "--all", "--check"])),
+        tidy::run(),
+        features::check(workspace),
+    ])?;
+    all([
+        deny(workspace),
+        lint(workspace, "workspace", &TOGETHER),
+        lint(workspace, "simulator and bindings generator", &SEPARATE),
+        lint_guests(workspace),
+        run_quietly("bindings", &mut workspace.cargo(&bindings)),
+        counts::run(false),
+    ])?;
+    println!("  all checks passed in {}", in_words(started.elapsed()));
     Ok(())
+}
+
+fn all(results: impl IntoIterator<Item = Result<(), String>>) -> Result<(), String> {
+    let failed: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(failed.join("\n\nerror: "))
+    }
+}
+
+/// Advisories are left out, because they need network access and change without a commit.
+fn deny(workspace: &Workspace) -> Result<(), String> {
+    let mut deny = plugin::DENY.command(workspace)?;
+    run_quietly(
+        "cargo deny",
+        deny.args(["--locked", "--workspace", "check", "licenses", "bans", "sources"]),
+    )
+}
+
+/// Runs clippy and rustdoc, which share the metadata of dependencies.
+fn lint(workspace: &Workspace, what: &str, packages: &[&str]) -> Result<(), String> {
+    let mut clippy = workspace.cargo(&["clippy", "--locked", "--keep-going", "--all-targets"]);
+    clippy.args(packages).args(["--", "-D", "warnings"]);
+    let mut doc = workspace.cargo(&["doc", "--locked", "--keep-going", "--no-deps"]);
+    doc.args(packages).env("RUSTDOCFLAGS", "-D warnings");
+    all([
+        run_quietly(&format!("clippy: {what}"), &mut clippy),
+        run_quietly(&format!("rustdoc: {what}"), &mut doc),
+    ])
+}
+
+fn lint_guests(workspace: &Workspace) -> Result<(), String> {
+    guests::add_target()?;
+    let mut clippy = workspace.cargo(&["clippy", "--release", "--locked", "--target", GUEST_TARGET]);
+    for guest in workspace.guests() {
+        clippy.args(["--package", &guest.name]);
+    }
+    run_quietly("clippy: guests", clippy.args(["--", "-D", "warnings"]))
 }

@@ -33,9 +33,7 @@ pub(crate) fn run(once: bool) -> Result<(), String> {
 fn build(workspace: &Workspace) -> Result<(), String> {
     headline("Build");
     if !workspace.granary().exists() {
-        println!(
-            "  The first build compiles the wasm runtime and its compiler, too: some minutes. Later ones take seconds."
-        );
+        println!("  The first build compiles wasmtime and takes several minutes. Later builds take seconds.");
     }
     host::build(workspace)
 }
@@ -61,7 +59,7 @@ fn show_start(workspace: &Workspace, data: &Path, listen: &str) {
 }
 
 fn deploy(workspace: &Workspace, host: &Host) -> Result<(), String> {
-    headline("Deploy a grain type: examples/counter, twenty lines without a word about storage");
+    headline("Deploy a grain type: examples/counter, twenty lines with no storage code");
     let module = workspace.modules().join("counter.wasm");
     let url = format!("http://{}", host.address());
     let binary = workspace.granary();
@@ -91,14 +89,14 @@ fn deploy(workspace: &Workspace, host: &Host) -> Result<(), String> {
 
 /// A few calls, each shown; returns what was acknowledged.
 fn call_by_hand(host: &Host) -> Result<burst::Known, String> {
-    headline("Call it: every key is a grain of its own, made by its first call");
+    headline("Call it: every key is a separate grain, created by its first call");
     let mut known = burst::Known::default();
     for (key, n) in [("alice", 5), ("alice", 37), ("bob", 1)] {
         let value = shown_add(host, key, n)?;
         known.acknowledge(key, n);
         let (expected, _) = known.bounds(key);
         if value != expected {
-            return Err(format!("{key} answered {value}, {expected} would have been right"));
+            return Err(format!("{key} returned {value}, expected {expected}"));
         }
     }
     println!("\n  Each reply was sent after its change had reached the disk.");
@@ -123,12 +121,12 @@ fn kill_in_a_burst(
     headline("Kill the host without warning while 16 clients add to 100 keys");
     let report = burst::run(host, known, |pid| command(&format!("kill -9 {pid}")))?;
     println!(
-        "  dead after {} acknowledged calls in {}; {} more were on their way",
+        "  killed after {} acknowledged calls in {}; {} more were in flight",
         report.acknowledged,
         in_words(report.took),
         report.unanswered
     );
-    headline("Start it again on the same folder");
+    headline("Restart it on the same data directory");
     let listen = host.address().to_string();
     show_start(workspace, data, &listen);
     *host = Host::start(&workspace.granary(), data, &listen)?;
@@ -176,7 +174,7 @@ fn show_that_all_is_there(host: &Host, known: &burst::Known) -> Result<(), Strin
 fn serve(workspace: &Workspace, mut host: Host) -> Result<(), String> {
     let url = format!("http://{}", host.address());
     let binary = workspace.shorten(&workspace.granary());
-    headline(&format!("Your turn: the host goes on serving at {url}"));
+    headline(&format!("Your turn: the host keeps serving at {url}"));
     println!("  curl -X POST {url}/v1/grains/counter/alice/add -d '{{\"n\": 1}}'");
     println!("  curl {url}/v1/grains/counter");
     println!("  {binary} call counter/alice get --host {url}");
@@ -189,7 +187,7 @@ fn serve(workspace: &Workspace, mut host: Host) -> Result<(), String> {
             println!("\n  stopped; its data is deleted");
             Ok(())
         }
-        host::Ended::ByItself(status) => Err(format!("the host ended by itself: {status}")),
+        host::Ended::ByItself(status) => Err(format!("the host exited unexpectedly: {status}")),
     }
 }
 

@@ -6,22 +6,28 @@
 
 use std::collections::BTreeSet;
 
-use crate::test::{HOST_PACKAGES, TOGETHER};
+use crate::test::{ANCHOR, TOGETHER};
 use crate::workspace::{Workspace, printed};
 
-/// The largest dependency. All that it needs has to be the same in both builds, too.
-const LARGEST: &str = "wasmtime-wasi";
+/// Crates whose edit-test loop must not wait for wasmtime.
+const WITHOUT_WASMTIME: [&str; 2] = ["granary-storage", "granary-cluster"];
 
 /// Compares the two builds.
 pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
-    let mut host = vec!["--edges", "normal,build"];
-    HOST_PACKAGES
-        .iter()
-        .for_each(|package| host.extend(["--package", package]));
+    let host = ["--edges", "normal,build", ANCHOR];
+    for package in WITHOUT_WASMTIME {
+        if tree(workspace, &["--package", package])?
+            .iter()
+            .any(|line| line.starts_with("wasmtime "))
+        {
+            return Err(format!("{package} and its tests must build without wasmtime"));
+        }
+    }
     let mut tests = vec!["--edges", "normal,build,dev"];
     tests.extend(TOGETHER);
-    let needed = names(&tree(workspace, &["--edges", "normal,build", "--package", LARGEST])?);
-    let differing = differing(&tree(workspace, &host)?, &tree(workspace, &tests)?, &needed);
+    let host = tree(workspace, &host)?;
+    let needed = names(&host);
+    let differing = differing(&host, &tree(workspace, &tests)?, &needed);
     if differing.is_empty() {
         println!("  ✓ one feature set  {} packages", needed.len());
         return Ok(());

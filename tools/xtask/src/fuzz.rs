@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
+use crate::test::ANCHOR;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
 
@@ -110,13 +111,19 @@ impl Order {
 /// Builds the fuzzer.
 pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     let this = std::env::current_exe().map_err(|error| format!("this program doesn't know where it is: {error}"))?;
-    let mut cargo = workspace.cargo(&["build", "--release", "--locked", "--package", "granary-fuzz"]);
+    let mut cargo = workspace.cargo(&[
+        "build",
+        "--locked",
+        ANCHOR,
+        "--package=granary-fuzz",
+        "--bin=granary-fuzz",
+    ]);
     cargo
         .args(["--features", "libfuzzer"])
         .env("RUSTC_WORKSPACE_WRAPPER", this)
         .env(AROUND_RUSTC, "1");
     run_quietly("fuzzer", &mut cargo)?;
-    Ok(workspace.target.join("release/granary-fuzz"))
+    Ok(workspace.target.join("debug/granary-fuzz"))
 }
 
 /// Runs rustc, if cargo runs this program around it.

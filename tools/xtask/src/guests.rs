@@ -1,4 +1,4 @@
-//! `cargo xtask guests`: this repository's guests as wasm modules, with the same profile and target folder as all else.
+//! `cargo xtask guests`: this repository's guests as wasm modules, in the `release` profile.
 
 use std::process::{Command, Stdio};
 

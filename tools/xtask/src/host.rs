@@ -157,7 +157,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
     guests::build(workspace)?;
     run_quietly(
         "host",
-        &mut workspace.cargo(&["build", "--release", "--locked", "--package", "granary"]),
+        &mut workspace.cargo(&["build", "--locked", "--package", "granary"]),
     )
 }
 

@@ -16,6 +16,7 @@ mod http;
 mod npm;
 mod openapi;
 mod package;
+mod plugin;
 mod simulate;
 mod soak;
 mod test;
@@ -26,22 +27,21 @@ mod workspace;
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-usage: cargo xtask VERB
+usage: cargo xtask COMMAND
 
-  demo [--once]   build all, run a host, call a counter, kill -9 the host, show that nothing is lost; keeps serving
-                  without --once (`cargo demo` is short for it)
-  test [NAME]...  every test of the project, or those with such a part in their name; --jobs N at the same time
-  guests          build the guests of this repository for wasm32-wasip1
-  check           what must hold before a merge: format, clippy, docs, tidy, counts
-  tidy            the rules of this code base that no compiler knows
-  counts          what core's machines take, against a committed file; --renew writes it
-  fuzz TARGET     run a fuzz target of tests/fuzz; --seconds N, --keep what it learned
-  simulate [ARGS] run seeds of a simulated cluster: --seeds N, --seed S, --mutation M, --whole
-  soak            long proofs and measurements, on a machine that is left alone: --minutes N, or --shipped
-  openapi         compare the OpenAPI document with a live host: --seconds N, --planted
-  dashboard       click through the dashboard in Chromium: --times N, --screenshots FOLDER
-  package         what users install, into target/package: --out FOLDER, --binary FILE, --test
-  bench [ARGS]    build all and print the table of measurements; --quick, --only CASE
+  demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
+  test [NAME]...  run all tests, or those whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
+  guests          build the example and test guests for wasm32-wasip1
+  check           run the pre-merge checks: format, tidy, licences, clippy, rustdoc, bindings, counts
+  tidy            check the project's own source rules
+  counts          compare core's instruction and allocation counts with the baseline; --renew updates it
+  fuzz TARGET     run a fuzz target: --seconds N, --keep adds new inputs to the corpus
+  simulate [ARGS] run the cluster simulator: --seeds N, --seed S, --mutation M, --whole
+  soak            run the long tests on an idle machine: --minutes N, --shipped or --upgrade
+  openapi         test the OpenAPI document against a live host: --seconds N, --planted
+  dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
+  package         build the release packages into target/package: --out DIR, --binary FILE, --test
+  bench [ARGS]    run the benchmarks: --quick, --only CASE
 ";
 
 fn main() -> ExitCode {

@@ -1,13 +1,10 @@
-//! `cargo xtask package`: what users install, made from the release binary. A package for Debian and its relatives,
-//! an archive for other distributions, and an image for containers.
+//! `cargo xtask package`: a Debian package and a tar archive of the `dist` binary.
 //!
-//! **Not here:** the image that is built in a container. `tools/packaging/Containerfile` makes it from the sources.
+//! **Not here:** the container image, which `tools/packaging/Containerfile` builds.
 
 mod archive;
 mod deb;
 mod notices;
-mod oci;
-mod root;
 mod tree;
 
 use std::fs;
@@ -31,8 +28,6 @@ struct Release {
     version: String,
     /// The time of the last commit: with it, equal sources give equal packages.
     seconds: String,
-    /// The same time as JSON has it.
-    time: String,
     /// The same time as mails have it.
     date: String,
     /// Names and licences of what others wrote.
@@ -73,17 +68,16 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     tell(&release.workspace, &deb, &libraries)?;
     let (archive, needs) = archive::make(&release, &out)?;
     tell(&release.workspace, &archive, &needs)?;
-    let (image, needs) = oci::make(&release, &libraries, &out)?;
-    tell(&release.workspace, &image, &needs)?;
     if is_test {
-        test(&release.workspace, &[deb, archive, image])?;
+        test(&release.workspace, &[deb, archive])?;
     }
     fs::remove_dir_all(&release.folder).map_err(|error| format!("{}: {error}", release.folder.display()))
 }
 
 impl Release {
     fn prepare(workspace: Workspace, binary: &Path) -> Result<Release, String> {
-        let folder = workspace.target.join("package-parts");
+        // cargo-deb reads assets from this path, which tools/granary/Cargo.toml names.
+        let folder = workspace.root.join("target/package-parts");
         // What a run before has left would be packed, too.
         let _ = fs::remove_dir_all(&folder);
         fs::create_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
@@ -93,16 +87,12 @@ impl Release {
         let version = version.trim().trim_start_matches("granary ").to_owned();
         let mut git = Command::new("git");
         git.current_dir(&workspace.root).env("TZ", "UTC");
-        git.args(["log", "-1", "--date=format-local:%FT%TZ", "--format=%ct %cd %cD"]);
+        git.args(["log", "-1", "--format=%ct %cD"]);
         let times = printed("git log", &mut git)?;
-        let mut times = times.trim().splitn(3, ' ');
-        let (Some(seconds), Some(time), Some(date)) = (times.next(), times.next(), times.next()) else {
-            return Err("git log names no time".to_owned());
-        };
+        let (seconds, date) = times.trim().split_once(' ').ok_or("git log printed no time")?;
         Ok(Release {
             notices: notices::collect(&workspace)?,
             seconds: seconds.to_owned(),
-            time: time.to_owned(),
             date: date.to_owned(),
             workspace,
             folder,

@@ -8,13 +8,15 @@
 //! the others.
 //!
 //! With `--shipped` it runs instead the tests of durability, hostility and clusters against the binary that users get.
+//! With `--upgrade` it runs only the rolling upgrade from the previous release.
+
+mod previous_release;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::test::{self, Order};
 use crate::work::in_words;
 use crate::workspace::Workspace;
-use crate::{fuzz, host, simulate};
+use crate::{fuzz, host, simulate, test};
 
 const DEFAULT_MINUTES: u64 = 30;
 /// Shares of the time, in percent; the measured tests get the rest.
@@ -29,39 +31,51 @@ const SLICE: u64 = 250;
 const WHOLE_SLICE: u64 = 4;
 /// Tests that are larger here, or that measure; the ones that say most first.
 const MEASURED: [&str; 13] = [
-    "upgrades thousands_of_grains",
-    "crash nothing_acknowledged_is_lost",
-    "storage::tests::growth",
-    "hostile_callers flood",
-    "hostile_callers pressure::sixty_four",
-    "memory guests_with_more",
-    "memory thousands_of_small",
-    "histories ",
-    "cluster circles",
-    "cluster deaths::hosts_are_killed",
-    "cluster stopping::each_host_stops",
-    "hostile_guests ",
-    "own_crate::each_template",
+    "--test faults upgrades::thousands_of_grains",
+    "--test faults crash::nothing_acknowledged_is_lost",
+    "-p storage tests::growth",
+    "--test faults hostile_callers::flood",
+    "--test faults hostile_callers::pressure::sixty_four",
+    "--test faults memory::guests_with_more",
+    "--test faults memory::thousands_of_small",
+    "--test faults histories::",
+    "--test cluster circles",
+    "--test cluster deaths::hosts_are_killed",
+    "--test cluster stopping::each_host_stops",
+    "--test faults hostile_guests::",
+    "--test end_to_end own_crate::each_template",
 ];
 
 /// Tests whose outcome may depend on how the binary was optimised.
-const SHIPPED: [&str; 4] = ["crash ", "fsync ", "hostile_", "cluster "];
+const SHIPPED: [&str; 4] = ["--test", "faults", "--test", "cluster"];
+
+/// The rolling upgrade of three hosts under keyed load, and the variable that names the binary that they start on.
+const UPGRADE: &str = "--test cluster compatibility::rolling_upgrade";
+const PREVIOUS_BIN: &str = "GRANARY_PREVIOUS_BIN";
 
 /// Runs all parts, and fails when any found something.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     if args == ["--shipped"] {
         return shipped(&Workspace::find()?);
     }
+    if args == ["--upgrade"] {
+        let workspace = Workspace::find()?;
+        let previous = previous_release::build(&workspace)?;
+        return run_tests(&workspace, UPGRADE, &[(PREVIOUS_BIN, &previous)]);
+    }
     let time = Duration::from_secs(60 * minutes(args)?);
     let workspace = Workspace::find()?;
     // The time is for the parts, not for builds: a changed tree's fuzzer takes minutes.
     fuzz::build(&workspace)?;
-    test::build(&workspace)?;
+    test::build_binaries(&workspace)?;
+    let previous = previous_release::build(&workspace)?;
     let began = Instant::now();
     let mut soak = Soak {
         found: Vec::new(),
         covered: Vec::new(),
     };
+    soak.test(&workspace, UPGRADE, &[(PREVIOUS_BIN, &previous)]);
+    soak.covered.push(format!("rolling upgrade from {previous}"));
     soak.chaos(&workspace, time * CHAOS_PERCENT / 100);
     soak.lifetimes(&workspace, time * LIFETIMES_PERCENT / 100);
     soak.seeds("seeds of replication", &[], SLICE, time * SEEDS_PERCENT / 100);
@@ -83,14 +97,21 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 }
 
 fn shipped(workspace: &Workspace) -> Result<(), String> {
-    test::build(workspace)?;
     host::build_shipped(workspace)?;
-    let order = Order {
-        filters: SHIPPED.map(str::to_owned).into(),
-        variables: vec![("GRANARY_BIN", workspace.shipped().display().to_string())],
-        ..Order::default()
-    };
-    test::run_built(workspace, &order)
+    let mut options = test::parse(&SHIPPED)?;
+    options
+        .variables
+        .push(("GRANARY_BIN", workspace.shipped().display().to_string()));
+    test::run_with(workspace, &options)
+}
+
+/// Runs tests one at a time, at their soak sizes. `args` are those of `cargo xtask test`.
+fn run_tests(workspace: &Workspace, args: &str, variables: &[(&'static str, &str)]) -> Result<(), String> {
+    let mut options = test::parse(&args.split(' ').collect::<Vec<&str>>())?;
+    options.jobs = Some(1);
+    let variables = [("GRANARY_SOAK", "1")].iter().chain(variables);
+    options.variables = variables.map(|(name, value)| (*name, (*value).to_owned())).collect();
+    test::run_with(workspace, &options)
 }
 
 fn minutes(args: &[&str]) -> Result<u64, String> {
@@ -99,7 +120,7 @@ fn minutes(args: &[&str]) -> Result<u64, String> {
         ["--minutes", minutes] => minutes.parse().ok().filter(|minutes| *minutes > 0),
         _ => None,
     }
-    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped]".to_owned())
+    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped | --upgrade]".to_owned())
 }
 
 struct Soak {
@@ -110,14 +131,18 @@ struct Soak {
 impl Soak {
     fn chaos(&mut self, workspace: &Workspace, time: Duration) {
         let seconds = time.as_secs().max(15).to_string();
-        self.test(workspace, "cluster chaos::", &[("GRANARY_CHAOS_SECONDS", &seconds)]);
+        self.test(
+            workspace,
+            "--test cluster chaos::",
+            &[("GRANARY_CHAOS_SECONDS", &seconds)],
+        );
         self.covered.push(format!("chaos over five hosts for {seconds} s"));
     }
 
     fn lifetimes(&mut self, workspace: &Workspace, time: Duration) {
         let seconds = time.as_secs().max(15).to_string();
         let variables = [("GRANARY_LIFETIMES_SECONDS", seconds.as_str())];
-        self.test(workspace, "cluster lifetimes::", &variables);
+        self.test(workspace, "--test cluster lifetimes::", &variables);
         self.covered
             .push(format!("deletions and kills with clients by HTTP for {seconds} s"));
     }
@@ -165,24 +190,13 @@ impl Soak {
     }
 
     fn test(&mut self, workspace: &Workspace, name: &str, variables: &[(&'static str, &str)]) {
-        let mut order = Order {
-            filters: vec![name.to_owned()],
-            jobs: Some(1),
-            ..Order::default()
-        };
-        order.variables.push(("GRANARY_SOAK", "1".to_owned()));
-        let more = variables.iter().map(|(name, value)| (*name, (*value).to_owned()));
-        order.variables.extend(more);
-        // Longer than the longest of the tests, so that only one that hangs is ended.
-        order.limit = Some(Duration::from_secs(3600));
-        if test::run_built(workspace, &order).is_err() {
-            let variables: Vec<String> = order
-                .variables
+        if run_tests(workspace, name, variables).is_err() {
+            let variables: Vec<String> = variables
                 .iter()
                 .map(|(name, value)| format!("{name}={value}"))
                 .collect();
             self.found.push(format!(
-                "  {} cargo xtask test --jobs 1 '{name}' (GRANARY_SEED is in its output above)",
+                "  GRANARY_SOAK=1 {} cargo xtask test --jobs 1 {name} (GRANARY_SEED is in its output above)",
                 variables.join(" ")
             ));
         }

@@ -1,112 +1,138 @@
-//! `cargo xtask test`: every test of the project, each in a process of its own, and one line that sums them up.
+//! `cargo xtask test`: builds what the selected tests need, runs them with nextest, and prints one summary line.
 //!
-//! A process for each test gives the test a time limit, keeps a crash from taking others along, and shows how long the
-//! test took. A test whose outside tool is missing prints `skipped: NAME wants TOOL` and counts as skipped, not as
-//! passed.
+//! Timeouts and scheduling are in `.config/nextest.toml`.
 
-mod case;
-mod doc;
 mod machine_code;
-mod program;
-mod queue;
 mod report;
+mod selection;
 
-use std::time::Duration;
+use std::fs;
+use std::process::Command;
 
-use crate::guests;
-use crate::work::run_quietly;
+use self::report::Report;
+use self::selection::Build;
+pub(crate) use self::selection::{ANCHOR, Selection, TOGETHER};
+use crate::work::{run_for_output, run_quietly};
 use crate::workspace::Workspace;
-pub(crate) use program::TOGETHER;
-use queue::Queue;
-use report::Report;
+use crate::{guests, plugin};
+
+const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
 
 /// Which tests run, and how.
 #[derive(Debug, Default)]
-pub(crate) struct Order {
-    /// Parts of names; a test with one of them runs, every test when there are none.
-    pub(crate) filters: Vec<String>,
-    /// How many tests run at the same time. By default one more than there are processors.
+pub(crate) struct Options {
+    pub(crate) selection: Selection,
+    /// The number of concurrent tests. By default one more than there are CPUs.
     pub(crate) jobs: Option<usize>,
-    /// More variables of the tests' environment.
+    /// Additional environment variables.
     pub(crate) variables: Vec<(&'static str, String)>,
-    /// A test that takes longer is ended.
-    pub(crate) limit: Option<Duration>,
 }
 
-/// A test's default time limit: far more than any needs on a busy machine. A run of all tests has time for several that
-/// hang.
-const LIMIT: Duration = Duration::from_secs(300);
-
-/// Builds guests, binary and test programs, then runs the tests that were chosen.
+/// Runs the tests that the command line selects.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
-    let order = parse(args)?;
-    let workspace = Workspace::find()?;
-    build(&workspace)?;
-    run_built(&workspace, &order)
+    run_with(&Workspace::find()?, &parse(args)?)
 }
 
-/// Runs the tests when guests and binary are there.
-pub(crate) fn run_built(workspace: &Workspace, order: &Order) -> Result<(), String> {
-    let programs = program::build(workspace)?;
-    let mut cases = program::cases(&programs)?;
-    cases.retain(|case| order.takes(&case.name()));
-    let machine_code = machine_code::folder(workspace)?;
-    let queue = Queue::new(workspace, cases, order, machine_code);
-    let mut report = Report::new();
-    queue.run(order.jobs(), |case, outcome| report.take(case, outcome));
-    if order.filters.is_empty() {
-        report.take_docs(&doc::run(workspace)?);
+/// Builds and runs the selected tests.
+pub(crate) fn run_with(workspace: &Workspace, options: &Options) -> Result<(), String> {
+    let mut report = Report::default();
+    for build in options.selection.builds(workspace)? {
+        report.add_junit(&nextest(workspace, &build, options)?);
     }
-    // With other variables, as in soak, tests take another time.
-    if order.variables.is_empty() {
-        queue.remember(&report);
+    if options.selection.is_everything() {
+        let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
+        report.add_doctests(run_for_output("doctests", cargo.args(TOGETHER)));
     }
-    report.end()
+    report.finish()
 }
 
-/// Builds what tests call from outside: guests, and the host with and without faults. The simulator is not among the
-/// selected packages: it has core compiled with the choice of breaking rules, and the host would get that core.
-pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
+/// Builds what the integration tests start: the guests, the host, and the host with injected faults.
+pub(crate) fn build_binaries(workspace: &Workspace) -> Result<(), String> {
     guests::build(workspace)?;
-    let mut args = vec!["build", "--release", "--locked"];
-    HOST_PACKAGES
-        .iter()
-        .for_each(|package| args.extend(["--package", package]));
+    let args = ["build", "--locked", "--package=granary", "--package=granary-sabotaged"];
     run_quietly("host", &mut workspace.cargo(&args))
 }
 
-/// The packages whose binaries tests start.
-pub(crate) const HOST_PACKAGES: [&str; 2] = ["granary", "granary-sabotaged"];
-
-fn parse(args: &[&str]) -> Result<Order, String> {
-    let mut order = Order::default();
-    let mut args = args.iter();
-    while let Some(&arg) = args.next() {
-        match arg {
-            "--jobs" => {
-                let jobs = args.next().and_then(|text| text.parse().ok()).filter(|jobs| *jobs > 0);
-                order.jobs = Some(jobs.ok_or("--jobs wants a number above 0")?);
-            }
-            flag if flag.starts_with('-') => {
-                return Err(format!(
-                    "`{flag}` is unknown; cargo xtask test [--jobs N] [PART OF A NAME]..."
-                ));
-            }
-            filter => order.filters.push(filter.to_owned()),
-        }
+/// Runs the tests of one build and returns the JUnit report.
+fn nextest(workspace: &Workspace, build: &Build, options: &Options) -> Result<String, String> {
+    /// The exit code for "the run finished and some tests failed".
+    const TESTS_FAILED: i32 = 100;
+    let mut nextest = plugin::NEXTEST.command(workspace)?;
+    if build.starts_hosts {
+        provide_binaries(workspace, &mut nextest)?;
     }
-    Ok(order)
+    let profile = if options.is_soak() { "soak" } else { "default" };
+    let scratch = std::env::temp_dir().join(format!("granary-tests-{}", std::process::id()));
+    fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
+    nextest
+        .args(["run", "--locked", "--no-tests=pass", "--profile", profile])
+        .arg(format!("--test-threads={}", options.jobs()))
+        .args(&build.args)
+        .args(&options.selection.names)
+        .env("TMPDIR", &scratch)
+        .envs(options.variables.iter().cloned());
+    let status = nextest
+        .status()
+        .map_err(|error| format!("cannot start nextest: {error}"))?;
+    if status.success() {
+        let _ = fs::remove_dir_all(&scratch);
+    } else if fs::remove_dir(&scratch).is_err() {
+        // A test that timed out could not print the logs of its hosts.
+        let kept = scratch.with_extension("failed");
+        let kept = if fs::rename(&scratch, &kept).is_ok() {
+            kept
+        } else {
+            scratch
+        };
+        println!("host logs and other files of killed tests are in {}", kept.display());
+    }
+    if !matches!(status.code(), Some(0 | TESTS_FAILED)) {
+        return Err(format!("nextest failed ({status})"));
+    }
+    // nextest writes below the workspace root, wherever the target directory is.
+    let junit = workspace.root.join(format!("target/nextest/{profile}/junit.xml"));
+    fs::read_to_string(&junit).map_err(|error| format!("{}: {error}", junit.display()))
 }
 
-impl Order {
-    fn takes(&self, name: &str) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter.as_str()))
+fn provide_binaries(workspace: &Workspace, nextest: &mut Command) -> Result<(), String> {
+    build_binaries(workspace)?;
+    nextest
+        .env("GRANARY_BIN", workspace.granary())
+        .env("GRANARY_SABOTAGED_BIN", workspace.granary().with_file_name("sabotaged"))
+        .env("GRANARY_GUESTS", workspace.modules())
+        .env("GRANARY_GUESTS_COMPILED", machine_code::folder(workspace)?);
+    Ok(())
+}
+
+/// Parses the arguments of `cargo xtask test`.
+pub(crate) fn parse(args: &[&str]) -> Result<Options, String> {
+    let mut options = Options::default();
+    let mut args = args.iter().copied();
+    while let Some(arg) = args.next() {
+        let mut value = || args.next().ok_or_else(|| format!("{arg} needs a value\n{USAGE}"));
+        match arg {
+            "-p" | "--package" => options.selection.packages.push(value()?.to_owned()),
+            "--test" => options.selection.binaries.push(value()?.to_owned()),
+            "--jobs" => {
+                let jobs = value()?.parse().ok().filter(|jobs| *jobs > 0);
+                options.jobs = Some(jobs.ok_or("--jobs needs a number above 0")?);
+            }
+            flag if flag.starts_with('-') => return Err(format!("unknown flag `{flag}`\n{USAGE}")),
+            name => options.selection.names.push(name.to_owned()),
+        }
+    }
+    Ok(options)
+}
+
+impl Options {
+    fn jobs(&self) -> usize {
+        // Tests spend about a third of their time waiting for timeouts and failure detection.
+        let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
+        self.jobs.unwrap_or_else(|| cpus() + 1)
     }
 
-    fn jobs(&self) -> usize {
-        // Tests wait a third of their time for time-outs and for hosts that notice something.
-        let processors = || std::thread::available_parallelism().map_or(1, usize::from);
-        self.jobs.unwrap_or_else(|| processors() + 1)
+    fn is_soak(&self) -> bool {
+        std::env::var_os("GRANARY_SOAK").is_some() || self.variables.iter().any(|(name, _)| *name == "GRANARY_SOAK")
     }
 }
 
@@ -115,17 +141,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn filters_are_parts_of_names_and_any_of_them_is_enough() {
-        let order = parse(&["deaths", "--jobs", "3", "log::"]).unwrap();
-        assert_eq!(order.jobs(), 3);
-        assert!(order.takes("cluster deaths::hosts_are_killed") && order.takes("granary_host log::tests::a"));
-        assert!(!order.takes("cluster migrating::a"));
-        assert!(parse(&[]).unwrap().takes("anything"));
+    fn flags_and_names_come_in_any_order() {
+        let options = parse(&["deaths", "--jobs", "3", "log::"]).unwrap();
+        assert_eq!(options.jobs(), 3);
+        assert_eq!(options.selection.names, ["deaths", "log::"]);
+        assert!(parse(&[]).unwrap().selection.is_everything());
     }
 
     #[test]
     fn a_wrong_flag_is_told_what_would_be_right() {
         assert!(parse(&["--nocapture"]).unwrap_err().contains("--jobs N"));
         assert!(parse(&["--jobs", "0"]).unwrap_err().contains("above 0"));
+        assert!(parse(&["-p"]).unwrap_err().contains("-p needs a value"));
     }
 }

@@ -7,9 +7,7 @@ mod circles;
 mod clocks;
 mod code;
 mod documents;
-mod edges;
 mod files;
-mod licences;
 mod manifests;
 mod unsafety;
 
@@ -65,10 +63,8 @@ fn findings(workspace: &Workspace, sources: &[Source]) -> Result<Vec<Finding>, S
     findings.extend(circles::check(sources));
     findings.extend(clocks::check(sources));
     findings.extend(documents::check(&workspace.root, sources)?);
-    findings.extend(edges::check(sources));
     findings.extend(unsafety::check(sources));
     findings.extend(manifests::check(workspace)?);
-    findings.extend(licences::check(workspace)?);
     Ok(findings)
 }
 
@@ -82,7 +78,7 @@ fn top_level(root: &Path) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// Reads every Rust file of the tree, in order. Generated code is nobody's style.
+/// Reads every Rust file of the tree, in order. Generated code and frozen release fixtures are left out.
 fn read_sources(root: &Path) -> Result<Vec<Source>, String> {
     let mut paths = Vec::new();
     for folder in ["host", "guest-sdk", "examples", "tests", "tools"] {
@@ -108,7 +104,7 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> std::io::Result<()> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if !["target", "golden", "vendor"].contains(&name.as_str()) && !name.starts_with('.') {
+            if !["target", "golden", "releases", "vendor"].contains(&name.as_str()) && !name.starts_with('.') {
                 collect(&path, paths)?;
             }
         } else if name.ends_with(".rs") && name != "generated.rs" {

@@ -1,5 +1,6 @@
 //! Where things are: the workspace's root, its target folder, its packages, and how cargo is called.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -30,6 +31,8 @@ pub(crate) struct Package {
     pub(crate) is_guest: bool,
     /// The names of the package's dependencies, tests' needs included.
     pub(crate) dependencies: Vec<String>,
+    /// The cargo flags that select its targets with tests, such as `--lib` and `--test=cluster`.
+    pub(crate) test_targets: Vec<String>,
 }
 
 impl Workspace {
@@ -55,9 +58,9 @@ impl Workspace {
         self.packages.iter().filter(|package| package.is_guest).collect()
     }
 
-    /// The binary that users run.
+    /// The binary that the demo and the tests run.
     pub(crate) fn granary(&self) -> PathBuf {
-        self.target.join("release/granary")
+        self.target.join("debug/granary")
     }
 
     /// The binary as it's shipped, by the profile `dist`.
@@ -111,7 +114,12 @@ pub(crate) fn text(value: &Value) -> &str {
 }
 
 fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// A command that runs cargo, directly or not.
+pub(crate) fn command(binary: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(binary);
     // `cargo run` describes this package to us in these; a nested cargo would take them for changes and build again.
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("CARGO_PKG_") || name.to_string_lossy().starts_with("CARGO_MANIFEST_") {
@@ -142,5 +150,13 @@ fn package(value: &Value) -> Package {
             .unwrap_or_default(),
         is_guest: is_cdylib && dependencies.iter().any(|name| name == "granary-sdk"),
         dependencies,
+        test_targets: targets.into_iter().flatten().filter_map(test_flag).collect(),
     }
+}
+
+fn test_flag(target: &Value) -> Option<String> {
+    (target["test"] == true).then(|| match text(&target["kind"][0]) {
+        kind @ ("bin" | "test") => format!("--{kind}={}", text(&target["name"])),
+        _ => "--lib".to_owned(),
+    })
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::host::Host;
-use crate::http::Connection;
+use crate::http::Client;
 use crate::work::in_words;
 
 const CLIENTS: usize = 16;
@@ -79,7 +79,7 @@ pub(super) fn run(host: &mut Host, known: &mut Known, before_kill: impl FnOnce(u
         let clients: Vec<_> = (0..CLIENTS)
             .map(|client| {
                 let acknowledged = &acknowledged;
-                scope.spawn(move || add_until_cut_off(client, Connection::open(address), acknowledged))
+                scope.spawn(move || add_until_cut_off(client, &Client::new(address), acknowledged))
             })
             .collect();
         while acknowledged.load(Ordering::Relaxed) < ACKNOWLEDGED_FIRST
@@ -115,11 +115,8 @@ pub(super) fn run(host: &mut Host, known: &mut Known, before_kill: impl FnOnce(u
 }
 
 /// Runs one client. Returns its adds, and how many of its calls were sent but not answered.
-fn add_until_cut_off(client: usize, connection: std::io::Result<Connection>, acknowledged: &AtomicU64) -> (Known, u64) {
+fn add_until_cut_off(client: usize, connection: &Client, acknowledged: &AtomicU64) -> (Known, u64) {
     let mut known = Known::default();
-    let Ok(mut connection) = connection else {
-        return (known, 0);
-    };
     for turn in 0.. {
         let key = format!("key-{:02}", (client * 31 + turn * 7) % KEYS);
         let n = 1 + (turn % 9) as i64;

@@ -27,18 +27,17 @@ pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), S
     }
 
     let archive = out.join(format!("{name}.tar.gz"));
-    let mut tar = tar(release, &archive, &release.folder, 0);
+    let mut tar = tar(release, &archive, &release.folder);
     tar.args(["--create", "--use-compress-program", "gzip -9n", &name]);
     printed("tar", &mut tar)?;
     Ok((archive, format!("glibc {}", glibc(release)?)))
 }
 
 /// `tar` for files of a folder, told to write equal bytes for equal files.
-pub(super) fn tar(release: &Release, archive: &Path, folder: &Path, owner: u32) -> Command {
+fn tar(release: &Release, archive: &Path, folder: &Path) -> Command {
     let mut tar = Command::new("tar");
     tar.arg("--file").arg(archive).arg("--directory").arg(folder);
-    tar.args(["--sort=name", "--numeric-owner"]);
-    tar.arg(format!("--owner={owner}")).arg(format!("--group={owner}"));
+    tar.args(["--sort=name", "--numeric-owner", "--owner=0", "--group=0"]);
     tar.arg(format!("--mtime=@{}", release.seconds));
     tar
 }

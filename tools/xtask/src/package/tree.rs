@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub(super) struct Tree {
     root: PathBuf,
-    kibibytes: u64,
 }
 
 impl Tree {
@@ -17,23 +16,12 @@ impl Tree {
     pub(super) fn create(root: PathBuf) -> Result<Tree, String> {
         let made = fs::create_dir_all(&root).and_then(|()| allow(&root, 0o755));
         made.map_err(|error| format!("{}: {error}", root.display()))?;
-        Ok(Tree { root, kibibytes: 0 })
-    }
-
-    /// The folder.
-    pub(super) fn root(&self) -> &Path {
-        &self.root
-    }
-
-    /// What the files take on a disk.
-    pub(super) fn kibibytes(&self) -> u64 {
-        self.kibibytes
+        Ok(Tree { root })
     }
 
     /// Adds a file, and the folders that it's in.
     pub(super) fn write(&mut self, path: &str, mode: u32, content: impl AsRef<[u8]>) -> Result<(), String> {
         let content = content.as_ref();
-        self.kibibytes += (content.len() as u64).div_ceil(1024);
         self.place(path, mode, content)
             .map_err(|error| format!("{}: {error}", self.root.join(path).display()))
     }
@@ -44,21 +32,18 @@ impl Tree {
         self.write(path, mode, content)
     }
 
-    /// Adds copies of all files of a folder that has no folders.
+    /// Copies a directory recursively.
     pub(super) fn copy_all(&mut self, path: &str, from: &Path) -> Result<(), String> {
         let entries = fs::read_dir(from).map_err(|error| format!("{}: {error}", from.display()))?;
         for entry in entries.flatten() {
-            let name = entry.file_name();
-            self.copy(&format!("{path}/{}", name.to_string_lossy()), 0o644, &entry.path())?;
+            let to = format!("{path}/{}", entry.file_name().to_string_lossy());
+            if entry.path().is_dir() {
+                self.copy_all(&to, &entry.path())?;
+            } else {
+                self.copy(&to, 0o644, &entry.path())?;
+            }
         }
         Ok(())
-    }
-
-    /// Adds an empty folder.
-    pub(super) fn folder(&self, path: &str, mode: u32) -> Result<(), String> {
-        let folder = self.root.join(path);
-        let made = fs::create_dir(&folder).and_then(|()| allow(&folder, mode));
-        made.map_err(|error| format!("{}: {error}", folder.display()))
     }
 
     fn place(&self, path: &str, mode: u32, content: &[u8]) -> io::Result<()> {

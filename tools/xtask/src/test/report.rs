@@ -1,122 +1,77 @@
-//! The report of a run: a line for each test, all output of a failed one, the slowest, and the sum.
+//! Adds up the results of nextest runs and doctests.
+//!
+//! A test that lacks an external tool prints `skipped: NAME wants TOOL` and succeeds. nextest has no notion of skipping
+//! at run time, so such tests are found in its JUnit report.
 
-use std::time::{Duration, Instant};
+use crate::work::Failed;
 
-use super::case::{Case, End, Outcome};
-use super::doc::Counts;
-use crate::work::in_words;
-
-/// How many tests the end of a run names as its slowest.
-const SLOWEST: usize = 20;
-
-/// The outcomes so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Report {
-    started: Instant,
-    tests: Vec<Line>,
-    docs: Counts,
-}
-
-#[derive(Debug)]
-struct Line {
-    name: String,
-    again: String,
-    end: End,
-    took: Duration,
+    passed: usize,
+    failed: usize,
+    skipped: Vec<String>,
 }
 
 impl Report {
-    pub(super) fn new() -> Report {
-        Report {
-            started: Instant::now(),
-            tests: Vec::new(),
-            docs: Counts::default(),
-        }
-    }
-
-    /// Prints how a test ended, and its output unless it passed.
-    pub(super) fn take(&mut self, case: &Case, outcome: Outcome) {
-        let name = case.name();
-        println!("test {name} ... {}  {}", in_a_word(outcome.end), in_words(outcome.took));
-        match outcome.end {
-            End::Passed => {}
-            End::Skipped => outcome
-                .output
-                .lines()
-                .filter(|line| line.starts_with("skipped: "))
-                .for_each(|line| println!("{line}")),
-            End::Failed | End::TimedOut => {
-                println!(
-                    "---- {name}\n{}\nagain: {}\n----",
-                    outcome.output.trim_end(),
-                    case.again()
-                );
+    pub(super) fn add_junit(&mut self, xml: &str) {
+        // Test output is escaped, so every `<` starts a tag.
+        for case in xml.split("<testcase ").skip(1) {
+            if case.contains("<failure") || case.contains("<error") {
+                self.failed += 1;
+            } else if let Some(line) = case.split(['\n', '<', '>']).find(|line| line.starts_with("skipped: ")) {
+                self.skipped.push(line.replace("&gt;", ">").replace("&apos;", "'"));
+            } else {
+                self.passed += 1;
             }
         }
-        self.tests.push(Line {
-            name,
-            again: case.again(),
-            end: outcome.end,
-            took: outcome.took,
-        });
     }
 
-    /// Takes the counts of the documentation's examples.
-    pub(super) fn take_docs(&mut self, counts: &Counts) {
-        self.docs = counts.clone();
+    pub(super) fn add_doctests(&mut self, result: Result<String, Failed>) {
+        match result {
+            Ok(output) => {
+                self.passed += output.lines().filter(|line| line.ends_with(" ... ok")).count();
+                let ignored = output.lines().filter_map(|line| line.strip_suffix(" ... ignored"));
+                self.skipped.extend(ignored.map(|test| format!("skipped: {test}")));
+            }
+            Err(failed) => {
+                println!("{}\n{}", failed.output, failed.said);
+                self.failed += 1;
+            }
+        }
     }
 
-    /// How long each test took.
-    pub(super) fn times(&self) -> impl Iterator<Item = (&str, Duration)> {
-        self.tests.iter().map(|line| (line.name.as_str(), line.took))
-    }
-
-    /// Prints the slowest, the failed and the sum.
-    pub(super) fn end(&self) -> Result<(), String> {
-        let mut slowest: Vec<&Line> = self.tests.iter().collect();
-        slowest.sort_by_key(|line| std::cmp::Reverse(line.took));
+    /// Prints the summary. Fails if a test failed or none ran.
+    pub(super) fn finish(&self) -> Result<(), String> {
+        self.skipped.iter().for_each(|line| println!("{line}"));
         println!(
-            "\nthe slowest tests of {}, all in {}:",
-            self.tests.len(),
-            in_words(self.started.elapsed())
-        );
-        for line in slowest.iter().take(SLOWEST) {
-            println!("  {:>12}  {}", in_words(line.took), line.name);
-        }
-        let failed: Vec<&Line> = self.tests.iter().filter(|line| line.end.is_failure()).collect();
-        if !failed.is_empty() {
-            println!("\nfailed:");
-            failed
-                .iter()
-                .for_each(|line| println!("  {} ({}); again: {}", line.name, in_a_word(line.end), line.again));
-        }
-        println!("\n{}", self.summary());
-        let any_failed = !failed.is_empty() || self.docs.failed > 0;
-        if any_failed {
-            return Err("not every test passed; see above".into());
-        }
-        if self.tests.is_empty() {
-            return Err("no test has such a name".into());
-        }
-        Ok(())
-    }
-
-    fn summary(&self) -> String {
-        let count = |is_it: fn(End) -> bool| self.tests.iter().filter(|line| is_it(line.end)).count() as u64;
-        format!(
             "{} passed, {} failed, {} skipped",
-            count(|end| end == End::Passed) + self.docs.passed,
-            count(End::is_failure) + self.docs.failed,
-            count(|end| end == End::Skipped) + self.docs.ignored
-        )
+            self.passed,
+            self.failed,
+            self.skipped.len()
+        );
+        match (self.failed, self.passed + self.skipped.len()) {
+            (0, 0) => Err("no test matches the filter".to_owned()),
+            (0, _) => Ok(()),
+            _ => Err("tests failed; rerun one with `cargo xtask test NAME`".to_owned()),
+        }
     }
 }
 
-fn in_a_word(end: End) -> &'static str {
-    match end {
-        End::Passed => "ok",
-        End::Failed => "FAILED",
-        End::Skipped => "skipped",
-        End::TimedOut => "TIMED OUT",
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skips_and_failures_are_not_counted_as_passed() {
+        let mut report = Report::default();
+        assert!(report.finish().is_err());
+        report.add_junit(
+            r#"<testcase name="a"><system-out>&lt;failure</system-out></testcase>
+            <testcase name="b"><system-err>skipped: b wants Linux &gt;= 6.7</system-err></testcase>
+            <testcase name="c"><failure type="test timeout"/></testcase>"#,
+        );
+        report.add_doctests(Ok("test a.rs - (line 1) ... ok\n\ntest result: ok. 1 passed".to_owned()));
+        assert_eq!((report.passed, report.failed), (2, 1));
+        assert_eq!(report.skipped, ["skipped: b wants Linux >= 6.7"]);
     }
 }

@@ -14,9 +14,6 @@ const ALLOWED: &[&[&str]] = &[
     &["activation::catalog", "activation::driver"],
 ];
 
-/// The checked crates.
-const CRATES: &[&str] = &["host/core/src/", "host/src/"];
-
 type Path = Vec<String>;
 
 /// A crate's files by module path, each with what it imports and the names that others find in it.
@@ -24,7 +21,11 @@ type Path = Vec<String>;
 struct Modules(BTreeMap<String, BTreeMap<String, Path>>);
 
 pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
-    CRATES.iter().flat_map(|root| check_crate(root, sources)).collect()
+    let in_host = sources.iter().filter(|source| source.path.starts_with("host/"));
+    let roots: BTreeSet<&str> = in_host
+        .filter_map(|source| source.path.split_inclusive("/src/").next())
+        .collect();
+    roots.iter().flat_map(|root| check_crate(root, sources)).collect()
 }
 
 fn check_crate(root: &str, sources: &[Source]) -> Vec<Finding> {

@@ -5,7 +5,7 @@ use super::code::{strip, words};
 use super::{Finding, Source};
 
 /// The file that may read the clock.
-const PLACE: &str = "host/src/clock.rs";
+const PLACE: &str = "host/base/src/clock.rs";
 /// Functions that read the wall clock, with their types.
 const READS: &[(&str, &str)] = &[
     ("SystemTime", "now"),
@@ -16,7 +16,7 @@ const READS: &[(&str, &str)] = &[
 pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
     let hosts = sources.iter().filter(|source| {
         let is_test = source.path.contains("/tests/") || source.path.ends_with("tests.rs");
-        source.path.starts_with("host/src/") && source.path != PLACE && !is_test
+        source.path.starts_with("host/") && source.path != PLACE && !is_test
     });
     let mut findings = Vec::new();
     for source in hosts {
@@ -27,7 +27,7 @@ pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
             if READS.contains(&(of, reads)) {
                 findings.push(Finding::new(
                     format!("{}:{line}", source.path),
-                    "the wall clock is read in host/src/clock.rs only, and docs/reference/time.md says what for",
+                    "the wall clock is read in host/base/src/clock.rs only, and docs/reference/time.md says what for",
                 ));
             }
         }

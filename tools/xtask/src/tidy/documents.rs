@@ -8,13 +8,8 @@ use super::{Finding, Source};
 const TOP: &[&str] = &["ARCHITECTURE.md", "CONTRIBUTING.md", "README.md"];
 
 pub(super) fn check(root: &Path, sources: &[Source]) -> Result<Vec<Finding>, String> {
-    let docs = std::fs::read_dir(root.join("docs")).map_err(|error| format!("docs: {error}"))?;
-    let mut names: Vec<String> = docs
-        .flatten()
-        .map(|entry| format!("docs/{}", entry.file_name().to_string_lossy()))
-        .filter(|name| name.ends_with(".md"))
-        .chain(TOP.iter().map(|name| (*name).to_owned()))
-        .collect();
+    let mut names: Vec<String> = TOP.iter().map(|name| (*name).to_owned()).collect();
+    collect(root, "docs", &mut names).map_err(|error| format!("docs: {error}"))?;
     names.sort();
     let mut findings = Vec::new();
     for name in names {
@@ -22,6 +17,18 @@ pub(super) fn check(root: &Path, sources: &[Source]) -> Result<Vec<Finding>, Str
         findings.extend(missing(&name, &text, sources));
     }
     Ok(findings)
+}
+
+fn collect(root: &Path, directory: &str, names: &mut Vec<String>) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(root.join(directory))? {
+        let name = format!("{directory}/{}", entry?.file_name().to_string_lossy());
+        if root.join(&name).is_dir() {
+            collect(root, &name, names)?;
+        } else if name.ends_with(".md") {
+            names.push(name);
+        }
+    }
+    Ok(())
 }
 
 /// The files that a document names by any end of their paths and that aren't there.

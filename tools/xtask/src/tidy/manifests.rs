@@ -24,9 +24,19 @@ const ONLY: &[(&str, &[&str])] = &[
 ];
 /// A package and what it must not depend on.
 const NEVER: &[(&str, &[&str])] = &[
-    ("granary-sdk", &["granary-host", "granary-core"]),
-    ("granary-sdk-macros", &["granary-host", "granary-core"]),
-    ("granary-tests", &["granary-host", "granary-core"]),
+    ("granary-sdk", HOST),
+    ("granary-sdk-macros", HOST),
+    ("granary-tests", HOST),
+];
+const HOST: &[&str] = &[
+    "granary-base",
+    "granary-cluster",
+    "granary-core",
+    "granary-host",
+    "granary-http",
+    "granary-runtime",
+    "granary-storage",
+    "granary-wasm",
 ];
 
 pub(super) fn check(workspace: &Workspace) -> Result<Vec<Finding>, String> {

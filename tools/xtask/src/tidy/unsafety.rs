@@ -7,24 +7,24 @@ use super::{Finding, Source};
 /// A path's start, and why unsafe code is needed there.
 const ALLOWED: &[(&str, &str)] = &[
     (
-        "host/src/wasm/slab",
+        "host/wasm/src/slab",
         "linear memories are slices of one mapping that we own",
     ),
-    ("host/src/wasm/stacks", "so are the stacks of fibers"),
+    ("host/wasm/src/stacks", "so are the stacks of fibers"),
     (
-        "host/src/wasm/module",
+        "host/wasm/src/module",
         "loads machine code that this host compiled itself",
     ),
     (
-        "host/src/snapshot/dirty",
+        "host/wasm/src/snapshot/dirty",
         "userfaultfd and PAGEMAP_SCAN are reached by ioctl",
     ),
     (
-        "host/src/storage/heads/sync_shim",
+        "host/storage/src/heads/sync_shim",
         "defines the symbol that makes the snapshot store's syncs real",
     ),
     (
-        "host/src/activation/memory/budget/heap",
+        "host/runtime/src/activation/memory/budget/heap",
         "tells the allocator to give back what is freed, and asks what it has",
     ),
     ("guest-sdk/src/bindings", "generated: the canonical ABI passes pointers"),
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn unsafe_code_stays_where_it_belongs() {
         let code = "// SAFETY: the pointer is ours.\nlet x = unsafe { *pointer };\n";
-        assert_eq!(found("host/src/wasm/slab.rs", code), 0);
+        assert_eq!(found("host/wasm/src/slab.rs", code), 0);
         assert_eq!(found("host/src/http/routes/invoke.rs", code), 1);
         assert_eq!(
             found(
