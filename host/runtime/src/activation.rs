@@ -1,4 +1,4 @@
-//! Steps 3 to 7 of a call's path: the grains that are in memory here.
+//! The grains that are in memory here.
 //!
 //! The [`Catalog`] finds or makes the one [`Driver`] of a grain. A driver holds a grain's machine
 //! (`granary_core::activation`) and its instance, and carries out the machine's orders: [`jobs`] take time and run one
@@ -37,6 +37,8 @@ pub use handed_over::HandedOver;
 pub use jobs::WriteStall;
 pub(crate) use jobs::copy_read::{CopyRead, read_copy, saved_copy};
 pub(crate) use jobs::stateless::run_stateless;
+#[doc(hidden)]
+pub use jobs::upgrade::floats::fuzz_floats;
 pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, MemoryUsage, Meter, default_budget};
 pub use memory::growth::GrowthGate;

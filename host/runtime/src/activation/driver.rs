@@ -1,4 +1,4 @@
-//! Step 3 of a call's path: one grain in memory. Carries out its machine's orders: starts jobs, appends commits, gives
+//! One grain in memory. Carries out its machine's orders: starts jobs, appends commits, gives
 //! replies.
 //!
 //! State changes happen in [`Driver::step`], under one short lock; what takes time is a [`Job`] of the task that runs

@@ -1,4 +1,4 @@
-//! Step 3's second half: a grain that isn't in memory gets there.
+//! A grain that isn't in memory gets there.
 //!
 //! Loading is the same for a grain's first call, after an eviction, and after a turn that failed. The module's base
 //! image comes first, then the stored image, then later deltas.

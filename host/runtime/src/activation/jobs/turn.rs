@@ -1,4 +1,4 @@
-//! Step 4 of a call's path: a request runs on its grain's instance, and leaves what it has changed.
+//! A request runs on its grain's instance, and leaves what it has changed.
 //!
 //! **Not here:** what a turn's end means for its grain (the machine), the guest's calls to other grains
 //! ([`turn_calls`](super::turn_calls)).

@@ -8,6 +8,9 @@
 //!
 //! **Not here:** when a grain is upgraded and what a failure means (the machine), the commit (the driver).
 
+pub(crate) mod floats;
+mod older_sdks;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -126,7 +129,7 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
     let Some(mut room) = budget.reserve(bytes, until).await else {
         return UpgradeOutcome::Postponed(budget.overloaded(bytes), Some(old));
     };
-    let saved = old.instance.save(host.clone(), target.code()).await;
+    let saved = older_sdks::save(&mut old, &host, target).await;
     // The new instance may need the old one's room.
     drop(old);
     let step = |name: &'static str, of: &Deployment| (name, of.revision.0);
@@ -135,24 +138,29 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
         Ok(Err(fault)) => return refused(step("save", &from), &fault),
         Err(failure) => return failed(step("save", &from), &failure),
     };
-    if !room.raise(state.len() as u64) {
-        return UpgradeOutcome::Postponed(budget.overloaded(state.len() as u64), None);
+    let extra = older_sdks::verification_bytes(&from, target, &state);
+    if !room.raise(state.len() as u64 + extra) {
+        return UpgradeOutcome::Postponed(budget.overloaded(state.len() as u64 + extra), None);
     }
     let mut new = match ResidentInstance::start(&grain.parts, &grain.name, target.clone(), &[]) {
         Ok(new) => Box::new(new),
         Err(failure) => return no_instance(failure),
     };
     let version = from.contract.description.version;
+    let floats = (extra > 0).then(|| floats::Floats::of(&state));
     let instance = &mut new.instance;
     match instance.load(host.clone(), key, &request, version, state).await {
         Ok(Ok(())) => {}
         Ok(Err(fault)) => return refused(step("load", target), &fault),
         Err(failure) => return failed(step("load", target), &failure),
     }
-    match instance.check(host, key, &request).await {
+    match instance.check(host.clone(), key, &request).await {
         Ok(Ok(())) => {}
         Ok(Err(fault)) => return refused(step("check", target), &fault),
         Err(failure) => return failed(step("check", target), &failure),
+    }
+    if let Some(outcome) = older_sdks::verify(&mut new, host, floats).await {
+        return outcome;
     }
     match new.take_delta() {
         Ok(delta) => UpgradeOutcome::Done(new, delta),

@@ -86,6 +86,14 @@ fn scan(json: &[u8], mut found: impl FnMut(f64)) {
     }
 }
 
+/// Fuzz target: panics if the memory estimate is wrong, or if a text that gained nothing counts as misread.
+pub fn fuzz_floats(bytes: &[u8]) {
+    let floats = Floats::of(bytes);
+    assert_eq!(Floats::bytes_for(bytes), 8 * floats.0.len() as u64);
+    assert!(!floats.misread_in(Floats::of(bytes)));
+    assert!(!floats.misread_in(Floats(floats.0.iter().copied().step_by(2).collect())));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
