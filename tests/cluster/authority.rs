@@ -64,14 +64,14 @@ fn a_cluster_goes_over_to_a_new_authority_without_a_failed_call() {
     until_all_have_it(&cluster);
     let before = std::fs::read(file(&cluster.hosts[1], "authority")).unwrap();
     let rotated = granary(&cluster.hosts[1], &["authority", "rotate"]);
-    assert!(rotated.ok().ends_with("hosts that believe it: 3"), "{}", rotated.stdout);
+    assert!(rotated.ok().ends_with("hosts that trust it: 3"), "{}", rotated.stdout);
     for host in &cluster.hosts {
         add(host);
     }
     assert_ne!(std::fs::read(file(&cluster.hosts[1], "authority")).unwrap(), before);
     // A token of the earlier authority lets nobody in.
     let late = Host::prepared(&["--cluster-listen", "127.0.0.1:0", "--join", &early]).try_start();
-    assert!(late.unwrap_err().contains("can't be joined"));
+    assert!(late.unwrap_err().contains("cannot join through the host"));
     // All hosts have it after a start, too.
     for host in &mut cluster.hosts {
         host.kill();
@@ -101,16 +101,13 @@ fn a_host_that_missed_a_new_authority_comes_back_by_a_token() {
     let host = &mut cluster.hosts[3];
     host.start_again();
     wait::until("it's refused", || {
-        cluster.hosts[0]
-            .log()
-            .contains("a connection was refused")
-            .then_some(())
+        cluster.hosts[0].log().contains("refused a connection").then_some(())
     });
     let token = cluster.token();
     let host = &mut cluster.hosts[3];
     host.kill();
     host.join_with(&token);
     host.start_again();
-    host.has_logged("this host is let in again");
+    host.has_logged("rejoining the cluster");
     cluster.settle();
 }

@@ -27,7 +27,7 @@ fn a_copy_beside_its_host_ends_and_an_older_one_is_refused_for_good() {
         let ended = wait::until("the copy ends", || second.end()).to_string();
         assert!(ended.contains("exit status: 70"), "{ended}");
     }
-    assert!(second.log().contains("stops"), "{}", second.log());
+    assert!(second.log().contains("exiting"), "{}", second.log());
     for host in &mut cluster.hosts {
         assert!(!host.has_ended(), "the copy stops nobody else");
     }
@@ -54,7 +54,7 @@ fn a_copy_beside_its_host_ends_and_an_older_one_is_refused_for_good() {
         wait::until("the old copy ends", || second.end());
     }
     let log = second.log();
-    assert!(log.contains("isn't taken for its host any more"), "{log}");
+    assert!(log.contains("no longer accepts this process"), "{log}");
     cluster.hosts[2].start_again();
     cluster.settle();
     assert_eq!(add(&cluster.hosts[2]), sum + 1);

@@ -66,7 +66,7 @@ fn a_host_whose_part_in_its_cluster_hangs_is_not_ready() {
     host.kill();
     host.sabotage(Some("stalled-thread:cluster"));
     host.start_again();
-    until_unready(host, "the cluster's task");
+    until_unready(host, "the cluster task");
     host.kill();
     host.sabotage(None);
     host.start_again();

@@ -43,17 +43,17 @@ fn a_token_is_good_for_one_host_and_a_folder_with_state_joins_nothing() {
     cluster.hosts.push(Host::start_with(&joining));
     let said = Host::prepared(&joining).try_start().unwrap_err();
     assert!(said.contains("used by another host"), "{said}");
-    cluster.hosts[0].has_logged("a connection was refused");
+    cluster.hosts[0].has_logged("refused a connection");
 
     let said = Host::prepared(&["--cluster-listen", "127.0.0.1:0", "--join", &token[..80]]).try_start();
-    assert!(said.unwrap_err().contains("copy all of it"));
+    assert!(said.unwrap_err().contains("pass the whole token"));
 
     let mut alone = Host::start();
     alone.deploy("counter");
     alone.stop();
     alone.set_flags(&["--cluster-listen", "127.0.0.1:0", "--join", &cluster.token()]);
     let said = alone.try_start().unwrap_err();
-    assert!(said.contains("join with an empty folder"), "{said}");
+    assert!(said.contains("use --join with an empty --data directory"), "{said}");
 }
 
 /// A host that has joined never founds a cluster, whatever a crash has left: two configurations of one number would
@@ -112,7 +112,7 @@ fn a_host_that_was_alone_becomes_a_cluster_with_what_it_has_and_never_alone_agai
     first.stop();
     first.set_flags(&["--alone"]);
     let said = first.try_start().unwrap_err();
-    assert!(said.contains("is of a host in a cluster"), "{said}");
+    assert!(said.contains("belongs to a cluster member"), "{said}");
 }
 
 #[test]

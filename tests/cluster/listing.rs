@@ -63,7 +63,7 @@ fn a_list_is_complete_without_one_of_three_hosts_and_refused_without_two() {
     let refused = cluster.hosts[2].client().fetch("/v1/grains/counter?limit=1000");
     let problem = refused.problem(503, "no_quorum");
     assert!(
-        problem["detail"].as_str().unwrap().contains("doesn't answer"),
+        problem["detail"].as_str().unwrap().contains("is not responding"),
         "{problem}"
     );
     cluster.hosts[0].start_again();

@@ -63,7 +63,7 @@ fn any_host_tells_and_follows_the_records_of_all_and_names_those_that_are_silent
     assert_eq!(silent["silent"], json!([ids[2]]));
     assert!(!messages(&silent).contains(&"three") && messages(&silent).contains(&"one"));
     let said = granary(&cluster.hosts[0], &["logs", "probe"]);
-    assert!(said.ok().contains("  one") && said.stderr.contains(&format!("host {} doesn't answer", ids[2])));
+    assert!(said.ok().contains("  one") && said.stderr.contains(&format!("host {} did not respond", ids[2])));
     assert_eq!(next()["hosts"], json!([ids[2]]), "who follows is told, too");
     write(&cluster, &keys[0], "without the third");
     assert_eq!(next()["message"], "without the third");

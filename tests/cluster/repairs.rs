@@ -49,7 +49,7 @@ fn a_member_that_a_repair_took_something_from_votes_no_more_and_joins_as_a_new_h
     let said = cluster.hosts[1].try_start().expect_err("it must not serve");
     assert!(said.contains("granary repair"), "{said}");
     let done = repair(&cluster.hosts[1].data(), &["--yes"]);
-    assert!(done.ok().contains("mustn't vote"), "{}", done.stdout);
+    assert!(done.ok().contains("must no longer vote"), "{}", done.stdout);
     for _ in 0..2 {
         let said = cluster.hosts[1].try_start().expect_err("it must not vote");
         assert!(said.contains("gave-up") && said.contains("--join"), "{said}");

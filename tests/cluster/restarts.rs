@@ -121,12 +121,15 @@ fn fill(cluster: &Cluster, grains: usize) {
 fn a_rollout_ends_at_the_first_host_that_does_not_take_the_program() {
     let cluster = Cluster::start(2);
     let program = built::spoilt(cluster.hosts[0].scratch(), "--memory-limit nonsense");
-    for (binary, why) in [("/bin/true", "isn't a host"), (&program, "has failed to start")] {
+    for (binary, why) in [
+        ("/bin/true", "cannot take over"),
+        (&program, "the new binary failed to start"),
+    ] {
         let rollout = granary(&cluster.hosts[0], &["rollout", "--binary", binary]);
         let said = &rollout.expect(1).stderr;
         assert!(said.contains(why), "{said}");
         assert!(
-            said.contains("0 hosts were restarted before it, 1 are as they were"),
+            said.contains("0 hosts were restarted before it, 1 were skipped"),
             "{said}"
         );
         cluster.settle();

@@ -132,7 +132,7 @@ fn a_host_whose_others_are_gone_stops_all_the_same_and_says_what_it_left() {
         (members.iter().filter(|member| member["state"] == "down").count() == 2).then_some(())
     });
     assert!(cluster.hosts[0].stop().success());
-    cluster.hosts[0].has_logged("stopped before everything had ended");
+    cluster.hosts[0].has_logged("shutdown timed out and aborted running turns");
 }
 
 #[test]

@@ -24,7 +24,11 @@ fn a_host_joins_gets_a_grain_is_drained_and_leaves_by_the_command_line() {
     }
     for (verb, to) in [("migrate", 3), ("move", 1)] {
         let moved = granary(&cluster.hosts[0], &[verb, "counter/k7", &ids[to]]);
-        assert!(moved.ok().starts_with("moved; for "), "{}", moved.stdout);
+        assert!(
+            moved.ok().starts_with("moved; the grain was paused for "),
+            "{}",
+            moved.stdout
+        );
         // The host that the grain left may be a moment behind.
         wait::until_equal("the grain is where it was moved to", to, || {
             cluster.holder("counter/k7")
@@ -70,7 +74,7 @@ fn assert_all_are_shown(cluster: &Cluster, ids: &[String]) {
                 let mut row = lines().filter(|line| line.starts_with(&format!("{mark} {id}")));
                 row.any(|row| row.contains(" alive ") && row.ends_with(" ms"))
             };
-            let is_whole = status.ok().contains("all slots have all their copies")
+            let is_whole = status.ok().contains("all slots are fully replicated")
                 && lines().any(|line| line.starts_with("type counter"))
                 && ids.iter().enumerate().all(is_shown);
             is_whole.then_some(())
@@ -94,12 +98,16 @@ fn a_dead_host_shows_in_the_status_and_so_do_the_copies_that_are_missing() {
         row.contains(" down ").then_some(())
     });
     let status = granary(&cluster.hosts[0], &["status"]);
-    assert!(status.ok().contains("; 4096 slots lack a copy"), "{}", status.stdout);
+    assert!(
+        status.ok().contains("; 4096 slots are under-replicated"),
+        "{}",
+        status.stdout
+    );
     cluster.hosts[2].start_again();
     cluster.settle();
     let status = granary(&cluster.hosts[0], &["status"]);
     assert!(
-        status.ok().contains("; all slots have all their copies"),
+        status.ok().contains("; all slots are fully replicated"),
         "{}",
         status.stdout
     );

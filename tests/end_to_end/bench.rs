@@ -22,7 +22,10 @@ fn calls_go_to_all_keys_until_ctrl_c_and_are_counted() {
     signal(bench.id(), "INT");
     let ended = bench.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(ended.status.success() && said.contains("`add` writes"), "{said}");
+    assert!(
+        ended.status.success() && said.contains("`add` is a write method"),
+        "{said}"
+    );
     let figures: Value = serde_json::from_slice(&ended.stdout).unwrap();
     let sum = granary(&host, &["query", "counter", "get", "--reduce", "sum"]);
     let (calls, sum) = (figures["calls"].as_i64().unwrap(), sum.ok().parse::<i64>().unwrap());

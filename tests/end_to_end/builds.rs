@@ -103,7 +103,7 @@ fn a_workspace_builds_the_guest_that_is_named() {
     let asked = build(root, &[], None);
     asked.expect(2);
     assert!(
-        asked.stderr.contains("`--package NAME`; there are cart, user"),
+        asked.stderr.contains("`--package NAME`; available guests: cart, user"),
         "{}",
         asked.stderr
     );

@@ -72,7 +72,7 @@ fn endless_recursion_hurts_its_own_turn_only() {
     let problem = client.call("probe/a/recurse", "[100000000]").problem(500, "trap");
     let detail = problem["detail"].as_str().unwrap();
     assert!(
-        detail.contains("stack of 65536 bytes is used up, in probe::recurse"),
+        detail.contains("stack of 65536 bytes overflowed, in probe::recurse"),
         "{detail}"
     );
     unharmed(&mut client);

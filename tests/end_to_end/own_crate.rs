@@ -89,7 +89,7 @@ fn a_new_crate_is_served_and_each_save_of_it() {
             .args(["--host", &url]))
     };
     dev.says("counter revision 1 deployed");
-    dev.says("served after");
+    dev.says("deployed in");
     assert_eq!(call(&["counter/alice", "add", "n=5"]).ok(), "5");
 
     fs::write(counter.join("src/lib.rs"), "no Rust").unwrap();
@@ -145,9 +145,9 @@ fn a_crate_that_can_t_be_made_leaves_nothing() {
     let folder = TempDir::new().unwrap();
     fs::create_dir(folder.path().join("taken")).unwrap();
     for (words, says) in [
-        (&["taken"][..], "taken is there already"),
-        (&["My_Shop"], "`My_Shop` can't name a grain type"),
-        (&["shop", "--sdk", "."], ". isn't the SDK"),
+        (&["taken"][..], "taken already exists"),
+        (&["My_Shop"], "invalid grain type name `My_Shop`"),
+        (&["shop", "--sdk", "."], "invalid --sdk `.`"),
     ] {
         let refused = run(Command::new(built::granary())
             .arg("new")

@@ -52,7 +52,7 @@ fn a_full_disk_is_told() {
     let ended = output(&host, &["ls", "counter"], full.into());
     let said = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(1), "{said}");
-    assert!(said.starts_with("granary: stdout can't be written: "), "{said}");
+    assert!(said.starts_with("granary: cannot write to stdout: "), "{said}");
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn a_program_that_cannot_take_over_changes_nothing() {
     host.deploy("probe");
     let mut client = host.client();
     add(&mut client, 1, 0);
-    for (binary, why) in [("/bin/true", "isn't a host"), ("/no/such/file", "can't be run")] {
+    for (binary, why) in [("/bin/true", "cannot take over"), ("/no/such/file", "cannot run")] {
         let refusal = host.order_restart(Some(binary)).json();
         assert_eq!(refusal["code"], "bad_arguments");
         assert!(refusal["detail"].as_str().unwrap().contains(why), "{refusal}");
@@ -181,7 +181,7 @@ fn a_program_that_fails_to_start_gives_everything_back() {
     let program = built::spoilt(host.scratch(), "--memory-limit nonsense");
     assert_eq!(host.order_restart(Some(&program)).status, 202);
     host.next_program();
-    host.has_logged("the program before goes on");
+    host.has_logged("falling back to the previous binary");
     add(&mut client, 1, 1);
     assert_eq!(figure(&host, "granary_loads_total"), 0);
 }

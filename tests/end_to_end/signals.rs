@@ -35,7 +35,7 @@ fn sighup_reads_the_token_file_again_and_a_bad_one_changes_nothing() {
     assert_eq!(status(&host, old), 401);
     std::fs::write(&file, "nonsense\n").unwrap();
     signal(host.pid(), "HUP");
-    host.has_logged("the tokens of before stay in force");
+    host.has_logged("the previous tokens remain valid");
     wait::until_equal("it's written down", 4, || outcomes(&host).len());
     assert_eq!(outcomes(&host), ["begun", "done", "begun", "bad_arguments"]);
     assert_eq!(reloads(&host)[1]["about"]["added"], serde_json::json!(["b"]));

@@ -16,14 +16,14 @@ fn a_port_that_is_taken_is_named_with_its_flag() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let http = said(Host::prepared(&["--listen", &address]));
-    assert!(http.contains(&format!("can't listen for HTTP on {address}")), "{http}");
+    assert!(http.contains(&format!("cannot listen for HTTP on {address}")), "{http}");
     assert!(http.contains("--listen"), "{http}");
 
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let cluster = said(Host::prepared(&["--cluster-listen", &address]));
     assert!(
-        cluster.contains(&format!("can't listen for other hosts on UDP {address}")),
+        cluster.contains(&format!("cannot listen for other hosts on UDP {address}")),
         "{cluster}"
     );
     assert!(
@@ -54,7 +54,7 @@ fn a_file_or_folder_that_is_in_the_way_is_named() {
         file(name, &format!("/data/{name}: "));
     }
     file("snapshots", "snapshots");
-    file("compiled", "the folder of compiled modules");
+    file("compiled", "cannot open the compiled module cache");
     for name in [
         "lock",
         "audit.log",
@@ -77,13 +77,13 @@ fn a_data_folder_that_is_none_and_a_token_file_that_is_missing_are_named() {
     let path = host.data();
     let no_folder = said(host);
     assert!(
-        no_folder.contains(&format!("the data folder {}", path.display())),
+        no_folder.contains(&format!("the data directory {}", path.display())),
         "{no_folder}"
     );
 
     let no_tokens = said(Host::prepared(&["--token-file", "/nowhere/tokens"]));
     assert!(
-        no_tokens.contains("can't read the token file /nowhere/tokens"),
+        no_tokens.contains("cannot read the token file /nowhere/tokens"),
         "{no_tokens}"
     );
 }

@@ -45,7 +45,7 @@ fn errors_arrive_as_their_own_type() {
     let [taken, refused] = ctx.all(calls);
     assert_eq!(taken, Ok(50));
     let refused = refused.unwrap_err();
-    assert_eq!(refused.to_string(), "The account holds less than that.");
+    assert_eq!(refused.to_string(), "Insufficient funds.");
     let own = format!("{refused:?}");
     assert!(own.starts_with("Guest(InsufficientFunds { balance: "), "{own}");
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const FAILURES: [(&str, &str); 5] = [
     ("trap", "trap"),
     ("error", "this grain's key asks for an error"),
-    ("loop", "computed for more than 300 ms"),
+    ("loop", "exceeded its CPU time limit of 300 ms"),
     ("check", "this grain's key asks for a failing check"),
     ("memory", "memory"),
 ];
@@ -199,12 +199,12 @@ fn a_deploy_that_takes_something_from_callers_wants_a_flag() {
     let refused = granary(&host, &words);
     refused.expect(1);
     assert!(
-        refused.stderr.contains("`shape` is gone") && refused.stderr.contains("--allow-breaking"),
+        refused.stderr.contains("`shape` was removed") && refused.stderr.contains("--allow-breaking"),
         "{}",
         refused.stderr
     );
     let problem = deploy(&mut host.client(), "counter").problem(409, "breaking_change");
-    assert_eq!(problem["error"], json!(["`shape` is gone"]));
+    assert_eq!(problem["error"], json!(["`shape` was removed"]));
     assert_eq!(get(&mut host.client(), "alice", "shape"), 1, "nothing was deployed");
 
     granary(&host, &[&words[..], &["--allow-breaking"]].concat()).expect(0);
@@ -234,7 +234,9 @@ fn the_command_line_upgrades_grains_and_says_what_is_stuck() {
         "{stuck}"
     );
     assert!(
-        deployed.stderr.contains("1 grain stays on its older revision"),
+        deployed
+            .stderr
+            .contains("1 grain failed to upgrade and still runs its previous revision"),
         "{}",
         deployed.stderr
     );
@@ -249,7 +251,7 @@ fn the_command_line_upgrades_grains_and_says_what_is_stuck() {
     for verb in ["ls", "status"] {
         let shown = granary(&host, &[verb]);
         assert!(
-            shown.ok().contains("revision 2") && shown.ok().contains("1 grain could not be upgraded"),
+            shown.ok().contains("revision 2") && shown.ok().contains("1 grain failed to upgrade"),
             "{}",
             shown.stdout
         );
@@ -291,7 +293,7 @@ fn ctrl_c_ends_the_command_line_and_not_the_upgrade() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
     let mut said = String::new();
     child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-    assert!(said.contains("the host goes on upgrading grains of `shape`"), "{said}");
+    assert!(said.contains("the upgrade of `shape` continues on the host"), "{said}");
     let ended = wait::until("all grains were tried", || {
         let status = client.fetch("/v1/modules/shape/upgrade").value();
         (status["running"] == false).then_some(status)

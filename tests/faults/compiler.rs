@@ -64,7 +64,7 @@ fn calls_go_on_while_a_module_compiles_and_its_compiler_is_gone_afterwards() {
     assert!(calls > 10, "{calls} calls while the compiler ran");
     let detail = deploy.join().unwrap();
     assert!(
-        detail.contains("longer than 3s") && detail.contains("--compile-deadline"),
+        detail.contains("timed out after 3s") && detail.contains("--compile-deadline"),
         "{detail}"
     );
     until_equal("no compiler is left, not even a zombie", vec![], || {
@@ -81,7 +81,7 @@ fn a_compiler_takes_no_more_memory_than_it_may() {
     // On top of the memory of the program itself and a guest.
     let problem = host.client().deploy("raw", &compile_bomb()).problem(422, "bad_module");
     let detail = problem["detail"].as_str().unwrap();
-    assert!(detail.contains("more memory than 8 MiB"), "{detail}");
+    assert!(detail.contains("more than 8 MiB of memory"), "{detail}");
     until_equal("no compiler is left", vec![], || children(host.pid()));
     // Honest guests have enough memory.
     host.deploy("counter");
@@ -155,5 +155,5 @@ fn a_restart_compiles_nothing_unless_what_was_kept_is_damaged() {
     host.start_again();
     assert_eq!(host.client().call("counter/a/add", "[1]").integer(), 3);
     assert!(fs::read(&file).unwrap() != bytes, "it was compiled anew");
-    host.has_logged("damaged");
+    host.has_logged("cached module is corrupt");
 }

@@ -29,7 +29,7 @@ fn a_damaged_log_is_refused_and_repaired_to_what_the_repair_said() {
     }
     let running = repair(&host, &["--yes"]);
     assert!(
-        running.expect(1).stderr.contains("another host uses"),
+        running.expect(1).stderr.contains("in use by another host"),
         "{}",
         running.stderr
     );
@@ -47,11 +47,7 @@ fn a_damaged_log_is_refused_and_repaired_to_what_the_repair_said() {
 
     // There is no other host to ask, so `repair` only reports.
     let asked = repair(&host, &[]);
-    assert!(
-        asked.expect(1).stdout.contains("counter/a goes back"),
-        "{}",
-        asked.stdout
-    );
+    assert!(asked.expect(1).stdout.contains("counter/a reverts"), "{}", asked.stdout);
     assert_eq!(std::fs::read(&segment).unwrap(), bytes, "a report changes nothing");
     let done = repair(&host, &["--yes", "--json"]);
     let done: Value = serde_json::from_str(done.ok()).unwrap();
@@ -78,7 +74,7 @@ fn a_lost_snapshot_store_is_made_anew_without_a_loss() {
     std::fs::remove_dir_all(host.data().join("snapshots")).unwrap();
     host.start_again();
     assert_eq!(host.client().fetch("/v1/grains/counter/a/get").integer(), 20);
-    host.has_logged("nothing is missing");
+    host.has_logged("no data was lost");
 }
 
 /// The only file in a folder whose name ends so.
@@ -144,5 +140,5 @@ fn damaged_compiled_code_is_compiled_anew() {
     flip(&only(&host.data().join("compiled"), ".code"));
     host.start_again();
     assert_eq!(host.client().call("counter/a/add", "[1]").integer(), 6);
-    host.has_logged("is damaged and compiled anew");
+    host.has_logged("cached module is corrupt; recompiling");
 }

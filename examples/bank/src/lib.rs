@@ -15,14 +15,14 @@ pub struct Account {
 /// Why an account refuses.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum BankError {
-    /// The account holds less than that.
+    /// Insufficient funds.
     #[status(409)]
     InsufficientFunds { balance: u64 },
-    /// An amount is more than nothing and not more than an account can hold.
+    /// The amount must be positive and must not overflow the balance.
     InvalidAmount,
-    /// Money moves between two different accounts.
+    /// Cannot transfer to the same account.
     SameAccount,
-    /// The other account could not be asked.
+    /// The call to the other account failed.
     #[from]
     Call(CallError),
 }

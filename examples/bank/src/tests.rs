@@ -29,7 +29,7 @@ fn insufficient_funds_say_what_there_is() {
     let host = bank(&[("alice", 100)]);
     let refusal = host.grain::<Account>("alice").transfer("bob".into(), 101).unwrap_err();
     assert_eq!(refusal, CallError::Guest(BankError::InsufficientFunds { balance: 100 }));
-    assert_eq!(refusal.to_string(), "The account holds less than that.");
+    assert_eq!(refusal.to_string(), "Insufficient funds.");
     assert_eq!(balances(&host), [100, 0]);
 }
 

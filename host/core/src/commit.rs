@@ -197,8 +197,8 @@ impl Summary {
 /// The hash of no commit: what comes before a grain's first one.
 pub const NOTHING: [u8; 16] = [0; 16];
 
-/// The form's version, the first byte of every record.
-const FORM: u8 = 1;
+/// The newest commit format, stored in a commit's first byte.
+pub const COMMIT_FORMAT: u8 = 1;
 
 /// Kinds of changes, as stored.
 mod kind {
@@ -231,7 +231,7 @@ impl Commit {
 
     /// Appends the stored form.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(FORM);
+        out.push(COMMIT_FORMAT);
         self.grain.encode(out);
         put_varint(out, self.ballot.counter);
         out.extend_from_slice(&self.ballot.host.0);
@@ -365,7 +365,7 @@ fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
 
 /// Checks the form and reads the grain's name.
 fn decode_name(reader: &mut Reader<'_>) -> Result<GrainName, DecodeError> {
-    if reader.byte()? != FORM {
+    if reader.byte()? != COMMIT_FORMAT {
         return Err(reader.error("a record in format 1"));
     }
     GrainName::decode(reader)

@@ -1,4 +1,4 @@
-//! Step 1 of a call's path: a request comes in, a reply goes out.
+//! A request comes in, a reply goes out.
 //!
 //! | path | verbs | file |
 //! |---|---|---|

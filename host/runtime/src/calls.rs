@@ -1,4 +1,4 @@
-//! Step 2 of a call's path: takes all requests to grains, from HTTP, guests' turns and other hosts.
+//! Takes all requests to grains, from HTTP, guests' turns and other hosts.
 //!
 //! ```text
 //!  HTTP   request  --.                        .--> local     the grain's mailbox on this host

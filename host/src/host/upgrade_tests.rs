@@ -295,7 +295,7 @@ fn a_module_that_offers_less_is_refused_unless_that_is_meant() {
         let refused: CallFailure = world.modules.deploy(kind(), less.wasm(), false).await.unwrap_err();
         assert_eq!(refused.code, Code::BreakingChange);
         let differences: Vec<String> = serde_json::from_slice(&refused.error.unwrap()).unwrap();
-        assert_eq!(differences, ["`add` is gone"]);
+        assert_eq!(differences, ["`add` was removed"]);
         assert_eq!(world.modules.current(&kind()).unwrap().revision, Revision(1));
         assert_eq!(world.deploy(&less).await, Revision(2));
         let history = world.modules.history(&kind());
@@ -359,7 +359,7 @@ fn ways_to_fail() -> [(&'static str, Guest, Code); 6] {
             Code::Trap,
         ),
         (
-            "`load` of revision 2 refused: no",
+            "`load` of revision 2 returned an error: no",
             Guest {
                 load: REFUSE,
                 ..second()
@@ -383,7 +383,7 @@ fn ways_to_fail() -> [(&'static str, Guest, Code); 6] {
             Code::MemoryLimit,
         ),
         (
-            "`check` of revision 2 refused: no",
+            "`check` of revision 2 returned an error: no",
             Guest {
                 check: REFUSE,
                 ..second()

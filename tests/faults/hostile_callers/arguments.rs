@@ -7,7 +7,7 @@ use super::{probe_with, refused, unchanged};
 /// Bodies for `add(n: i64)`, each with a word that the refusal has to have.
 const ADD: &[(&str, &str)] = &[
     ("", "missing: `n`"),
-    (" \r\n\t", "white space"),
+    (" \r\n\t", "missing: `n`"),
     ("{}", "missing: `n`"),
     ("[]", "missing: `n`"),
     ("[1,2]", "too many"),
@@ -51,12 +51,12 @@ const ADD: &[(&str, &str)] = &[
     ("{\"n\":1/**/}", "JSON"),
     ("{\"n\n\":1}", "JSON"),
     ("{\"\\ud800\":1}", "JSON"),
-    ("null", "neither"),
-    ("5", "neither"),
-    ("\"x\"", "neither"),
-    ("true", "neither"),
-    ("n=5", "neither"),
-    ("<n>5</n>", "neither"),
+    ("null", "must be a JSON object"),
+    ("5", "must be a JSON object"),
+    ("\"x\"", "must be a JSON object"),
+    ("true", "must be a JSON object"),
+    ("n=5", "must be a JSON object"),
+    ("<n>5</n>", "must be a JSON object"),
     ("\u{feff}[1]", "byte order mark"),
 ];
 
@@ -120,7 +120,7 @@ fn deep_and_wide_bodies_are_bounded() {
     let wide = format!("[{}1]", "1,".repeat(1_000_000));
     let problem = refused(&client.call("probe/a/add", &wide), 400, "bad_arguments", "wide");
     assert!(
-        problem["detail"].as_str().unwrap().contains("1000001 arguments"),
+        problem["detail"].as_str().unwrap().contains("arguments: got 1000001"),
         "{problem}"
     );
     let names: Vec<String> = (0..100_000).map(|n| format!("\"x{n}\":0")).collect();

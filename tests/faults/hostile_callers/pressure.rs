@@ -173,7 +173,7 @@ fn a_host_without_descriptors_neither_spins_nor_ends() {
     wait::until_equal("others are served again", true, || {
         host.client().try_send(&Request::new("GET", "/healthz")).is_ok()
     });
-    host.has_logged("connections can't be accepted");
-    let said = host.log().matches("connections can't be accepted").count();
+    host.has_logged("cannot accept connections");
+    let said = host.log().matches("cannot accept connections").count();
     assert!((1..=4).contains(&said), "{said} lines in the log");
 }

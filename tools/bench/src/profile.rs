@@ -27,14 +27,18 @@ const KERNEL: &[Part] = &[
 ];
 
 const PROGRAM: &[Part] = &[
-    ("guest and wasmtime", &["/perf-", "wasmtime", "granary_host::wasm"]),
     ("comparing pages", &["::page::", "::snapshot::"]),
-    ("log, index, hashes", &["::storage::", "blake3", "sled", "::commit::"]),
+    ("guest and wasmtime", &["/perf-", "wasmtime", "granary_wasm::"]),
+    (
+        "log, index, hashes",
+        &["granary_storage::", "blake3", "sled", "::commit::"],
+    ),
     ("QUIC", &["quinn", "ring_core", "rustls", "::transport::"]),
     (
         "cluster protocols",
         &[
             "::cluster::",
+            "granary_cluster::",
             "::replication::",
             "::routing::",
             "::directory::",

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
-use granary_host::host::is_member;
+use granary_host::host::{check_formats, is_member};
 use granary_host::storage::{Repair as Repairing, RepairReport, StorageConfig, StorageError, Whose};
 use serde_json::json;
 
@@ -35,6 +35,7 @@ impl Repair {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let output = logging::start(Form::PLAIN)?;
         let refused = |error: StorageError| Failure::Refused(error.to_string());
+        check_formats(&self.data).map_err(refused)?;
         let repairing = Repairing::examine(&self.data).map_err(refused)?;
         let report = repairing.report().clone();
         output.flush();

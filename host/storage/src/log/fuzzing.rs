@@ -55,6 +55,7 @@ pub fn log_replay(bytes: &[u8]) {
     for (name, bytes) in &files {
         fs::write(log.join(name), bytes).expect("the folder for fuzzing has room");
     }
+    crate::formats::check_formats(&folder.0).expect("damage is never reported as a newer format");
     let mut found = Vec::new();
     let replayed = replay::replay(&RealFiles::new(&folder.0, NO_SYNC), &config(), &mut |record| {
         found.push((record.position.lsn.0, record.body.to_vec()));

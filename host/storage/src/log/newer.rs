@@ -1,5 +1,7 @@
 //! Finds newer formats in a log segment, see [`crate::formats`].
 
+use granary_core::commit::COMMIT_FORMAT;
+
 use super::format::{
     BODY_START, GROUP_HEADER_LEN, GroupView, RecordView, SEGMENT_HEADER_LEN, SEGMENT_MAGIC, SegmentHeader, claimed_len,
     read_record, record_len,
@@ -7,9 +9,6 @@ use super::format::{
 use super::scan::STRETCH;
 use crate::files::File;
 use crate::version::{NewerFormat, read_header};
-
-/// The newest format that `Commit::decode` reads. A commit's first byte is its format.
-const COMMIT_FORMAT: u8 = 1;
 
 /// Returns the format of the segment, or of a commit in it, if it is newer than ours.
 pub(crate) fn newer_format(file: &dyn File) -> Option<NewerFormat> {

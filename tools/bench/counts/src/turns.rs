@@ -43,6 +43,7 @@ pub(crate) fn repeated(rounds: u64) -> u64 {
             fingerprint: [7; 16],
             // Several clients: each has a share of the table.
             client: round % 32,
+            legacy: None,
         };
         for token in [2 * round, 2 * round + 1] {
             world.arrive(token, Some(once));

@@ -400,7 +400,10 @@ async fn a_third_host_takes_one_process_at_a_time_for_a_host_and_the_one_that_it
         .until(|heard| !heard.disowned.lock().unwrap().is_empty())
         .await;
     let (by, why) = back.heard.disowned.lock().unwrap()[0].clone();
-    assert!(by == host(2) && why.contains("start 2 of this host is known"), "{why}");
+    assert!(
+        by == host(2) && why.contains("used incarnation 2 of this host"),
+        "{why}"
+    );
     assert!(asked(&copy, host(2)).await.is_ok());
 }
 
