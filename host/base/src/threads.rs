@@ -40,7 +40,7 @@ pub fn exit_on_fault() -> ! {
     std::process::exit(EXIT_CODE);
 }
 
-/// Ends the process like [`end_process`], where not even the code that usually runs at a process' end may run any more.
+/// Ends the process like [`exit_on_fault`], where not even the code that usually runs at a process' end may run any more.
 pub fn abort() -> ! {
     outlet::last_words();
     std::process::abort();

@@ -1,10 +1,9 @@
 //! Guests: WebAssembly modules and their instances.
 //!
 //! [`Engine`] checks, rewrites and compiles a [`Module`]; an [`Instance`] of it runs turns on a memory of the [`Slab`].
-//! The turn's [`TurnHost`] answers the guest's imports.
+//! The turn's [`TurnHost`] answers the guest's imports. [`snapshot`] finds what a turn changed.
 //!
-//! **Not here:** storage and HTTP, which this never uses; what changed in a memory ([`snapshot`](crate::snapshot));
-//! which turn runs when.
+//! **Not here:** storage and HTTP, which this never uses; which turn runs when.
 
 mod abi;
 mod compiler;

@@ -104,7 +104,10 @@ fn collect(folder: &Path, paths: &mut Vec<PathBuf>) -> std::io::Result<()> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if !["target", "golden", "releases", "vendor"].contains(&name.as_str()) && !name.starts_with('.') {
+            if !["target", "golden", "vendor"].contains(&name.as_str())
+                && !name.starts_with('.')
+                && !path.ends_with("tests/releases")
+            {
                 collect(&path, paths)?;
             }
         } else if name.ends_with(".rs") && name != "generated.rs" {
