@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use granary_core::commit::Commit;
+use granary_core::commit::{COMMIT_FORMAT, Commit};
 
 use super::LOG_DIR;
 use super::{CommitLog, replay};
@@ -130,10 +130,10 @@ fn write_log() -> Sound {
     let files = Arc::new(RealFiles::new(&folder.0, NO_SYNC));
     let fatal = Arc::new(|reason: &str| panic!("{reason}"));
     let log = CommitLog::open(files, &config(), fatal, &mut |_| Ok(())).expect("an empty folder holds an empty log");
+    // A commit begins with its format. Any higher first byte would mean that a newer release wrote the record.
     let body = |n: usize| {
-        (0..n * 97 % 3000)
-            .map(|at| (at * 31 + n * 7) as u8)
-            .collect::<Vec<u8>>()
+        let rest = (1..n * 97 % 3000).map(|at| (at * 31 + n * 7) as u8);
+        [COMMIT_FORMAT].into_iter().chain(rest).collect::<Vec<u8>>()
     };
     let bodies: Vec<_> = (1..=RECORDS).map(body).collect();
     for body in &bodies {
