@@ -273,7 +273,7 @@ mod tests {
             refused(&with("/name", json!(name)), "is not a grain type");
         }
         refused(&with("/name", json!("ü".repeat(1 << 20))), "is not a grain type");
-        refused(&with("/name", json!(5)), "`describe`, field `name`: 5 is not a text");
+        refused(&with("/name", json!(5)), "`describe`, field `name`: 5 is not a string");
     }
 
     #[test]
