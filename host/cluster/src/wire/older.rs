@@ -1,4 +1,7 @@
-//! Frames in the form of the version before, [`WireVersion::V4`], for hosts that haven't been upgraded yet.
+//! Translates frames for hosts that speak an older [`WireVersion`].
+//!
+//! An older host drops a whole frame if it cannot decode one message, so newer kinds of messages are left out. Their
+//! protocols must tolerate that like any other loss.
 
 use bytes::Bytes;
 use granary_core::cluster::PeerMessage;
@@ -15,23 +18,31 @@ use super::{WireVersion, decode, encode};
 /// Returns a frame as a host that speaks `version` reads it.
 pub(crate) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
-        WireVersion::V5 => frame,
-        WireVersion::V4 => translated(frame, OldMessage),
+        WireVersion::V6 => frame,
+        WireVersion::V5 => translated(frame, |message| predates_v6(&message).then_some(message)),
+        WireVersion::V4 => translated(frame, |message| predates_v6(&message).then_some(OldMessage(message))),
     }
 }
 
 /// Returns the frame of a host that speaks `version` as this release reads it.
 pub(crate) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
-        WireVersion::V5 => frame,
-        WireVersion::V4 => translated(frame, |OldMessage(message)| message),
+        WireVersion::V6 | WireVersion::V5 => frame,
+        WireVersion::V4 => translated(frame, |OldMessage(message)| Some(message)),
+    }
+}
+
+fn predates_v6(message: &PeerMessage) -> bool {
+    use PeerMessage::{Chain, Directory, Load, Replication, Share};
+    match message {
+        Chain(_) | Replication(_) | Directory(_) | Load(_) | Share(_) => true,
     }
 }
 
 /// What can't be read stays as it is: its receiver says so in its log.
-fn translated<From: DeserializeOwned, To: Serialize>(frame: Bytes, translate: fn(From) -> To) -> Bytes {
+fn translated<From: DeserializeOwned, To: Serialize>(frame: Bytes, translate: fn(From) -> Option<To>) -> Bytes {
     match decode::<Vec<From>>(&frame) {
-        Some(messages) => encode(&messages.into_iter().map(translate).collect::<Vec<To>>()),
+        Some(messages) => encode(&messages.into_iter().filter_map(translate).collect::<Vec<To>>()),
         None => frame,
     }
 }

@@ -1,7 +1,7 @@
 //! Versions of what hosts say to each other, so that a cluster's hosts can be upgraded one by one.
 //!
-//! The two ends of a connection agree on the newest version that both know, in its TLS handshake. A host speaks the
-//! version of its own release and the one before. Hosts without a common one don't get a connection.
+//! The two ends of a connection agree on the newest version that both know, in its TLS handshake. A host speaks every
+//! version since V4. Hosts without a common one don't get a connection.
 //!
 //! The program itself knows the newest version only. Frames are translated at the end of the connection (`older`).
 //! Questions aren't: they change by new kinds at the end of an enum, which an older host refuses (`NotTaken`).
@@ -11,19 +11,22 @@
 pub enum WireVersion {
     /// Load reports don't say which release the sender runs.
     V4,
-    /// This release's own.
-    #[default]
+    /// The version of release 8bdc53f.
     V5,
+    /// This release's own. It adds kinds of messages, which older peers are not sent.
+    #[default]
+    V6,
 }
 
 impl WireVersion {
     /// All versions that this release speaks, the newest first.
-    const ALL: [WireVersion; 2] = [WireVersion::V5, WireVersion::V4];
+    const ALL: [WireVersion; 3] = [WireVersion::V6, WireVersion::V5, WireVersion::V4];
 
     fn protocol(self) -> &'static [u8] {
         match self {
             WireVersion::V4 => b"granary/4",
             WireVersion::V5 => b"granary/5",
+            WireVersion::V6 => b"granary/6",
         }
     }
 
