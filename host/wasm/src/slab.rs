@@ -23,8 +23,12 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::ptr::NonNull;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use granary_core::page::PAGE_SIZE;
 use rustix::fs::{FallocateFlags, MemfdFlags, fallocate, fstat, ftruncate, memfd_create};
 use wasmtime::{LinearMemory, MemoryCreator, MemoryType};
+
+/// The address range that one page table maps: 512 entries.
+const PAGE_TABLE_SPAN: usize = 512 * PAGE_SIZE;
 
 /// The reservation and which slots of it are free.
 #[derive(Debug)]
@@ -178,6 +182,9 @@ impl Slab {
         // error.
         // SAFETY: advice on the mapping made above.
         unsafe { libc::madvise(base, len, libc::MADV_NOHUGEPAGE) };
+        // A core dump would fault in every page of the reservation, terabytes by default.
+        // SAFETY: as above.
+        unsafe { libc::madvise(base, len, libc::MADV_DONTDUMP) };
         let base = NonNull::new(base.cast()).ok_or(io::ErrorKind::OutOfMemory)?;
         Ok(Slab {
             base,
@@ -235,11 +242,24 @@ impl Slab {
 
     /// Has the kernel forget where in the address space `len` bytes from `offset` are. The file keeps them, and the next
     /// access finds them again.
+    ///
+    /// One entry stays in each page table. `MADV_DONTNEED` frees a table that it empties (`CONFIG_PT_RECLAIM`), and before
+    /// Linux commit 40de8160ca7f `PAGEMAP_SCAN` reports a range without a table as unwritten. The next commit would miss
+    /// pages there that reads had dirtied. An empty entry in an existing table counts as written on all kernels.
     pub(super) fn unmap(&self, offset: usize, len: usize) {
         assert!(offset.is_multiple_of(1 << 16) && offset + len <= self.stride * self.slots);
-        // SAFETY: in the mapping made above. It's a shared one of a file, so that no byte is lost. Others may access them
-        // meanwhile.
-        unsafe { libc::madvise(self.base.as_ptr().add(offset).cast(), len, libc::MADV_DONTNEED) };
+        let base = self.base.addr().get();
+        let mut kept = offset;
+        while kept < offset + len {
+            let start = kept + PAGE_SIZE;
+            let end = ((base + start).next_multiple_of(PAGE_TABLE_SPAN) - base).min(offset + len);
+            if start < end {
+                // SAFETY: in the mapping made above. It's a shared one of a file, so that no byte is lost. Others may
+                // access them meanwhile.
+                unsafe { libc::madvise(self.base.as_ptr().add(start).cast(), end - start, libc::MADV_DONTNEED) };
+            }
+            kept = end;
+        }
     }
 
     /// The memory file: byte `i` of the reservation is byte `i` of the file.
@@ -380,7 +400,10 @@ unsafe impl LinearMemory for SlotMemory {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt;
+
     use super::*;
+    use crate::tests::is_excluded_from_dumps;
 
     const STRIDE: usize = 1 << 20;
 
@@ -481,6 +504,42 @@ mod tests {
         assert!(bytes(again.as_mut()).iter().all(|byte| *byte == 7));
         drop(again);
         assert!(bytes(memory(&slab, STRIDE).as_mut()).iter().all(|byte| *byte == 0));
+    }
+
+    #[test]
+    fn grain_memories_are_excluded_from_core_dumps_also_after_a_restart() {
+        let slab = Slab::new(STRIDE, 2).unwrap();
+        let (next, _) = Slab::take_over(slab.file().try_clone_to_owned().unwrap(), STRIDE, &[]).unwrap();
+        assert!(is_excluded_from_dumps(slab.range().0));
+        assert!(is_excluded_from_dumps(next.range().0));
+        assert!(!is_excluded_from_dumps(std::ptr::from_ref(&*slab).cast()), "the heap");
+    }
+
+    #[test]
+    fn unmapping_leaves_an_entry_in_every_page_table() {
+        const LEN: usize = 3 * PAGE_TABLE_SPAN;
+        // With this stride the second slot starts in the middle of a page table.
+        let slab = Slab::new(LEN + 65536, 2).unwrap();
+        for offset in [0, LEN + 65536] {
+            let mut memory = memory(&slab, LEN);
+            bytes(memory.as_mut()).fill(7);
+            slab.unmap(offset, LEN);
+            let start = memory.as_ptr().addr();
+            let mut entries = vec![0; LEN / PAGE_SIZE * 8];
+            let pagemap = std::fs::File::open("/proc/self/pagemap").unwrap();
+            pagemap
+                .read_exact_at(&mut entries, (start / PAGE_SIZE * 8) as u64)
+                .unwrap();
+            let pages = (start..start + LEN).step_by(PAGE_SIZE).zip(entries.as_chunks().0);
+            // The highest bit of an entry says that the page is present.
+            let present = pages.filter(|(_, entry)| u64::from_ne_bytes(**entry) >> 63 == 1);
+            let tables: Vec<usize> = present.map(|(address, _)| address / PAGE_TABLE_SPAN).collect();
+            let all = start / PAGE_TABLE_SPAN..(start + LEN).div_ceil(PAGE_TABLE_SPAN);
+            assert_eq!(tables, all.collect::<Vec<_>>());
+            assert!(bytes(memory.as_mut()).iter().all(|byte| *byte == 7));
+            // Keeps the slot taken, so that the next round gets the other one.
+            std::mem::forget(memory);
+        }
     }
 
     #[test]

@@ -80,6 +80,9 @@ impl Stacks {
         // A huge page would make every stack resident. Best effort: without huge pages in the kernel it's an error.
         // SAFETY: advice on the mapping made above.
         unsafe { libc::madvise(base, len, libc::MADV_NOHUGEPAGE) };
+        // A core dump that goes to a pipe would contain all unused stacks as zeros, tens of gigabytes by default.
+        // SAFETY: as above.
+        unsafe { libc::madvise(base, len, libc::MADV_DONTDUMP) };
         let base = NonNull::new(base.cast::<u8>()).ok_or(io::ErrorKind::OutOfMemory)?;
         // SAFETY: the lowest part of the first stack, which nobody uses yet.
         let guarded = unsafe { libc::madvise(base.as_ptr().cast(), GUARD, MADV_GUARD_INSTALL) } == 0;
@@ -290,5 +293,11 @@ mod tests {
             -1,
             "discarding must not remove the guard"
         );
+    }
+
+    #[test]
+    fn stacks_are_excluded_from_core_dumps() {
+        let stacks = Stacks::new(1 << 16, 2).unwrap();
+        assert!(crate::tests::is_excluded_from_dumps(stacks.base.as_ptr()));
     }
 }

@@ -10,6 +10,7 @@
 //!   keeps it.
 //! - A page whose marker is missing counts as written.
 //! - The scan asks for "written" alone: with any other category the kernel skips empty entries.
+//! - Page tables are never freed, because older kernels skip a range without one (see `Slab::unmap`).
 //!
 //! Needs Linux 6.7; no privilege, as only faults of user space are handled (`UFFD_USER_MODE_ONLY`).
 #![allow(unsafe_code, reason = "system calls that the standard library doesn't have")]
