@@ -25,6 +25,7 @@ mod logs;
 mod migrating;
 mod overload;
 mod queries;
+mod readiness;
 mod repairs;
 mod repeaters;
 mod restarts;

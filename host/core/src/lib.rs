@@ -44,6 +44,7 @@ pub mod page;
 pub mod placement;
 pub mod query;
 pub mod read_cache;
+pub mod readiness;
 pub mod release;
 pub mod replication;
 pub mod reply_table;

@@ -1,7 +1,9 @@
 //! Whether this host takes calls. Every call depends on the log that makes commits durable, on room in memory, and, in
-//! a cluster, on the cluster task.
+//! a cluster, on the cluster task and on a quorum (`granary_core::readiness`).
 
 use std::time::Duration;
+
+use granary_core::readiness::{self, NotReady};
 
 use super::Operations;
 
@@ -13,7 +15,7 @@ const LOOK: Duration = Duration::from_millis(10);
 impl Operations {
     /// Checks that this host takes calls; an error says what doesn't answer.
     pub async fn ready(&self) -> Result<(), &'static str> {
-        let (log, memory, cluster) = tokio::join!(self.log_goes_on(), self.memory_has_room(), self.cluster_answers());
+        let (log, memory, cluster) = tokio::join!(self.log_goes_on(), self.memory_has_room(), self.cluster_serves());
         log.and(memory).and(cluster)
     }
 
@@ -36,10 +38,12 @@ impl Operations {
         }
     }
 
-    async fn cluster_answers(&self) -> Result<(), &'static str> {
-        match self.cluster() {
-            Some(cluster) if !cluster.is_responsive(PATIENCE).await => Err("the cluster task is not responding"),
-            _ => Ok(()),
+    async fn cluster_serves(&self) -> Result<(), &'static str> {
+        let Some(cluster) = self.cluster() else { return Ok(()) };
+        if !cluster.is_responsive(PATIENCE).await {
+            return Err("the cluster task is not responding");
         }
+        let me = self.parts().storage.host();
+        readiness::check(me, cluster.config().as_deref(), &cluster.others()).map_err(NotReady::reason)
     }
 }
