@@ -2,6 +2,7 @@
 //!
 //! **Not here:** what any part does.
 
+mod addresses;
 mod figures;
 mod lag;
 mod load;
@@ -31,6 +32,7 @@ use granary_core::waits::WaitGraph;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
+use self::addresses::Addresses;
 use self::figures::{LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
@@ -111,6 +113,8 @@ pub enum Ended {
 /// A running host.
 pub struct Host {
     address: SocketAddr,
+    /// The configured address for other hosts.
+    cluster_listen: Option<SocketAddr>,
     sockets: Sockets,
     server: Server,
     modules: Modules,
@@ -176,6 +180,7 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
+            cluster_listen: config.cluster.map(|cluster| cluster.listen),
             sockets: Sockets {
                 port,
                 owner,
@@ -247,11 +252,14 @@ impl Host {
         let (operations, member) = (running.operations.clone(), running.member.clone());
         let catalog = operations.catalog().clone();
         let is_alone = || catalog.parts.cluster().is_none();
+        let advertised = member.as_deref().map(ClusterMember::address);
+        let addresses = Addresses::lines(self.address, self.cluster_listen.into_iter().chain(advertised));
         // The next program, and grains' records for it.
-        let (begun, next) = (Notify::new(), OnceLock::new());
+        let (stops, next) = (Notify::new(), OnceLock::new());
         // The order to restart, once there is little left to stop.
         let restart = async {
-            let accepted = restarts.next(|| modules.in_use()).await;
+            let accepted = restarts.next(|| [modules.in_use(), addresses.clone()].concat()).await;
+            operations.stop_bulk_upgrades().await;
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {
                     stopping::vacate(&operations, &member, accepted.keeps_memories()).await;
@@ -262,44 +270,33 @@ impl Host {
             (accepted, records)
         };
         let end = async {
-            let ending = tokio::select! {
-                () = &mut shutdown => Ending::Stop,
+            tokio::select! {
+                () = &mut shutdown => {
+                    stops.notify_one();
+                    Ending::Stop
+                }
                 (accepted, records) = restart => {
                     next.get_or_init(|| (accepted.ready(), records));
                     Ending::Restart
                 }
-            };
-            begun.notify_one();
-            ending
-        };
-        let mut serving = Box::pin(self.server.serve(self.sockets, end));
-        let ended = tokio::select! {
-            ended = &mut serving => Some(ended),
-            () = begun.notified() => None,
-        };
-        tracing::info!(restarts = next.get().is_some(), "stopping");
-        running.operations.stop_bulk_upgrades().await;
-        let keeps_memories = next.get().is_some_and(|(next, _)| next.keeps_memories);
-        let requests = async {
-            match ended {
-                Some(ended) => ended,
-                None => serving.await,
             }
         };
-        let (sockets, next, grains) = if keeps_memories && is_alone() {
-            let sockets = requests.await;
-            let (next, records) = next.into_inner().unzip();
-            (sockets, next, running.rest(records.unwrap_or_default()).await)
-        } else {
-            let sockets = running.stop(requests, keeps_memories).await;
-            let grains = keeps_memories.then(|| restarting::hand_over(&catalog, EarlierRecords::new()));
-            (
-                sockets,
-                next.into_inner().map(|(next, _)| next),
-                grains.unwrap_or_default(),
-            )
+        let mut serving = Box::pin(self.server.serve(self.sockets, end));
+        // A stop hands grains over while requests drain. A restart keeps everything running until HTTP has paused.
+        let sockets = tokio::select! {
+            sockets = &mut serving => sockets,
+            () = stops.notified() => {
+                running.exit(async { _ = serving.await }).await;
+                return Ended::Stopped;
+            }
         };
-        let ended = restarting::ended(&catalog, next.zip(sockets), grains);
+        drop(serving);
+        let Some((sockets, (next, records))) = sockets.zip(next.into_inner()) else {
+            running.exit(async {}).await;
+            return Ended::Stopped;
+        };
+        let grains = running.restart(next.checked.keeps_memories, records).await;
+        let ended = restarting::ended(&catalog, next, sockets, grains);
         tokio::select! {
             biased;
             // A host that was told to stop meanwhile has nobody to go on for.

@@ -1,10 +1,13 @@
 //! Planned restarts: another program takes the host over, and neither grains nor callers notice more than a pause.
 
+mod binaries;
+
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use granary_tests::host::signal;
+use granary_tests::occupied::occupy;
 use granary_tests::{Client, Host, Request, built, soak, wait};
 
 const CLIENTS: u64 = 4;
@@ -22,6 +25,13 @@ fn restart(host: &Host) {
 
 fn figure(host: &Host, name: &str) -> u64 {
     host.metric(name).unwrap() as u64
+}
+
+/// Waits until the host has started `count` times, its first start included.
+fn until_started(host: &Host, count: usize) {
+    wait::until_equal("the host has started", count, || {
+        host.log().matches(": started ").count()
+    });
 }
 
 /// Ends the clients' work also when the test fails.
@@ -110,6 +120,26 @@ fn an_idle_connection_goes_on_also_in_the_middle_of_a_request() {
     idle.write_bytes(b"GET /v1/grains/probe/1/get HTTP/1.1\r\nhost: localhost\r\n\r\n")
         .unwrap();
     assert_eq!(idle.read().unwrap().expect(200).integer(), 2);
+}
+
+#[test]
+fn slow_turns_finish_before_the_restart_while_other_callers_are_served() {
+    let host = Host::start();
+    host.deploy("probe");
+    let mut client = host.client();
+    let with_caller = occupy(&host, "awaited");
+    // This turn goes on after its caller has given up.
+    let abandoned = Request::new("POST", "/v1/grains/probe/abandoned/sleep_ms").header("granary-timeout", "200ms");
+    client.send(&abandoned.body("[1500]")).problem(504, "deadline");
+
+    host.order_restart(None).expect(202);
+    host.has_logged("the restart is waiting for slow requests or turns");
+    add(&mut client, 1, 0);
+    with_caller.release();
+    add(&mut host.client(), 1, 1);
+    until_started(&host, 2);
+    assert!(!host.log().contains("aborting"), "{}", host.log());
+    add(&mut client, 1, 2);
 }
 
 #[test]

@@ -26,6 +26,10 @@ const CALLED_NANOS: u64 = 10_000_000_000;
 /// The same for a host that comes back at once with the memories of the other grains. A restart takes about as long, so
 /// most of those aren't called meanwhile.
 const CALLED_BEFORE_RESTART_NANOS: u64 = 2_000_000_000;
+/// How long a paused host waits for turns that are still running before it restarts.
+pub const RESTART_TURN_NANOS: u64 = 100_000_000;
+/// The limit for the good-bye and the last questions of a restarting host that has no grains left.
+const RESTART_PARTING_NANOS: u64 = 2_000_000_000;
 
 /// A stopping host's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,6 +111,20 @@ impl Stopping {
             until: now.plus_nanos(limit_nanos),
             missing_until: now.plus_nanos(missing_nanos.min(limit_nanos)),
         }
+    }
+
+    /// Shortens the limit of a stop that is part of a planned restart, during which the host's callers wait.
+    ///
+    /// Idle grains keep the full limit, because they may have changes to store. The `running` ones have already had
+    /// their time while the host was still serving, and so have other hosts' questions.
+    pub fn hurry(&mut self, now: Time, status: &ShutdownStatus, running: usize) {
+        let left = match status.grains {
+            0 => RESTART_PARTING_NANOS,
+            grains if grains <= running => RESTART_TURN_NANOS,
+            _ => return,
+        };
+        self.until = self.until.min(now.plus_nanos(left));
+        self.missing_until = self.missing_until.min(self.until);
     }
 
     /// Takes one look and appends the resulting outputs to `out`, in order.
@@ -219,6 +237,31 @@ mod tests {
             Some(Output::End(report)) => Some(*report),
             _ => None,
         }
+    }
+
+    #[test]
+    fn a_restart_waits_for_idle_grains_but_not_for_a_slow_turn_or_question() {
+        let seconds_until_end = |status: ShutdownStatus, running| {
+            let mut host = Host::new();
+            (0..30).find(|&second| {
+                host.0.hurry(Time(second * SECOND), &status, running);
+                ends(&host.look(second, status)).is_some()
+            })
+        };
+        let alone = ShutdownStatus {
+            grains: 2,
+            company: Company::Alone,
+            ..QUIET
+        };
+        assert_eq!(seconds_until_end(alone, 2), Some(1));
+        assert_eq!(seconds_until_end(alone, 1), Some(20));
+        let asked = ShutdownStatus {
+            questions: 1,
+            has_parted: true,
+            ..QUIET
+        };
+        assert_eq!(seconds_until_end(asked, 0), Some(3));
+        assert_eq!(seconds_until_end(ShutdownStatus { grains: 1, ..asked }, 1), Some(2));
     }
 
     #[test]

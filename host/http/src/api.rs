@@ -11,7 +11,7 @@ use granary_core::api::Code;
 use granary_core::id::{RequestId, SpanId};
 use granary_runtime::calls::{AdmissionControl, CallTimes};
 use http_body_util::Either;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::access::{Act, Principal, Rights, Security};
 use super::arguments::body::Limits;
@@ -48,6 +48,8 @@ pub(super) struct Api<H> {
     pub(super) queries: Arc<Semaphore>,
     /// Set once the host takes no more connections.
     pub(super) stopping: AtomicBool,
+    /// Set once the host waits for open requests, to stop or to restart.
+    pub(super) draining: watch::Sender<bool>,
     /// `facts.host` as a header.
     pub(super) host: HeaderValue,
 }

@@ -1,49 +1,32 @@
 //! The listener: connections with limits on their number, headers and time; a stop that lets open requests end.
 
-use std::io;
+mod connections;
+mod pause;
+
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::Poll;
-use std::time::{Duration, Instant};
 
 use axum::http::HeaderValue;
-use granary_core::api::Code;
 use percent_encoding::NON_ALPHANUMERIC;
-use tokio::io::AsyncWrite;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
-use super::access::request_id;
+use self::connections::Connections;
+use self::pause::pause;
+use super::HttpParts;
 use super::access::{OwnerSocket, Security, SecurityError};
 use super::api::Api;
 use super::backend::{Backend, HostBackend};
 use super::config::HttpConfig;
-use super::connection::arrival::Entrance;
 use super::connection::descriptors;
 use super::connection::listener::{Connection, Entrances, Listener};
-use super::connection::per_ip::PerIpLimit;
 use super::connection::{AtRest, Ending};
-use super::error::HttpError;
 use super::memory::Memory;
 use super::metrics::Metrics;
 use super::reload::Reloads;
-use super::routes::{self, logs, queries};
-use super::{HttpParts, connection};
-
-/// The most connections beyond the limit that are told so at a time; further ones may not hear it.
-const TURNED_AWAY_LIMIT: usize = 128;
-/// Connections of the data folder's owner beyond the limit.
-const OWNERS: usize = 16;
-/// How long open requests may go on when the host restarts: all others wait for them.
-const RESTART_DRAIN: Duration = Duration::from_secs(5);
-/// How long the listener rests when the system has no room for a connection.
-const NO_ROOM_PAUSE: Duration = Duration::from_millis(50);
-/// How often the log hears of connections without room: a flood of them mustn't become a flood of lines.
-const NO_ROOM_SAID_EVERY: Duration = Duration::from_secs(10);
+use super::routes::{logs, queries};
 
 /// Why the HTTP side doesn't start.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +89,7 @@ impl Server {
             metrics,
             config,
             stopping: AtomicBool::new(false),
+            draining: watch::Sender::new(false),
         };
         api.security.warn(address);
         Ok(Server {
@@ -122,9 +106,10 @@ impl Server {
             owner: sockets.owner,
             left: sockets.connections,
         };
+        let running_work = || self.api.backend.operations.running_work();
         let (entrances, at_rest) = tokio::select! {
-            left = serve_api(entrances, self.api.clone(), end) => left?,
-            () = self.reloads.run(self.api) => unreachable!("it never ends"),
+            left = serve_api(entrances, self.api.clone(), end, running_work) => left?,
+            () = self.reloads.run(self.api.clone()) => unreachable!("it never ends"),
         };
         let by_port = |(connection, unread)| match connection {
             Connection::Port(stream) => Some((stream, unread)),
@@ -169,141 +154,28 @@ pub(super) fn memory(config: &HttpConfig, metrics: &Metrics) -> Memory {
 }
 
 /// [`Server::serve`], for any listener and any host behind it. Returns the listener and the connections at rest if the
-/// host restarts.
-pub(super) async fn serve_api<H: Backend, L: Listener>(
+/// host restarts. See [`pause()`] for `running_work`.
+pub(super) async fn serve_api<H: Backend, L: Listener, W: Future<Output = ()> + Send>(
     mut listener: L,
     api: Arc<Api<H>>,
     end: impl Future<Output = Ending> + Send,
+    running_work: impl Fn() -> W + Send + Sync,
 ) -> Option<(L, Vec<AtRest<L::Stream>>)> {
-    let rest = routes::table(api.clone());
-    let (told, hears) = watch::channel(None);
-    let mut connections = JoinSet::new();
-    let mut turned_away = JoinSet::new();
-    let per_ip = PerIpLimit::new(api.config.peer_connection_limit);
-    let mut no_room = NoRoom::default();
-    let mut end = std::pin::pin!(end);
-    let ending = loop {
-        let accepted = tokio::select! {
-            biased;
-            ending = &mut end => break ending,
-            Some(_) = connections.join_next() => {
-                api.metrics.connections.set(connections.len() as i64);
-                continue;
-            }
-            Some(_) = turned_away.join_next() => continue,
-            accepted = listener.accept() => accepted,
-        };
-        let accepted = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                no_room.pause_after(&error, &api.metrics).await;
-                continue;
-            }
-        };
-        // The owner administers the host, and gets in also when others have taken all connections.
-        let extra = if accepted.ends.entrance == Entrance::OwnerSocket {
-            OWNERS
-        } else {
-            0
-        };
-        let room = connections.len() < api.config.connection_limit + extra;
-        let seat = if room {
-            per_ip.seat(accepted.ends.peer.ip())
-        } else {
+    let mut connections = Connections::new(api.clone());
+    let ending = connections.accept_until(&mut listener, end).await;
+    api.draining.send_replace(true);
+    match ending {
+        Ending::Stop => {
+            drop(listener);
+            api.stopping.store(true, Ordering::Relaxed);
+            let _ = tokio::time::timeout(api.config.drain_timeout, connections.end(ending)).await;
+            connections.close().await;
             None
-        };
-        if let Some(seat) = seat {
-            let answered = connection::run(api.clone(), rest.clone(), accepted, hears.clone());
-            connections.spawn(async move {
-                let at_rest = answered.await;
-                drop(seat);
-                at_rest
-            });
-            api.metrics.connections.set(connections.len() as i64);
-        } else {
-            api.metrics.connections_refused.inc();
-            let refusal = too_many(&api.config, room);
-            if turned_away.len() < TURNED_AWAY_LIMIT {
-                let host = api.host.clone();
-                turned_away.spawn(async move { connection::last_words(accepted.stream, refusal, &host).await });
-            } else {
-                write_at_once(accepted.stream, &refusal.into_bytes(request_id::fresh(), &api.host)).await;
-            }
         }
-    };
-    // The next process listens on the same port: who connects meanwhile waits for it.
-    let listener = (ending == Ending::Restart).then_some(listener);
-    api.stopping.store(ending == Ending::Stop, Ordering::Relaxed);
-    told.send_replace(Some(ending));
-    let limit = match ending {
-        Ending::Stop => api.config.drain_timeout,
-        Ending::Restart => api.config.drain_timeout.min(RESTART_DRAIN),
-    };
-    let at_rest = drain(connections, limit).await;
-    turned_away.shutdown().await;
-    Some((listener?, at_rest))
-}
-
-/// Waits until connections have ended, for `limit` at most. Returns those that are at rest.
-async fn drain<S: 'static>(mut connections: JoinSet<Option<AtRest<S>>>, limit: Duration) -> Vec<AtRest<S>> {
-    let mut at_rest = Vec::new();
-    let drained = async {
-        while let Some(ended) = connections.join_next().await {
-            at_rest.extend(ended.ok().flatten());
+        Ending::Restart => {
+            pause(&mut connections, &mut listener, running_work, api.config.drain_timeout).await;
+            // The next process listens on the same port: who connects meanwhile waits for it.
+            Some((listener, connections.close().await))
         }
-    };
-    if tokio::time::timeout(limit, drained).await.is_err() {
-        tracing::warn!(
-            open = connections.len(),
-            "requests were still in flight when the shutdown timeout expired"
-        );
-        connections.shutdown().await;
     }
-    at_rest
-}
-
-/// Writes as much as the connection takes without waiting.
-async fn write_at_once(mut stream: impl AsyncWrite + Unpin, bytes: &[u8]) {
-    std::future::poll_fn(|cx| {
-        let _ = Pin::new(&mut stream).poll_write(cx, bytes);
-        Poll::Ready(())
-    })
-    .await;
-}
-
-/// Rests when the system has no room for a connection, and says so now and then.
-#[derive(Debug, Default)]
-struct NoRoom {
-    said: Option<Instant>,
-}
-
-impl NoRoom {
-    /// Rests after a lack of file descriptors, or the loop would spin until some are free. A connection that broke
-    /// before it was accepted is no reason to rest.
-    async fn pause_after(&mut self, error: &io::Error, metrics: &Metrics) {
-        use io::ErrorKind::{ConnectionAborted, ConnectionReset, InvalidInput, NotConnected};
-        if matches!(
-            error.kind(),
-            ConnectionAborted | ConnectionReset | InvalidInput | NotConnected
-        ) {
-            return;
-        }
-        metrics.accept_errors.inc();
-        if self.said.is_none_or(|said| said.elapsed() >= NO_ROOM_SAID_EVERY) {
-            tracing::warn!(%error, "cannot accept connections");
-            self.said = Some(Instant::now());
-        }
-        tokio::time::sleep(NO_ROOM_PAUSE).await;
-    }
-}
-
-fn too_many(config: &HttpConfig, room: bool) -> HttpError {
-    let detail = if room {
-        let limit = config.peer_connection_limit;
-        format!("your address has reached its limit of {limit} connections; retry later")
-    } else {
-        let limit = config.connection_limit;
-        format!("the host has reached its limit of {limit} connections; retry later")
-    };
-    HttpError::new(Code::Overloaded, detail)
 }

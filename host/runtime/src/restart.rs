@@ -5,7 +5,8 @@
 //!
 //! - the memory file with all grains' memories,
 //! - the [`Manifest`]: which memory is whose, and what else a grain needs to go on,
-//! - the sockets: the port, the owner's socket, and connections at rest.
+//! - the sockets: the port, the owner's socket, and connections at rest,
+//! - the previous binary with its arguments and the text of its configuration file, for a fallback.
 //!
 //! ```text
 //! order -> check the new program -> let open requests end -> write the manifest -> exec -> start -> serve
@@ -22,6 +23,7 @@ mod check;
 mod descriptors;
 mod manifest;
 mod order;
+mod start_path;
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -29,14 +31,14 @@ use std::io::{self, Read, Seek, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use granary_core::resident::EncodedGrain;
-use rustix::fs::{MemfdFlags, ftruncate, memfd_create};
+use rustix::fs::{FileType, MemfdFlags, fstat, ftruncate, memfd_create};
 
-pub use self::check::{Checked, asked, confirm, modules};
+pub use self::check::{Checked, Successor, asked, confirm, inventory};
 pub use self::manifest::{Manifest, ManifestError};
 pub use self::order::{Accepted, Restarter, Restarts, restarter};
 
@@ -48,6 +50,8 @@ const CHECK: &str = "check";
 const TAKE_OVER: &str = "take-over";
 /// The same, after another program has failed to.
 const TAKE_BACK: &str = "take-back";
+/// The number of descriptors that precede the connections.
+const FIXED_FILES: usize = 6;
 
 /// What the program of a host leaves to the next one.
 #[derive(Debug)]
@@ -60,6 +64,9 @@ pub struct Handover {
     program: OwnedFd,
     arguments: OwnedFd,
     connections: Mutex<Vec<OwnedFd>>,
+    /// The text of the configuration file that `program` started with. Older releases send none. It follows the
+    /// connections in the socket, where those releases ignore it.
+    config_text: OnceLock<OwnedFd>,
     /// Whether this program got everything back after another one had failed.
     is_last: bool,
 }
@@ -81,12 +88,24 @@ impl Handover {
             program: File::open("/proc/self/exe")?.into(),
             arguments: arguments()?,
             connections: Mutex::new(connections),
+            config_text: OnceLock::new(),
             is_last: false,
         })
     }
 
-    /// Takes over what the program before has left, if it has.
+    /// Takes over what the program before has left, if it has. Call this first at startup: it also notes the path that
+    /// the host was started by.
     pub fn take() -> io::Result<Option<Handover>> {
+        let handover = Handover::receive()?;
+        start_path::remember(
+            handover
+                .as_ref()
+                .is_some_and(|handover| !handover.is_from_older_release()),
+        );
+        Ok(handover)
+    }
+
+    fn receive() -> io::Result<Option<Handover>> {
         let is_last = match std::env::var(VARIABLE) {
             Ok(why) if why == TAKE_OVER => false,
             Ok(why) if why == TAKE_BACK => true,
@@ -94,7 +113,14 @@ impl Handover {
         };
         let socket = io::stdin().as_fd().try_clone_to_owned()?;
         rustix::stdio::dup2_stdin(File::open("/dev/null")?)?;
-        let mut files = descriptors::receive(&socket)?.into_iter();
+        let mut files = descriptors::receive(&socket)?;
+        let is_file =
+            |file: &mut OwnedFd| fstat(file).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
+        let config_text = match files.len() > FIXED_FILES {
+            true => files.pop_if(is_file),
+            false => None,
+        };
+        let mut files = files.into_iter();
         let mut next = || files.next().ok_or(io::ErrorKind::UnexpectedEof);
         Ok(Some(Handover {
             manifest: next()?,
@@ -104,6 +130,7 @@ impl Handover {
             program: next()?,
             arguments: next()?,
             connections: Mutex::new(files.collect()),
+            config_text: config_text.map_or_else(OnceLock::new, OnceLock::from),
             is_last,
         }))
     }
@@ -111,6 +138,23 @@ impl Handover {
     /// Whether another program was to take over, and has failed to start.
     pub fn is_back(&self) -> bool {
         self.is_last
+    }
+
+    /// Whether the previous binary is of a release that neither passes on its start path and configuration nor unblocks
+    /// signals at startup.
+    pub fn is_from_older_release(&self) -> bool {
+        self.config_text.get().is_none()
+    }
+
+    /// After a fallback, the text of the configuration file that this binary last served with. The file itself may be
+    /// the reason why the other binary failed.
+    pub fn working_config_text(&self) -> io::Result<Option<String>> {
+        let Some(file) = self.config_text.get().filter(|_| self.is_last) else {
+            return Ok(None);
+        };
+        String::from_utf8(read(file.try_clone()?)?)
+            .map(Some)
+            .map_err(io::Error::other)
     }
 
     /// The manifest, if this program can read it.
@@ -145,8 +189,13 @@ impl Handover {
     }
 
     /// Replaces this process' program by the one in the file `program`, with the same arguments. If that fails, the
-    /// program that runs takes over itself. Returns only if that fails, too.
-    pub fn pass_to(&self, program: &Path) -> io::Error {
+    /// program that runs takes over itself. Returns only if that fails, too. `config_text` is the configuration file
+    /// as this binary read it.
+    pub fn pass_to(&self, program: &Path, config_text: &str) -> io::Error {
+        match in_memory("granary-config", config_text.as_bytes()) {
+            Ok(file) => _ = self.config_text.set(file),
+            Err(error) => tracing::warn!(%error, "cannot keep the current settings for a fallback"),
+        }
         tracing::info!(program = %program.display(), "handing over to the new binary");
         let error = self.exec(program, TAKE_OVER);
         tracing::error!(%error, program = %program.display(), "cannot run the new binary: continuing with the current one");
@@ -165,7 +214,7 @@ impl Handover {
 
     fn exec(&self, program: &Path, why: &str) -> io::Error {
         let connections = self.lock();
-        let fixed = [
+        let fixed: [_; FIXED_FILES] = [
             &self.manifest,
             &self.memories,
             &self.port,
@@ -173,10 +222,13 @@ impl Handover {
             &self.program,
             &self.arguments,
         ];
-        let files: Vec<BorrowedFd<'_>> = fixed.into_iter().chain(&*connections).map(AsFd::as_fd).collect();
-        let socket = descriptors::send(&files).or_else(|error| {
+        let send = |connections: &[OwnedFd]| {
+            let files = fixed.into_iter().chain(connections).chain(self.config_text.get());
+            descriptors::send(&files.map(AsFd::as_fd).collect::<Vec<_>>())
+        };
+        let socket = send(&connections).or_else(|error| {
             tracing::warn!(%error, "closing idle connections: too many file descriptors to hand over");
-            descriptors::send(&files[..fixed.len()])
+            send(&[])
         });
         let given = socket.and_then(|socket| Ok((socket, read(self.arguments.try_clone()?)?)));
         let (socket, words) = match given {
@@ -185,8 +237,9 @@ impl Handover {
         };
         let mut words = words.split(|byte| *byte == 0).map(OsStr::from_bytes);
         let mut command = Command::new(program);
-        if let Some(name) = words.next() {
-            command.arg0(name);
+        // The first word is the previous binary's start path. A new binary gets its own path instead.
+        if let Some(start_path) = words.next().filter(|_| why == TAKE_BACK) {
+            command.arg0(start_path);
         }
         command.args(words).env(VARIABLE, why).stdin(Stdio::from(socket)).exec()
     }
@@ -196,9 +249,10 @@ impl Handover {
     }
 }
 
-/// This process' arguments with a zero byte between them, in a file in memory.
+/// This process' start path and arguments with a zero byte between them, in a file in memory.
 fn arguments() -> io::Result<OwnedFd> {
-    let words: Vec<_> = std::env::args_os().map(OsStringExt::into_vec).collect();
+    let words = std::iter::once(start_path::start_path()?.into_os_string()).chain(std::env::args_os().skip(1));
+    let words: Vec<_> = words.map(OsStringExt::into_vec).collect();
     in_memory("granary-arguments", &words.join(&0))
 }
 
@@ -214,13 +268,4 @@ fn read(file: OwnedFd) -> io::Result<Vec<u8>> {
     file.rewind()?;
     file.read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-/// The file of this process' program, or what has taken its place since.
-pub(crate) fn own_program() -> io::Result<PathBuf> {
-    /// Linux adds this to the path of a file that is gone.
-    const GONE: &str = " (deleted)";
-    let path = std::env::current_exe()?;
-    let text = path.to_str().and_then(|text| text.strip_suffix(GONE));
-    Ok(text.map_or(path.clone(), PathBuf::from))
 }

@@ -6,64 +6,81 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use granary_core::id::{GrainId, HostId, ModuleHash};
 use granary_core::resident::EncodedGrain;
+use granary_core::stopping::RESTART_TURN_NANOS;
 use granary_core::time::Time;
 use granary_http::{OwnerSocket, Sockets};
 use granary_runtime::activation::{Catalog, Driver, HandedOver, Recorded};
-use granary_runtime::restart::{Checked, Handover, Manifest};
+use granary_runtime::restart::{Handover, Manifest, Successor};
 use granary_storage::read_module;
 use granary_wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::addresses::Addresses;
 use super::{Ended, StartError, check, check_formats};
 use crate::config::HostConfig;
 
-/// How long turns may go on once all requests have ended. What isn't done then is lost, unacknowledged, as in a crash.
+/// How long the last commits may take once all requests have ended. What isn't durable then is lost, as in a crash.
 const SETTLING: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(2);
 
 /// A host whose program is to be replaced: [`Restart::run`] does it.
 pub struct Restart {
-    program: PathBuf,
+    next: Successor,
     handover: Handover,
     /// Grains' instances would give their memories back if they were dropped.
     _catalog: Arc<Catalog>,
 }
 
 impl Restart {
-    /// Replaces the program. Returns only if neither the new one nor this one can be run.
-    pub fn run(&self) -> io::Error {
-        self.handover.pass_to(&self.program)
+    /// Whether [`Restart::run`] may be called with signals blocked.
+    pub fn unblocks_signals(&self) -> bool {
+        self.next.unblocks_signals
+    }
+
+    /// Replaces the program. Returns only if neither the new one nor this one can be run. `config_text` is the
+    /// configuration file as this host read it, which it gets back if the new binary fails to start.
+    pub fn run(&self, config_text: &str) -> io::Error {
+        self.handover.pass_to(&self.next.checked.program, config_text)
     }
 }
 
 impl fmt::Debug for Restart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Restart({})", self.program.display())
+        write!(f, "Restart({})", self.next.checked.program.display())
     }
 }
 
 /// Waits until no grain is at work, and has `volatile` grains written: only memories that storage knows go on.
+///
+/// Callers wait for this. Turns that still run have had their time while the host was serving, so they get only a moment.
 pub(super) async fn settle(catalog: &Catalog) {
-    let limit = Instant::now() + SETTLING;
+    let began = Instant::now();
     loop {
-        let mut busy = 0;
+        let waited = began.elapsed();
+        let (mut running, mut committing) = (0, 0);
         for driver in (0..catalog.shard_count()).flat_map(|shard| catalog.shard_activations(shard)) {
             if driver.has_unsaved_changes() {
                 driver.evict();
             }
-            busy += usize::from(driver.idle_ms().is_none() || driver.has_unsaved_changes());
+            if driver.idle_ms().is_none() || driver.has_unsaved_changes() {
+                match driver.is_running() {
+                    true => running += 1,
+                    false => committing += 1,
+                }
+            }
         }
+        let busy = running + committing;
         if busy == 0 {
             return;
         }
-        if Instant::now() > limit {
+        if waited > SETTLING || (committing == 0 && waited > Duration::from_nanos(RESTART_TURN_NANOS)) {
             tracing::warn!(
                 busy,
                 "the restart is aborting running turns; their callers may not learn the outcome"
@@ -134,14 +151,11 @@ fn hand_over_shard(drivers: Vec<Arc<Driver>>, mut earlier: HashMap<GrainId, Reco
     drivers.into_iter().filter_map(record).collect()
 }
 
-/// The end of a host that has come to rest: another program goes on with `grains` if there are one and its sockets.
-pub(super) fn ended(catalog: &Arc<Catalog>, next: Option<(Checked, Sockets)>, grains: Vec<EncodedGrain>) -> Ended {
-    let Some((next, sockets)) = next else {
-        return Ended::Stopped;
-    };
+/// The end of a host that has come to rest: `next` goes on with its sockets and grains.
+pub(super) fn ended(catalog: &Arc<Catalog>, next: Successor, sockets: Sockets, grains: Vec<EncodedGrain>) -> Ended {
     match handover(catalog, sockets, grains) {
         Ok(handover) => Ended::Restart(Restart {
-            program: next.program,
+            next,
             handover,
             _catalog: catalog.clone(),
         }),
@@ -248,8 +262,7 @@ fn take_over(
 pub(super) async fn port(config: &HostConfig, before: Option<&Handover>) -> io::Result<TcpListener> {
     if let Some(before) = before {
         let port = std::net::TcpListener::from(before.port()?);
-        let at = port.local_addr()?;
-        if config.listen.ip() == at.ip() && [0, at.port()].contains(&config.listen.port()) {
+        if Addresses::satisfies(port.local_addr()?, config.listen) {
             return TcpListener::from_std(port);
         }
     }
@@ -273,12 +286,15 @@ pub(super) fn connections(before: &Handover, address: SocketAddr, unread: Vec<Ve
 }
 
 /// Whether this program could take a host with these settings over. Gets the modules ready that are in use: compiled
-/// code of another release is of no use to it.
-pub async fn prepare(config: &HostConfig, modules: Vec<String>) -> Result<(), StartError> {
+/// code of another release is of no use to it. `inventory` has the running host's module hashes and addresses.
+pub async fn prepare(config: &HostConfig, inventory: Vec<String>) -> Result<(), StartError> {
     check(config)?;
+    Addresses::from_lines(&inventory)
+        .check(config)
+        .map_err(StartError::Refused)?;
     check_formats(&config.data).map_err(StartError::Storage)?;
     let engine = Engine::new(&config.guests()).map_err(|error| StartError::Wasm(error.to_string()))?;
-    let modules = modules.iter().filter_map(|name| name.parse::<ModuleHash>().ok());
+    let modules = inventory.iter().filter_map(|line| line.parse::<ModuleHash>().ok());
     for module in modules {
         if let Ok(Some(bytes)) = read_module(&config.data, &module)
             && let Err(error) = engine.prepare(module, bytes).await

@@ -8,7 +8,6 @@ use std::time::Instant;
 use granary_cluster::ClusterMember;
 use granary_core::resident::EncodedGrain;
 use granary_core::stopping::ShutdownStatus;
-use granary_http::Sockets;
 use granary_runtime::activation::MemoryMonitor;
 use granary_runtime::operations::Operations;
 use granary_storage::Storage;
@@ -16,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::membership::Membership;
 use super::restarting::{self, EarlierRecords};
-use super::stopping::Leaver;
+use super::stopping::{Leaver, Purpose};
 
 /// The parts of a host that run besides HTTP.
 pub(super) struct Running {
@@ -29,23 +28,39 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Stops while `requests` end. Returns the sockets that they leave to the next program, if there is one.
-    /// `keeps_memories`: it goes on with the memories of grains that no other host needs to take.
-    pub(super) async fn stop(
-        self,
-        requests: impl Future<Output = Option<Sockets>>,
-        keeps_memories: bool,
-    ) -> Option<Sockets> {
+    /// Stops for good while `requests` end.
+    pub(super) async fn exit(self, requests: impl Future<Output = ()>) {
+        tracing::info!(restarts = false, "stopping");
+        self.operations.stop_bulk_upgrades().await;
+        self.stop(requests, Purpose::Exit).await;
+    }
+
+    /// Stops a host whose HTTP side has paused, and returns the grains that the next binary goes on with. `records` may
+    /// hold for some of them.
+    pub(super) async fn restart(self, keeps_memories: bool, records: EarlierRecords) -> Vec<EncodedGrain> {
+        tracing::info!(restarts = true, "stopping");
+        self.operations.stop_bulk_upgrades().await;
+        let catalog = self.operations.catalog().clone();
+        if keeps_memories && catalog.parts.cluster().is_none() {
+            return self.rest(records).await;
+        }
+        self.stop(std::future::ready(()), Purpose::Restart { keeps_memories })
+            .await;
+        match keeps_memories {
+            true => restarting::hand_over(&catalog, EarlierRecords::new()),
+            false => Vec::new(),
+        }
+    }
+
+    async fn stop(self, requests: impl Future<Output = ()>, purpose: Purpose) {
         let began = Instant::now();
-        let leaver = Leaver::new(&self.operations, self.member.as_ref(), keeps_memories);
-        let (report, served) = leaver.leave(requests).await;
+        let leaver = Leaver::new(&self.operations, self.member.as_ref(), purpose);
+        let report = leaver.leave(requests).await;
         let storage = self.end(report.is_answered).await;
-        let sockets = served.flatten();
-        let goes_on = sockets.is_some();
-        let close = tokio::task::spawn_blocking(move || match goes_on {
+        let close = tokio::task::spawn_blocking(move || match purpose {
             // Callers wait: the next program reads a longer log sooner than this one could write what makes it short.
-            true => drop(storage.settle()),
-            false => storage.close(),
+            Purpose::Restart { .. } => drop(storage.settle()),
+            Purpose::Exit => storage.close(),
         });
         close.await.expect("storage doesn't panic");
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -67,11 +82,10 @@ impl Running {
                 "shutdown timed out and aborted running turns; their callers may not learn the outcome"
             );
         }
-        sockets
     }
 
     /// Comes to rest for the next program, which goes on with the returned grains. `records` may hold for some of them.
-    pub(super) async fn rest(self, records: EarlierRecords) -> Vec<EncodedGrain> {
+    async fn rest(self, records: EarlierRecords) -> Vec<EncodedGrain> {
         let catalog = self.operations.catalog().clone();
         restarting::settle(&catalog).await;
         let storage = self.end(true).await;

@@ -30,7 +30,7 @@ const DRAINING_HOLDS: Duration = Duration::from_secs(1);
 /// until the next program is there, which may go on with the memories of grains that aren't wanted now. Ends when no
 /// grain is left, or after [`LIMIT`].
 pub(super) async fn vacate(operations: &Arc<Operations>, member: &Arc<ClusterMember>, keeps_memories: bool) {
-    let mut leaver = Leaver::new(operations, Some(member), keeps_memories);
+    let mut leaver = Leaver::new(operations, Some(member), Purpose::Restart { keeps_memories });
     let all_have_left = async {
         while leaver.grains() > 0 && member.peer_presence() == Company::Others {
             leaver.hand_over().await;
@@ -41,13 +41,22 @@ pub(super) async fn vacate(operations: &Arc<Operations>, member: &Arc<ClusterMem
     let _ = tokio::time::timeout(LIMIT, all_have_left).await;
 }
 
+/// Why a host stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Exit,
+    /// `keeps_memories`: the next binary goes on with the memories of grains that no other host needs to take.
+    Restart {
+        keeps_memories: bool,
+    },
+}
+
 /// Stops a host, step by step.
 pub(super) struct Leaver {
     operations: Arc<Operations>,
     catalog: Arc<Catalog>,
     member: Option<Arc<ClusterMember>>,
-    /// The next program goes on with the memories of grains that no other host needs to take.
-    keeps_memories: bool,
+    purpose: Purpose,
     machine: Stopping,
     leaving: JoinSet<GrainId>,
     /// Grains that are on their way to other hosts.
@@ -58,11 +67,7 @@ pub(super) struct Leaver {
 
 impl Leaver {
     /// Begins to stop a host: no grain is placed here any more.
-    pub(super) fn new(
-        operations: &Arc<Operations>,
-        member: Option<&Arc<ClusterMember>>,
-        keeps_memories: bool,
-    ) -> Leaver {
+    pub(super) fn new(operations: &Arc<Operations>, member: Option<&Arc<ClusterMember>>, purpose: Purpose) -> Leaver {
         let catalog = operations.catalog();
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         if let Some(member) = member {
@@ -73,7 +78,7 @@ impl Leaver {
             operations: operations.clone(),
             catalog: catalog.clone(),
             member: member.cloned(),
-            keeps_memories,
+            purpose,
             machine: Stopping::new(catalog.parts.clock.time(), nanos(LIMIT), nanos(MISSING_LIMIT)),
             leaving: JoinSet::new(),
             under_way: HashSet::new(),
@@ -82,22 +87,25 @@ impl Leaver {
         }
     }
 
-    /// Stops, while the `requests` of this host's own callers end. Returns a report, and the requests' outcome if they
-    /// have ended.
-    pub(super) async fn leave<T>(mut self, requests: impl Future<Output = T>) -> (Report, Option<T>) {
+    /// Stops, while the `requests` of this host's own callers end.
+    pub(super) async fn leave(mut self, requests: impl Future<Output = ()>) -> Report {
         let mut requests = std::pin::pin!(requests);
-        let mut served = None;
+        let mut is_serving = true;
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
-                all = &mut requests, if served.is_none() => served = Some(all),
+                () = &mut requests, if is_serving => is_serving = false,
                 _ = looks.tick() => {}
             }
             let mut out = Vec::new();
-            let status = self.look(usize::from(served.is_none()));
-            self.machine.handle(self.catalog.parts.clock.time(), status, &mut out);
+            let status = self.look(usize::from(is_serving));
+            let now = self.catalog.parts.clock.time();
+            if self.purpose != Purpose::Exit {
+                self.machine.hurry(now, &status, self.operations.running_grains().len());
+            }
+            self.machine.handle(now, status, &mut out);
             for output in out {
                 match output {
                     Output::LetGo => drop(self.catalog.evict_all()),
@@ -106,7 +114,7 @@ impl Leaver {
                     Output::Refuse => self.member.iter().for_each(|member| member.reject_requests()),
                     Output::End(report) => {
                         self.leaving.shutdown().await;
-                        return (report, served);
+                        return report;
                     }
                 }
             }
@@ -161,10 +169,11 @@ impl Leaver {
         if self.under_way.contains(&driver.id()) || self.operations.calls().migrations.has(driver.id()) {
             return;
         }
+        let keeps_memories = self.purpose == Purpose::Restart { keeps_memories: true };
         let idle = driver.idle_ms().map(|ms| ms.saturating_mul(1_000_000));
         let migration_target = member.migration_target(Slot::of(driver.id()), &self.draining);
         match (migration_target, self.catalog.parts.cluster()) {
-            (Some(to), Some(cluster)) if stopping::is_wanted(idle, self.keeps_memories) => {
+            (Some(to), Some(cluster)) if stopping::is_wanted(idle, keeps_memories) => {
                 let (operations, cluster) = (self.operations.clone(), cluster.clone());
                 self.under_way.insert(driver.id());
                 self.leaving.spawn(async move {
@@ -172,7 +181,7 @@ impl Leaver {
                     driver.id()
                 });
             }
-            _ if self.keeps_memories => driver.leave_memory(),
+            _ if keeps_memories => driver.leave_memory(),
             _ => driver.evict(),
         }
     }

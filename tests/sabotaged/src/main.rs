@@ -102,6 +102,6 @@ async fn serve(config: HostConfig) -> Result<(), String> {
     };
     match host.run_until(Box::pin(stop)).await {
         Ended::Stopped => Ok(()),
-        Ended::Restart(restart) => Err(restart.run().to_string()),
+        Ended::Restart(restart) => Err(restart.run("").to_string()),
     }
 }

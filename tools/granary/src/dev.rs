@@ -36,8 +36,8 @@ impl Dev {
         workspace::guests(Path::new("."), self.choice.name())?;
         let changes = Changes::new()?;
         let Dev { choice, listen, data } = self;
-        let settings = || {
-            let mut settings = Up::alone(&listen, &data).settings()?;
+        let settings = |config_text| {
+            let mut settings = Up::alone(&listen, &data).settings_with(config_text)?;
             settings.log = Form::Short;
             Ok(settings)
         };

@@ -37,19 +37,22 @@ pub(crate) struct File {
     pub(crate) http: HttpLimits,
 }
 
-/// Reads the file that was named, or `granary.toml` in this folder if there is one.
-pub(crate) fn read(named: Option<&Path>) -> Result<File, Failure> {
+/// Reads the file that was named, or `granary.toml` in this folder if there is one, and also returns its text. A given
+/// `text` is used in place of the file's.
+pub(crate) fn read(named: Option<&Path>, text: Option<String>) -> Result<(File, String), Failure> {
     let path = named.unwrap_or(Path::new("granary.toml"));
-    if named.is_none() && !path.exists() {
-        return Ok(File::default());
-    }
-    let text = std::fs::read_to_string(path).map_err(|error| {
-        Failure::Usage(format!(
-            "cannot read the configuration file {}: {error}",
-            path.display()
-        ))
-    })?;
-    parse(&text).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))
+    let text = match text {
+        Some(text) => text,
+        None if named.is_none() && !path.exists() => String::new(),
+        None => std::fs::read_to_string(path).map_err(|error| {
+            Failure::Usage(format!(
+                "cannot read the configuration file {}: {error}",
+                path.display()
+            ))
+        })?,
+    };
+    let file = parse(&text).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
+    Ok((file, text))
 }
 
 fn parse(text: &str) -> Result<File, toml::de::Error> {

@@ -41,6 +41,7 @@ mod rollback;
 mod rollout;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
+mod signals;
 mod status;
 mod supervisor;
 mod token;
@@ -190,6 +191,7 @@ impl std::fmt::Display for Failure {
 
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == COMPILE_CHILD) {
+        signals::unblock();
         return granary_host::wasm::compile_child();
     }
     let done = match Cli::parse().verb {

@@ -32,28 +32,44 @@ impl Restart {
         let client = Client::new(&self.target);
         let body = json!({ "binary": binary }).to_string().into_bytes();
         let progress = Progress::new("checking the new binary and restarting");
+        let requested = Instant::now();
         let begun = client.send(Method::POST, "/v1/cluster/restart", body)?.value()?;
-        let ordered = Instant::now();
-        while ordered.elapsed() < PATIENCE {
-            // The host's sockets stay open: whoever asks meanwhile waits for the new program.
-            if let Ok(view) = client.value("/v1/cluster")
-                && let Some(uptime) = view["uptime_ms"].as_u64()
-                && Duration::from_millis(uptime) < ordered.elapsed()
-            {
-                let memories = match begun["keeps_memories"].as_bool() {
-                    Some(true) => "grains stayed in memory",
-                    _ => "grains will be loaded from disk on their next call",
-                };
-                drop(progress);
-                out!("restarted in {} ms: {memories}", ordered.elapsed().as_millis());
-                return Ok(());
-            }
-            std::thread::sleep(PAUSE);
+        let accepted = Instant::now();
+        let host = until_restarted(&client, requested)?;
+        let took_ms = accepted.elapsed().as_millis();
+        if client.value(&format!("/v1/cluster/hosts/{host}"))?["restart_failed"] == true {
+            let why = "the new binary failed to start, and the host continues with the previous binary and settings; see \
+                 the host's log";
+            return Err(Failure::Refused(why.to_owned()));
         }
-        Err(Failure::Refused(
-            "timed out waiting for the new binary to serve; see the host's log".to_owned(),
-        ))
+        let memories = match begun["keeps_memories"].as_bool() {
+            Some(true) => "grains stayed in memory",
+            _ => "grains will be loaded from disk on their next call",
+        };
+        drop(progress);
+        out!("restarted in {took_ms} ms: {memories}");
+        Ok(())
     }
+}
+
+/// Waits until the host runs a binary that started after `requested`, and returns the host's ID.
+fn until_restarted(client: &Client, requested: Instant) -> Result<String, Failure> {
+    let deadline = Instant::now() + PATIENCE;
+    while Instant::now() < deadline {
+        // Measured before asking, so that a slow response of the old binary cannot make its uptime look shorter.
+        let elapsed = requested.elapsed();
+        // The host's sockets stay open: whoever asks meanwhile waits for the new program.
+        if let Ok(view) = client.value("/v1/cluster")
+            && let (Some(uptime), Some(host)) = (view["uptime_ms"].as_u64(), view["host"].as_str())
+            && Duration::from_millis(uptime) < elapsed
+        {
+            return Ok(host.to_owned());
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Err(Failure::Refused(
+        "timed out waiting for the new binary to serve; see the host's log".to_owned(),
+    ))
 }
 
 /// The path of a program for a host, which runs in another folder than this command.

@@ -6,12 +6,14 @@ use std::time::Duration;
 use granary_host::config::HostConfig;
 use granary_host::host::{Ended, Host, prepare};
 use granary_host::restart::{self, Handover};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Failure;
 use crate::logging::{self, Form, Output};
 use crate::otlp::{Collector, Exporter};
 use crate::output::note;
+use crate::signals::{self, ExecGuard};
 use crate::supervisor::{self, State};
 
 /// How long a host that stops waits for a collector to take the last traces.
@@ -20,6 +22,8 @@ const TRACES_PATIENCE: Duration = Duration::from_secs(2);
 /// What a verb serves with.
 pub(crate) struct Settings {
     pub(crate) config: HostConfig,
+    /// The text of the configuration file; empty if there is none.
+    pub(crate) config_text: String,
     /// The log's form.
     pub(crate) log: Form,
     /// Whether a join token is printed.
@@ -29,18 +33,26 @@ pub(crate) struct Settings {
 }
 
 /// Serves until the host is stopped, or another program takes its place. `when_ready` gets the host's URL.
+///
+/// After a failed restart, `settings` gets the text to use in place of the configuration file.
 pub(crate) fn run(
-    settings: impl FnOnce() -> Result<Settings, Failure>,
+    settings: impl FnOnce(Option<String>) -> Result<Settings, Failure>,
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
-    let before = Handover::take();
-    let before =
-        before.map_err(|error| Failure::Refused(format!("cannot take over from the previous binary: {error}")))?;
-    let mut before = before.map(Arc::new);
-    let ended = settings().and_then(|settings| start(settings, &mut before, when_ready));
+    if restart::asked() {
+        signals::unblock();
+        return confirm(&settings(None)?);
+    }
+    signals::block();
+    let guard = ExecGuard::install().map_err(|error| Failure::Refused(format!("cannot handle signals: {error}")))?;
+    let unusable = |error| Failure::Refused(format!("cannot take over from the previous binary: {error}"));
+    let mut before = Handover::take().map_err(unusable)?.map(Arc::new);
+    let config_text = before.as_deref().map(Handover::working_config_text);
+    let config_text = config_text.transpose().map_err(unusable)?.flatten();
+    let ended = settings(config_text).and_then(|settings| start(settings, &guard, &mut before, when_ready));
     match (ended, before) {
-        (Err(failure), Some(before)) => {
-            note!("granary: {failure}; falling back to the previous binary");
+        (Err(failure), Some(before)) if !before.is_back() && guard.may_exec(!before.is_from_older_release()) => {
+            note!("granary: {failure}; falling back to the previous binary and settings");
             Err(unreplaced(&before.give_back()))
         }
         (ended, _) => ended,
@@ -48,24 +60,31 @@ pub(crate) fn run(
 }
 
 /// Starts a host and serves until it's stopped. Takes `before` once the host serves.
-fn start(settings: Settings, before: &mut Option<Arc<Handover>>, when_ready: impl FnOnce(&str)) -> Result<(), Failure> {
+fn start(
+    settings: Settings,
+    guard: &ExecGuard,
+    before: &mut Option<Arc<Handover>>,
+    when_ready: impl FnOnce(&str),
+) -> Result<(), Failure> {
     let output = logging::start(settings.log)?;
+    runtime()?.block_on(serve(settings, &output, guard, before, when_ready))
+}
+
+fn runtime() -> Result<Runtime, Failure> {
     // A worker's own queue overflows into the shared one, which the log's thread uses, too. Taken from less often, that
     // one holds replies up for tens of milliseconds in an overload.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .global_queue_interval(2)
+        .on_thread_start(signals::block)
         .enable_all()
         .build();
-    let runtime = runtime.map_err(|error| Failure::Refused(format!("cannot start runtime threads: {error}")))?;
-    if restart::asked() {
-        return runtime.block_on(confirm(&settings.config));
-    }
-    runtime.block_on(serve(settings, &output, before, when_ready))
+    runtime.map_err(|error| Failure::Refused(format!("cannot start runtime threads: {error}")))
 }
 
 async fn serve(
     settings: Settings,
     output: &Output,
+    guard: &ExecGuard,
     before: &mut Option<Arc<Handover>>,
     when_ready: impl FnOnce(&str),
 ) -> Result<(), Failure> {
@@ -85,6 +104,8 @@ async fn serve(
             .inspect_err(|error| tracing::error!(error, "trace export is disabled"))
             .ok()
     });
+    // The host's own threads have inherited the blocked mask by now.
+    signals::unblock();
     if settings.print_token {
         let token = host.invitation().await.map_err(Failure::Refused)?;
         output.print(format!("join with: granary up --join {token}"));
@@ -124,17 +145,20 @@ async fn serve(
         Ended::Restart(restart) => {
             supervisor::tell(State::Restarting);
             output.flush();
-            Err(unreplaced(&restart.run()))
+            match guard.may_exec(restart.unblocks_signals()) {
+                true => Err(unreplaced(&restart.run(&settings.config_text))),
+                false => Ok(()),
+            }
         }
     }
 }
 
 /// Gets ready what a host with these settings would need to take over from the one that asks, and tells it so.
-async fn confirm(config: &HostConfig) -> Result<(), Failure> {
-    let modules = restart::modules().map_err(|error| Failure::Refused(error.to_string()))?;
-    prepare(config, modules)
-        .await
-        .map_err(|error| Failure::Refused(error.to_string()))?;
+fn confirm(settings: &Settings) -> Result<(), Failure> {
+    let _output = logging::start(settings.log)?;
+    let inventory = restart::inventory().map_err(|error| Failure::Refused(error.to_string()))?;
+    let prepared = runtime()?.block_on(prepare(&settings.config, inventory));
+    prepared.map_err(|error| Failure::Refused(error.to_string()))?;
     restart::confirm().map_err(|error| Failure::Refused(error.to_string()))
 }
 

@@ -95,7 +95,7 @@ pub(crate) struct Up {
 
 impl Up {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        serving::run(|| self.settings(), |_| {})
+        serving::run(|config_text| self.settings_with(config_text), |_| {})
     }
 
     /// The flags of a host that's alone.
@@ -116,7 +116,12 @@ impl Up {
 
     /// The settings, with those of the file.
     pub(crate) fn settings(self) -> Result<Settings, Failure> {
-        let file = file::read(self.config.as_deref())?;
+        self.settings_with(None)
+    }
+
+    /// The settings, with `config_text` in place of the file's text if it is given.
+    pub(crate) fn settings_with(self, config_text: Option<String>) -> Result<Settings, Failure> {
+        let (file, config_text) = file::read(self.config.as_deref(), config_text)?;
         let print_token = self.print_token;
         let form = self.log_format.as_deref().or(file.log_format.as_deref());
         let log = Form::of(form).map_err(Failure::Usage)?;
@@ -129,6 +134,7 @@ impl Up {
         config.traced_share = collector.as_ref().map(|collector| collector.traced_share);
         Ok(Settings {
             config,
+            config_text,
             log,
             print_token,
             collector,

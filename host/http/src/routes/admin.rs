@@ -21,8 +21,8 @@ pub(super) async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// `GET /readyz`: the host takes calls, and the parts that each call depends on answer. The host listens only when it's
-/// ready, and no more once it stops.
+/// `GET /readyz`: the host takes calls, and the parts that each call depends on answer, a quorum among them. A restarting
+/// host stays ready, because its callers only wait.
 pub(super) async fn readyz<H: Backend>(State(api): Shared<H>) -> Response {
     let refused = |why: &str| (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response();
     if api.stopping.load(Ordering::Relaxed) {

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::extract::{Extension, RawQuery, State};
@@ -152,14 +151,16 @@ impl<H: Backend> Following<H> {
                 return Some(event);
             }
             self.room = self.api.body_memory.share();
-            let is_over = Instant::now() >= self.until || self.api.stopping.load(Ordering::Relaxed);
-            if is_over {
+            // A host that stops or restarts waits for its streams, so they end after one more round.
+            let mut draining = self.api.draining.subscribe();
+            let is_ending = self.has_begun && *draining.borrow();
+            if is_ending || Instant::now() >= self.until {
                 // Without records in the last rounds the client has no newer cursor yet.
                 let cursor = self.cursor.take()?;
                 return Some(Event::default().id(cursor.to_string()));
             }
             if std::mem::replace(&mut self.has_begun, true) {
-                tokio::time::sleep(ROUND_PAUSE).await;
+                let _ = tokio::time::timeout(ROUND_PAUSE, draining.changed()).await;
             }
             let (filter, limit) = (&self.options.filter, self.options.limit);
             let page = self.api.backend.logs(filter, self.cursor.as_ref(), limit).await;

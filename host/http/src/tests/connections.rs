@@ -1,5 +1,7 @@
 //! Connections: slow ones, resting ones, too many, and the end of all.
 
+mod restarts;
+
 use std::time::Duration;
 
 use super::script::Served;

@@ -25,7 +25,7 @@ use granary_runtime::restart::Checked;
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::super::access::Security;
@@ -107,12 +107,14 @@ impl Served {
             metrics,
             config,
             stopping: false.into(),
+            draining: watch::Sender::new(false),
         });
         let (stop, stopped) = oneshot::channel();
-        let served = serve_api(listener, api.clone(), async {
+        let end = async {
             let _ = stopped.await;
             Ending::Stop
-        });
+        };
+        let served = serve_api(listener, api.clone(), end, || async {});
         let ended = tokio::spawn(async { assert!(served.await.is_none()) });
         Served {
             api,

@@ -5,6 +5,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_cluster::{CallError, Topic, decode, encode_request};
@@ -16,12 +17,15 @@ use super::peers::{ask_within, silent};
 use super::views::ProgramStatus;
 use super::wire::{ViewRequest, ViewResponse};
 use super::{Operations, alone};
+use crate::activation::Driver;
 use crate::restart::{Checked, Restarter};
 
 /// How long another host may take until its next program is ready: that may have to compile all modules first.
 const CHECKING: Duration = Duration::from_secs(6 * 60);
 /// How long another host may take to say how it is.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// How often a restart polls the work that it waits for.
+const POLL: Duration = Duration::from_millis(2);
 
 /// The program that this host runs.
 #[derive(Debug)]
@@ -84,6 +88,29 @@ impl Operations {
         tracing::info!(?program, "restart requested by another host");
         let next = self.program.restarter.restart(program).await?;
         Ok((next.program.to_string_lossy().into_owned(), next.keeps_memories))
+    }
+
+    /// The grains that are running right now. Scans the whole catalog.
+    pub fn running_grains(&self) -> Vec<Arc<Driver>> {
+        let catalog = self.catalog();
+        let all = (0..catalog.shard_count()).flat_map(|shard| catalog.shard_activations(shard));
+        all.filter(|driver| driver.is_running()).collect()
+    }
+
+    /// Notes the work that is in progress now and needs no HTTP connection: turns, whose callers may have left, and
+    /// peers' RPCs. The future completes when that work has ended.
+    pub fn running_work(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (mut grains, mut member) = (self.running_grains(), self.member.clone());
+        async move {
+            loop {
+                grains.retain(|driver| driver.is_running());
+                member = member.filter(|member| member.requests_in_flight() > 0);
+                if grains.is_empty() && member.is_none() {
+                    return;
+                }
+                tokio::time::sleep(POLL).await;
+            }
+        }
     }
 
     /// Returns what a host says of its program.

@@ -1,7 +1,7 @@
 //! Asks a program whether it could take over, while the host serves.
 //!
-//! The program is started with the host's own arguments. It reads its settings, gets the modules ready that are in use,
-//! which may mean to compile them anew, and says which form of the hand-over it knows.
+//! The program is started with the host's own arguments. It reads its settings, tries their addresses, gets the modules ready that
+//! are in use, which may mean to compile them anew, and says which form of the hand-over it knows.
 
 use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,9 @@ use super::{CHECK, VARIABLE};
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 /// The most bytes of a program's answer, and of its log.
 const ANSWER_LIMIT: u64 = 8 << 10;
+/// The line by which a binary says that it may be executed with signals blocked. It precedes the manifest's version,
+/// because older releases read only the last line.
+const UNBLOCKS_SIGNALS: &str = "granary unblocks signals";
 
 /// A program that can take over.
 #[derive(Clone, Debug)]
@@ -29,26 +32,36 @@ pub struct Checked {
     pub keeps_memories: bool,
 }
 
-/// Whether this process was started to say if it could take over: it gets ready the [`modules`] that are in use,
+/// The binary that passed the check.
+#[derive(Debug)]
+pub struct Successor {
+    /// What the requester of the restart is told.
+    pub checked: Checked,
+    /// Whether it unblocks the signals that it inherits blocked. Older releases would never receive them.
+    pub unblocks_signals: bool,
+}
+
+/// Whether this process was started to say if it could take over: it prepares for the host's [`inventory`],
 /// answers with [`confirm`] and ends.
 pub fn asked() -> bool {
     std::env::var(VARIABLE).is_ok_and(|why| why == CHECK)
 }
 
-/// The hashes of the modules that are in use, as the host that asks has written them to stdin.
-pub fn modules() -> io::Result<Vec<String>> {
+/// The modules and addresses that are in use, as the host that asks has written them to stdin, one per line.
+pub fn inventory() -> io::Result<Vec<String>> {
     io::stdin().lock().lines().collect()
 }
 
 /// Says on stdout that this program can take over.
 pub fn confirm() -> io::Result<()> {
     let mut out = io::stdout().lock();
+    writeln!(out, "{UNBLOCKS_SIGNALS}")?;
     out.write_all(first_line().as_bytes())?;
     out.flush()
 }
 
 /// Asks a program whether it can take over. Blocks until it has answered, or until `stopping` is set.
-pub(super) fn check(program: &Path, modules: &[String], stopping: &AtomicBool) -> Result<Checked, String> {
+pub(super) fn check(program: &Path, inventory: &[String], stopping: &AtomicBool) -> Result<Successor, String> {
     let cannot = |error: io::Error| format!("cannot run `{}`: {error}", program.display());
     let child = Command::new(program)
         .args(std::env::args_os().skip(1))
@@ -62,8 +75,8 @@ pub(super) fn check(program: &Path, modules: &[String], stopping: &AtomicBool) -
     let (stdin, stdout, stderr) = (child.0.stdin.take(), child.0.stdout.take(), child.0.stderr.take());
     let (status, told, said, log) = std::thread::scope(|scope| {
         // A program that reads nothing, or says much, mustn't hold up itself or this one.
-        let told =
-            scope.spawn(move || stdin.is_some_and(|mut stdin| stdin.write_all(modules.join("\n").as_bytes()).is_ok()));
+        let told = scope
+            .spawn(move || stdin.is_some_and(|mut stdin| stdin.write_all(inventory.join("\n").as_bytes()).is_ok()));
         let said = scope.spawn(move || stdout.map(|stdout| read(stdout, ANSWER_LIMIT)));
         let log = scope.spawn(move || stderr.map(|stderr| read(stderr, ANSWER_LIMIT)));
         let status = wait(&mut child, stopping);
@@ -77,9 +90,12 @@ pub(super) fn check(program: &Path, modules: &[String], stopping: &AtomicBool) -
         .last()
         .filter(|line| line.starts_with("granary hand-over "));
     match form {
-        Some(form) if status.success() && told => Ok(Checked {
-            program: program.to_owned(),
-            keeps_memories: format!("{form}\n") == first_line(),
+        Some(form) if status.success() && told => Ok(Successor {
+            checked: Checked {
+                program: program.to_owned(),
+                keeps_memories: format!("{form}\n") == first_line(),
+            },
+            unblocks_signals: said.lines().any(|line| line == UNBLOCKS_SIGNALS),
         }),
         _ => Err(format!(
             "`{}` cannot take over as the host with these settings ({status}): {}",

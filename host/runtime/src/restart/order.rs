@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::check::{Checked, check};
-use super::own_program;
+use super::check::{Checked, Successor, check};
+use super::start_path::start_path;
 
 /// Orders planned restarts of a host.
 #[derive(Clone, Debug)]
@@ -31,8 +31,8 @@ pub fn restarter() -> (Restarter, Restarts) {
 }
 
 impl Restarter {
-    /// Has the host go on with the program in a file; by default with its own, or with what has taken its place on the
-    /// disk. Returns once the program was checked, before the host takes no more requests; or why it goes on as it is.
+    /// Has the host go on with the program in a file; by default with the one that is now at the path that the host was
+    /// started by. Returns once the program was checked, before the host pauses; or why it goes on as it is.
     pub async fn restart(&self, program: Option<PathBuf>) -> Result<Checked, String> {
         let (told, hears) = oneshot::channel();
         let order = Order { program, told };
@@ -46,16 +46,16 @@ impl Restarter {
 }
 
 impl Restarts {
-    /// Waits for the next order with a program that can take over. `modules` names those that it should have ready.
+    /// Waits for the next order with a program that can take over. `inventory` lists what it should prepare for.
     /// Whoever has given the order hears of it when the host is [`Accepted::ready`].
-    pub async fn next(&mut self, modules: impl Fn() -> Vec<String>) -> Accepted {
+    pub async fn next(&mut self, inventory: impl Fn() -> Vec<String>) -> Accepted {
         while let Some(Order { program, told }) = self.0.recv().await {
-            let modules = modules();
+            let inventory = inventory();
             let stopping = Dropped::default();
             let is_stopping = stopping.0.clone();
             let asked = tokio::task::spawn_blocking(move || {
-                let program = program.map_or_else(own_program, Ok).map_err(unknown)?;
-                check(&program, &modules, &is_stopping)
+                let program = program.map_or_else(start_path, Ok).map_err(unknown)?;
+                check(&program, &inventory, &is_stopping)
             });
             let checked = asked.await.unwrap_or_else(|error| Err(error.to_string()));
             match checked {
@@ -79,20 +79,20 @@ impl Restarts {
 /// An order that will be carried out.
 #[derive(Debug)]
 pub struct Accepted {
-    next: Checked,
+    next: Successor,
     told: oneshot::Sender<Result<Checked, String>>,
 }
 
 impl Accepted {
     /// Whether the next program can take grains' memories.
     pub fn keeps_memories(&self) -> bool {
-        self.next.keeps_memories
+        self.next.checked.keeps_memories
     }
 
-    /// Says that the host takes no more requests from now on. Returns the next program.
-    pub fn ready(self) -> Checked {
+    /// Says that the host begins to pause. Returns the next program.
+    pub fn ready(self) -> Successor {
         // Whoever has asked may have gone.
-        let _ = self.told.send(Ok(self.next.clone()));
+        let _ = self.told.send(Ok(self.next.checked.clone()));
         self.next
     }
 }

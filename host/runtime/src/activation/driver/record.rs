@@ -16,6 +16,11 @@ impl Driver {
         self.lock().unsaved_changes.is_some()
     }
 
+    /// Whether a turn, a load or an upgrade is running.
+    pub fn is_running(&self) -> bool {
+        self.lock().is_running
+    }
+
     /// The grain's record, unless the grain is at work, or has nothing in memory that is worth one. It holds until the
     /// grain's next turn: [`Driver::hand_over`] tells.
     pub fn record(&self) -> Option<Recorded> {

@@ -1,0 +1,190 @@
+//! The open connections of a listener: accepts them within their limits, and tells them to end.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use granary_core::api::Code;
+use tokio::io::AsyncWrite;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::access::request_id;
+use crate::api::Api;
+use crate::backend::Backend;
+use crate::config::HttpConfig;
+use crate::connection::arrival::Entrance;
+use crate::connection::listener::{Accepted, Listener, Stream};
+use crate::connection::per_ip::PerIpLimit;
+use crate::connection::{self, AtRest, Ending};
+use crate::error::HttpError;
+use crate::metrics::Metrics;
+use crate::routes;
+
+/// The most connections beyond the limit that are told so at a time; further ones may not hear it.
+const TURNED_AWAY_LIMIT: usize = 128;
+/// Connections of the data folder's owner beyond the limit.
+const OWNERS: usize = 16;
+/// How long the listener rests when the system has no room for a connection.
+const NO_ROOM_PAUSE: Duration = Duration::from_millis(50);
+/// How often the log hears of connections without room: a flood of them mustn't become a flood of lines.
+const NO_ROOM_SAID_EVERY: Duration = Duration::from_secs(10);
+
+/// The tasks that serve a listener's connections.
+pub(super) struct Connections<H, S> {
+    api: Arc<Api<H>>,
+    routes: axum::Router,
+    /// A task returns its connection if a restart finds it idle.
+    tasks: JoinSet<Option<Accepted<S>>>,
+    /// Reaches the tasks that were spawned since the last [`Connections::end`].
+    ending: watch::Sender<Option<Ending>>,
+    turned_away: JoinSet<()>,
+    per_ip: PerIpLimit,
+    no_room: NoRoom,
+}
+
+impl<H: Backend, S: Stream> Connections<H, S> {
+    pub(super) fn new(api: Arc<Api<H>>) -> Connections<H, S> {
+        Connections {
+            routes: routes::table(api.clone()),
+            tasks: JoinSet::new(),
+            ending: watch::Sender::new(None),
+            turned_away: JoinSet::new(),
+            per_ip: PerIpLimit::new(api.config.peer_connection_limit),
+            no_room: NoRoom::default(),
+            api,
+        }
+    }
+
+    /// Accepts connections until `end` completes, and resumes those that a restart has suspended.
+    pub(super) async fn accept_until<T>(
+        &mut self,
+        listener: &mut impl Listener<Stream = S>,
+        end: impl Future<Output = T>,
+    ) -> T {
+        let mut end = std::pin::pin!(end);
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                output = &mut end => return output,
+                Some(joined) = self.tasks.join_next() => {
+                    self.api.metrics.connections.set(self.tasks.len() as i64);
+                    let Ok(Some(suspended)) = joined else { continue };
+                    Ok(suspended)
+                }
+                Some(_) = self.turned_away.join_next() => continue,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok(accepted) => self.admit(accepted).await,
+                Err(error) => self.no_room.pause_after(&error, &self.api.metrics).await,
+            }
+        }
+    }
+
+    /// Tells the open connections to take no further requests. The future completes when they have finished their
+    /// current ones. Connections that are accepted or resumed later are not affected.
+    pub(super) fn end(&mut self, ending: Ending) -> impl Future<Output = ()> + use<H, S> {
+        let told = std::mem::replace(&mut self.ending, watch::Sender::new(None));
+        told.send_replace(Some(ending));
+        async move { told.closed().await }
+    }
+
+    /// Aborts the requests that are still open, and returns the suspended connections.
+    pub(super) async fn close(mut self) -> Vec<AtRest<S>> {
+        self.tasks.abort_all();
+        let (mut suspended, mut open) = (Vec::new(), 0);
+        while let Some(joined) = self.tasks.join_next().await {
+            match joined {
+                Ok(idle) => suspended.extend(idle.map(|idle| (idle.stream, idle.unread))),
+                Err(error) => open += usize::from(error.is_cancelled()),
+            }
+        }
+        if open > 0 {
+            tracing::warn!(open, "requests were still in flight when the shutdown timeout expired");
+        }
+        self.turned_away.shutdown().await;
+        suspended
+    }
+
+    async fn admit(&mut self, accepted: Accepted<S>) {
+        let (api, ends) = (&self.api, accepted.ends);
+        // The owner administers the host, and gets in also when others have taken all connections.
+        let extra = if ends.entrance == Entrance::OwnerSocket {
+            OWNERS
+        } else {
+            0
+        };
+        let room = self.tasks.len() < api.config.connection_limit + extra;
+        let seat = if room { self.per_ip.seat(ends.peer.ip()) } else { None };
+        if let Some(seat) = seat {
+            let ending = self.ending.subscribe();
+            let answered = connection::run(api.clone(), self.routes.clone(), accepted, ending.clone());
+            self.tasks.spawn(async move {
+                let idle = answered.await;
+                // `end` waits until every task has dropped its receiver.
+                drop((seat, ending));
+                idle.map(|(stream, unread)| Accepted { stream, ends, unread })
+            });
+            api.metrics.connections.set(self.tasks.len() as i64);
+        } else {
+            api.metrics.connections_refused.inc();
+            let refusal = too_many(&api.config, room);
+            if self.turned_away.len() < TURNED_AWAY_LIMIT {
+                let host = api.host.clone();
+                self.turned_away
+                    .spawn(async move { connection::last_words(accepted.stream, refusal, &host).await });
+            } else {
+                write_at_once(accepted.stream, &refusal.into_bytes(request_id::fresh(), &api.host)).await;
+            }
+        }
+    }
+}
+
+/// Writes as much as the connection takes without waiting.
+async fn write_at_once(mut stream: impl AsyncWrite + Unpin, bytes: &[u8]) {
+    std::future::poll_fn(|cx| {
+        let _ = Pin::new(&mut stream).poll_write(cx, bytes);
+        Poll::Ready(())
+    })
+    .await;
+}
+
+/// Rests when the system has no room for a connection, and says so now and then.
+#[derive(Debug, Default)]
+struct NoRoom {
+    said: Option<Instant>,
+}
+
+impl NoRoom {
+    /// Rests after a lack of file descriptors, or the loop would spin until some are free. A connection that broke
+    /// before it was accepted is no reason to rest.
+    async fn pause_after(&mut self, error: &io::Error, metrics: &Metrics) {
+        use io::ErrorKind::{ConnectionAborted, ConnectionReset, InvalidInput, NotConnected};
+        if matches!(
+            error.kind(),
+            ConnectionAborted | ConnectionReset | InvalidInput | NotConnected
+        ) {
+            return;
+        }
+        metrics.accept_errors.inc();
+        if self.said.is_none_or(|said| said.elapsed() >= NO_ROOM_SAID_EVERY) {
+            tracing::warn!(%error, "cannot accept connections");
+            self.said = Some(Instant::now());
+        }
+        tokio::time::sleep(NO_ROOM_PAUSE).await;
+    }
+}
+
+fn too_many(config: &HttpConfig, room: bool) -> HttpError {
+    let detail = if room {
+        let limit = config.peer_connection_limit;
+        format!("your address has reached its limit of {limit} connections; retry later")
+    } else {
+        let limit = config.connection_limit;
+        format!("the host has reached its limit of {limit} connections; retry later")
+    };
+    HttpError::new(Code::Overloaded, detail)
+}

@@ -1,0 +1,63 @@
+//! Keeps a host's signals from killing it, or from getting lost, while a planned restart replaces its binary.
+//!
+//! `exec` resets handlers to the default action, which terminates the process, but it preserves the calling thread's
+//! signal mask and the pending signals. The signals are therefore blocked from just before `exec` until the new binary
+//! has its handlers. Only the main thread, which calls `exec`, unblocks them: a handler on another thread could
+//! consume a SIGTERM after the last check for one.
+
+use std::ffi::c_int;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR2};
+use vmm_sys_util::signal::{block_signal, unblock_signal};
+
+const HANDLED: [c_int; 4] = [SIGTERM, SIGINT, SIGHUP, SIGUSR2];
+
+/// Blocks the host's signals in this thread, and in the threads and processes that it starts.
+pub(crate) fn block() {
+    for signal in HANDLED {
+        // For a valid signal, the only error is that it is already blocked.
+        let _ = block_signal(signal);
+    }
+}
+
+/// Unblocks the host's signals in this thread. Pending ones are delivered before this returns.
+pub(crate) fn unblock() {
+    for signal in HANDLED {
+        unblock_signal(signal).expect("the signal numbers are valid");
+    }
+}
+
+/// Records SIGTERM and SIGINT in the handler itself. Tokio's streams report a signal only some time later.
+pub(crate) struct ExecGuard {
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl ExecGuard {
+    /// Installs a handler for each of the host's signals.
+    pub(crate) fn install() -> io::Result<ExecGuard> {
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        for signal in HANDLED {
+            let flag = match signal {
+                SIGTERM | SIGINT => is_stopped.clone(),
+                _ => Arc::default(),
+            };
+            signal_hook::flag::register(signal, flag)?;
+        }
+        Ok(ExecGuard { is_stopped })
+    }
+
+    /// Sets the main thread's mask for `exec`, and returns false if the host was told to stop instead.
+    ///
+    /// A binary that does not unblock signals must not inherit them blocked, or it could never be stopped.
+    pub(crate) fn may_exec(&self, next_unblocks_signals: bool) -> bool {
+        if next_unblocks_signals {
+            block();
+        } else {
+            unblock();
+        }
+        !self.is_stopped.load(Ordering::SeqCst)
+    }
+}
