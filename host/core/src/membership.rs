@@ -13,6 +13,7 @@
 //! - [`MembershipView`]: who is there since when, as data, and each change of it as an output.
 //! - [`Lives`]: which of several processes with one host's identity is believed. The others end
 //!   ([`Output::Superseded`]).
+//! - [`Links`]: which live hosts cannot reach each other directly, and who may relay for them.
 //! - a probe without an answer, directly or through others, ends when that is clear, not when its period does.
 //!
 //! # Architecture invariants
@@ -32,6 +33,7 @@ mod event;
 mod health;
 mod identity;
 mod inbox;
+mod links;
 mod lives;
 mod reconnect;
 mod said;
@@ -46,11 +48,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 
-use foca::{Foca, NoCustomBroadcast, Timer};
+use foca::{Foca, Member, NoCustomBroadcast, Timer};
 
 pub use self::event::{DropReason, Input, Output};
 use self::health::Health;
 pub use self::identity::Identity;
+pub use self::links::{BrokenLink, LinkMessage, LinkState, Links, StallDetector};
 pub use self::lives::{Doubt, Life, Lives, NoLife};
 use self::reconnect::Reconnect;
 use self::said::Said;
@@ -285,12 +288,8 @@ impl Membership {
 
     /// Forgets hosts that foca has forgotten, unless the configuration still names them.
     fn forget(&mut self) {
-        if self.foca.iter_membership_state().len() < self.view.len() {
-            let known: BTreeSet<_> = self
-                .foca
-                .iter_membership_state()
-                .map(|member| member.id().host)
-                .collect();
+        if other_members(&self.foca).count() < self.view.len() {
+            let known: BTreeSet<_> = other_members(&self.foca).map(|member| member.id().host).collect();
             self.view
                 .forget(|host| known.contains(&host) || self.reconnect.is_configured(host));
         }
@@ -347,7 +346,7 @@ impl Membership {
     /// of a second at each step.
     fn look(&mut self, now: Time, out: &mut Vec<Output>) {
         let mut has_death = false;
-        for member in self.foca.iter_membership_state() {
+        for member in other_members(&self.foca) {
             if let Some(change) = self.view.see(now, member.id(), member.state()) {
                 if change.was.is_none() || change.now.status == MemberStatus::Suspect {
                     // Where one member is new, there may be more. A suspect has to hear of it in time to object, and
@@ -367,4 +366,11 @@ impl Membership {
             self.apply_output(now, said, out);
         }
     }
+}
+
+/// foca's members without this host. foca lists an earlier identity of this host as a member that is down.
+fn other_members(foca: &Foca<Identity, Wire, Rng, NoCustomBroadcast>) -> impl Iterator<Item = &Member<Identity>> {
+    let me = foca.identity().host;
+    let members = foca.iter_membership_state();
+    members.filter(move |member| member.id().host != me)
 }

@@ -3,6 +3,9 @@
 //! ```text
 //!   endpoint     one UDP socket; implements `Transport`
 //!   peer_connection  a connection that this host has dialled: frames in order, datagrams, questions
+//!   lane         size classes, each with its own connection; send_budget: how many bytes of frames may wait
+//!   dial         the path to a peer, direct or relayed; link: an authenticated connection on either
+//!   relay        circuits through a third host; tunnel: the end-to-end connection inside one
 //!   peers        where each host is, and the connections to it; redial: the pause after a failed dial
 //!   incoming     connections that others have dialled: what comes of them are events
 //!   desk         questions that are worked on
@@ -24,17 +27,22 @@
 mod allowance;
 mod authority;
 mod desk;
+mod dial;
 mod endpoint;
 mod events;
 mod identity;
 mod incoming;
 mod join;
 mod known;
+mod lane;
+mod link;
 mod message;
 mod names;
 mod peer_connection;
 mod peers;
 mod redial;
+mod relay;
+mod send_budget;
 mod strangers;
 #[cfg(test)]
 mod tests;
@@ -42,6 +50,7 @@ mod tls;
 mod token;
 mod token_book;
 mod traffic;
+mod tunnel;
 mod verifier;
 
 use std::net::SocketAddr;
@@ -51,7 +60,7 @@ use std::time::SystemTime;
 
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
-use quinn::{ClientConfig, Endpoint};
+use quinn::Endpoint;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -59,9 +68,11 @@ use self::allowance::Allowance;
 use self::desk::Desk;
 use self::incoming::Refusals;
 use self::known::Known;
-use self::peer_connection::Outgoing;
 use self::peers::Peers;
+use self::relay::Relay;
+use self::send_budget::Outgoing;
 use self::strangers::Strangers;
+use self::tls::Credentials;
 use self::token_book::TokenBook;
 use self::traffic::Traffic;
 
@@ -104,6 +115,7 @@ pub(crate) struct Quic {
     desk: Arc<Desk>,
     outgoing: Arc<Outgoing>,
     traffic: Traffic,
+    relay: Relay,
     events: OnceLock<Arc<dyn Events>>,
     net: Handle,
     /// A reference to itself, for its own tasks.
@@ -116,7 +128,7 @@ pub(crate) struct Quic {
 struct Shown {
     identity: Identity,
     authority: Option<Authority>,
-    client: ClientConfig,
+    credentials: Credentials,
     /// The time when the present certificate was made.
     made: SystemTime,
 }

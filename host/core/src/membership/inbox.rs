@@ -12,6 +12,8 @@ use crate::time::Time;
 
 /// How long a death is news.
 const FRESH_NANOS: u64 = 60_000_000_000;
+/// The longest datagram that is accepted. Earlier releases send more than `Settings::datagram_bytes`.
+const RECEIVED_BYTES: usize = 1_200;
 
 impl Membership {
     pub(super) fn receive(&mut self, now: Time, from: HostId, datagram: &[u8], out: &mut Vec<Output>) {
@@ -19,7 +21,7 @@ impl Membership {
             // A host that says good-bye has nothing more to hear: told that it's called down, it would object.
             return;
         }
-        let taken = if datagram.len() > self.settings.datagram_bytes {
+        let taken = if datagram.len() > self.settings.datagram_bytes.max(RECEIVED_BYTES) {
             Err(DropReason::Malformed)
         } else if anti_entropy::is_roll(datagram) {
             self.take_anti_entropy(now, from, datagram, out)
@@ -52,7 +54,8 @@ impl Membership {
             news: !known || !told.members.is_empty(),
             ..Said::default()
         };
-        let taken = self.foca.handle_data(datagram, &mut said);
+        let datagram = self.wire.truncated(datagram, self.settings.datagram_bytes)?;
+        let taken = self.foca.handle_data(&datagram, &mut said);
         self.apply_output(now, said, out);
         taken.map_err(|_| DropReason::Malformed)
     }

@@ -50,8 +50,8 @@ pub struct Life {
 /// Why a process isn't believed to be the host that it says it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// Another process is the host, and answers at this address. The doubt may end later.
-    Rival(SocketAddr),
+    /// Another process is the host, and answers at this address or through a relay. The doubt may end later.
+    Rival(Option<SocketAddr>),
     /// A start with this number is known already; the doubt is final.
     Superseded(u32),
     /// The host's log was durable up to the first place, and this process' begins at the second; the doubt is final.
@@ -70,8 +70,9 @@ impl fmt::Display for Doubt {
         match self {
             Doubt::Rival(address) => write!(
                 f,
-                "a host with the same identity is running at {address}, so one of the two uses a copied \
-                 data directory: stop that host, or wipe its directory and join with a token"
+                "a host with the same identity is running {}, so one of the two uses a copied data directory: stop \
+                 that host, or wipe its directory and join with a token",
+                address.map_or("behind a relay".to_owned(), |address| format!("at {address}"))
             ),
             Doubt::Superseded(start) => write!(
                 f,
@@ -106,8 +107,9 @@ pub struct Lives(BTreeMap<HostId, Known>);
 
 impl Lives {
     /// Notes a connection with a process that shows the host's identity. Unless the process is doubted, call
-    /// [`Lives::part`] when the connection ends.
-    pub fn meet(&mut self, host: HostId, life: Life, address: SocketAddr) -> Result<(), Doubt> {
+    /// [`Lives::part`] when the connection ends. A relayed connection has no address, and so never proves that an
+    /// earlier process is dead.
+    pub fn meet(&mut self, host: HostId, life: Life, address: Option<SocketAddr>) -> Result<(), Doubt> {
         let Some(known) = self.0.get_mut(&host) else {
             if self.0.len() >= HOSTS_MOST {
                 self.0.retain(|_, known| known.connections > 0);
@@ -115,20 +117,19 @@ impl Lives {
             self.0.insert(host, Known::new(life, address, life.began));
             return Ok(());
         };
+        let is_known_address = address.is_some_and(|address| known.addresses.contains(&address));
         if known.life == life {
             known.connections += 1;
-            if !known.addresses.contains(&address) && known.addresses.len() < ADDRESSES_MOST {
-                known.addresses.push(address);
+            if !is_known_address && known.addresses.len() < ADDRESSES_MOST {
+                known.addresses.extend(address);
             }
             return Ok(());
         }
         if life.incarnation <= known.life.incarnation {
             return Err(Doubt::Superseded(known.life.incarnation));
         }
-        if let Some(other) = known.addresses.first().filter(|_| known.connections > 0)
-            && !known.addresses.contains(&address)
-        {
-            return Err(Doubt::Rival(*other));
+        if known.connections > 0 && !is_known_address {
+            return Err(Doubt::Rival(known.addresses.first().copied()));
         }
         if life.began < known.durable {
             return Err(Doubt::Rewound(known.durable, life.began));
@@ -172,11 +173,11 @@ impl Lives {
 }
 
 impl Known {
-    fn new(life: Life, address: SocketAddr, durable: Lsn) -> Known {
+    fn new(life: Life, address: Option<SocketAddr>, durable: Lsn) -> Known {
         Known {
             life,
             connections: 1,
-            addresses: vec![address],
+            addresses: Vec::from_iter(address),
             durable,
         }
     }
@@ -220,8 +221,8 @@ mod tests {
         }
     }
 
-    fn at(n: u8) -> SocketAddr {
-        SocketAddr::from(([10, 0, 0, n], 7778))
+    fn at(n: u8) -> Option<SocketAddr> {
+        Some(SocketAddr::from(([10, 0, 0, n], 7778)))
     }
 
     /// Knows a life at address 1 that has said that place 50 is durable.
@@ -230,6 +231,15 @@ mod tests {
         lives.meet(HOST, first, at(1)).unwrap();
         assert!(lives.hear(HOST, first, Lsn(50)));
         (lives, first)
+    }
+
+    #[test]
+    fn a_copy_is_a_rival_whichever_of_the_two_is_behind_a_relay() {
+        for (original, copy) in [(at(1), None), (None, at(1)), (None, None)] {
+            let mut lives = Lives::default();
+            lives.meet(HOST, life(3, 1, 40), original).unwrap();
+            assert_eq!(lives.meet(HOST, life(4, 2, 60), copy), Err(Doubt::Rival(original)));
+        }
     }
 
     #[test]

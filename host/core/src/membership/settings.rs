@@ -40,7 +40,8 @@ pub struct Settings {
     pub forget_nanos: u64,
     /// How many hosts may be known, dead or alive. Stops a peer's made-up members from eating memory.
     pub hosts_most: usize,
-    /// The longest datagram, in bytes: fits a QUIC datagram everywhere.
+    /// The longest datagram that is sent, in bytes. QUIC's minimum MTU is 1,200, of which the packet header, the
+    /// authentication tag and the frame header take up to 50.
     pub datagram_bytes: usize,
     /// `host:port` of hosts to call while any host is missing. The driver resolves the names again now and then.
     pub seeds: Vec<String>,
@@ -63,7 +64,7 @@ impl Default for Settings {
             hurried_anti_entropy_nanos: 500 * MILLI,
             forget_nanos: 3_600_000 * MILLI,
             hosts_most: 4_096,
-            datagram_bytes: 1_200,
+            datagram_bytes: 1_150,
             seeds: Vec::new(),
         }
     }

@@ -13,6 +13,7 @@ use granary_base::clock::{wall, wall_millis};
 use granary_base::threads;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::{HostId, Lsn};
+use quinn::udp::UdpSocketState;
 use quinn::{Connecting, Connection, Endpoint, EndpointConfig, TokioRuntime, VarInt};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -24,10 +25,13 @@ use super::events::Events;
 use super::identity::{Identity, LEAF};
 use super::incoming::{Refusals, accept};
 use super::known::Known;
+use super::lane::Lane;
 use super::message::ANSWERED;
 use super::names::{cluster_name, host_name};
-use super::peer_connection::{Outgoing, PeerConnection};
+use super::peer_connection::PeerConnection;
 use super::peers::Peers;
+use super::relay::{Relay, report_links};
+use super::send_budget::Outgoing;
 use super::strangers::Strangers;
 use super::tls::{Credentials, host_of};
 use super::token::JoinToken;
@@ -43,12 +47,15 @@ use crate::wire::WireVersion;
 const RENEWAL_LOOK: Duration = Duration::from_secs(60);
 /// Pause after a renewal that has failed.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
-/// Longer questions go the way of long frames.
-const LONG_QUESTION: usize = 64 << 10;
+/// Requested size of the socket's receive buffer; the kernel caps it at `net.core.rmem_max`. A large transfer overflows
+/// the default of about 200 KiB, and probes are then dropped with it.
+const RECEIVE_BUFFER: usize = 4 << 20;
 /// How long it may take to find out which host is at an address.
 const SEED_PATIENCE: Duration = Duration::from_secs(3);
 /// How long it may take at most to tell all peers that this host stops.
 const LAST_WORDS: Duration = Duration::from_secs(1);
+/// How long it may take to tell those behind relays, before the hops are closed.
+const LAST_WORDS_RELAYED: Duration = Duration::from_millis(250);
 /// Pause between looks at whether they are told.
 const LAST_WORDS_LOOK: Duration = Duration::from_micros(200);
 
@@ -108,11 +115,15 @@ impl Quic {
         let (net, stop) = start_thread().map_err(BindError::Thread)?;
         let taken = |error| BindError::Listen(settings.listen, error);
         let socket = UdpSocket::bind(settings.listen).map_err(taken)?;
+        let state = UdpSocketState::new((&socket).into());
+        if let Err(error) = state.and_then(|state| state.set_recv_buffer_size((&socket).into(), RECEIVE_BUFFER)) {
+            tracing::debug!(%error, "cannot enlarge the receive buffer of the cluster socket");
+        }
         let endpoint = {
             let _inside = net.enter();
             Endpoint::new(
                 EndpointConfig::default(),
-                Some(credentials.server),
+                Some(credentials.server.clone()),
                 socket,
                 Arc::new(TokioRuntime),
             )
@@ -133,7 +144,7 @@ impl Quic {
             credentials: Mutex::new(Shown {
                 identity: settings.identity,
                 authority: settings.authority,
-                client: credentials.client,
+                credentials,
                 made: wall(),
             }),
             changes: Mutex::default(),
@@ -151,6 +162,7 @@ impl Quic {
             desk: Arc::default(),
             outgoing: Arc::default(),
             traffic: Traffic::default(),
+            relay: Relay::new(settings.me),
             events: OnceLock::new(),
             net,
             this: this.clone(),
@@ -163,6 +175,7 @@ impl Quic {
         if self.events.set(events).is_ok() {
             self.spawn(threads::task("net-accept", accept(self.clone())));
             self.spawn(threads::task("net-renewal", renew(self.clone())));
+            self.spawn(threads::task("net-links", report_links(self.clone())));
         }
     }
 
@@ -237,15 +250,16 @@ impl Quic {
     /// never taken on, and may be asked elsewhere.
     pub(crate) fn close(&self, is_answered: bool) {
         let code = if is_answered { ANSWERED } else { VarInt::from_u32(0) };
+        for tunnelled in self.traffic.tunnelled() {
+            tunnelled.close(code, b"the host is shutting down");
+        }
+        wait_until(LAST_WORDS_RELAYED, || !self.relay.has_tunnels());
         let mut open = self.traffic.connections();
         open.retain(|connection| connection.close_reason().is_none());
         self.endpoint.close(code, b"the host is shutting down");
         // The next program may take this one's place as soon as this returns. A peer that hasn't heard of the end would
         // wait for answers until the connection's time is up.
-        let limit = Instant::now() + LAST_WORDS;
-        while Instant::now() < limit && !open.iter().all(is_close_sent) {
-            std::thread::sleep(LAST_WORDS_LOOK);
-        }
+        wait_until(LAST_WORDS, || open.iter().all(is_close_sent));
         self.stop.notify_one();
     }
 
@@ -263,8 +277,8 @@ impl Quic {
 
     fn show(&self, held: &mut Shown) -> Result<(), AuthorityError> {
         let credentials = Credentials::new(&held.identity, self.known.mine, self.wire)?;
-        self.endpoint.set_server_config(Some(credentials.server));
-        (held.client, held.made) = (credentials.client, wall());
+        self.endpoint.set_server_config(Some(credentials.server.clone()));
+        (held.credentials, held.made) = (credentials, wall());
         Ok(())
     }
 
@@ -307,12 +321,16 @@ impl Quic {
         self.credentials.lock().expect("no panic under this lock")
     }
 
+    pub(super) fn credentials(&self) -> Credentials {
+        self.shown().credentials.clone()
+    }
+
     pub(super) fn connect(&self, to: HostId, address: SocketAddr) -> Result<Connecting, String> {
         self.connect_as(&host_name(to, self.cluster()), address)
     }
 
     fn connect_as(&self, name: &str, address: SocketAddr) -> Result<Connecting, String> {
-        let config = self.shown().client.clone();
+        let config = self.credentials().client;
         let connecting = self.endpoint.connect_with(config, address, name);
         connecting.map_err(|error| error.to_string())
     }
@@ -378,7 +396,7 @@ impl Quic {
         self.peers().address(host)
     }
 
-    pub(super) fn refused(&self, remote: &SocketAddr, why: &str) {
+    pub(super) fn refused(&self, remote: &dyn fmt::Display, why: &str) {
         self.refusals.note(remote, why);
     }
 
@@ -395,30 +413,30 @@ impl Quic {
         self.net.spawn(task);
     }
 
-    fn peer_connection(&self, to: HostId, is_long: bool) -> Option<Arc<PeerConnection>> {
+    fn peer_connection(&self, to: HostId, lane: Lane) -> Option<Arc<PeerConnection>> {
         let this = self.this.upgrade()?;
         Some(
             self.peers()
-                .peer_connection(to, is_long, || PeerConnection::open(&this, to)),
+                .peer_connection(to, lane, || PeerConnection::open(&this, to, lane)),
         )
     }
 }
 
 impl Transport for Quic {
     fn send(&self, to: HostId, frame: Bytes) {
-        if let Some(peer_connection) = self.peer_connection(to, false) {
+        if let Some(peer_connection) = self.peer_connection(to, Lane::of(frame.len())) {
             peer_connection.send(frame);
         }
     }
 
     fn send_bulk(&self, to: HostId, frame: Bytes) {
-        if let Some(peer_connection) = self.peer_connection(to, true) {
+        if let Some(peer_connection) = self.peer_connection(to, Lane::of(frame.len()).max(Lane::Long)) {
             peer_connection.send(frame);
         }
     }
 
     fn datagram(&self, to: HostId, datagram: Bytes) {
-        if let Some(peer_connection) = self.peer_connection(to, false) {
+        if let Some(peer_connection) = self.peer_connection(to, Lane::Short) {
             peer_connection.datagram(datagram);
         }
     }
@@ -439,7 +457,7 @@ impl Transport for Quic {
     }
 
     fn call(&self, to: HostId, question: Bytes, patience: Duration) -> RpcFuture {
-        let peer_connection = self.peer_connection(to, question.len() > LONG_QUESTION);
+        let peer_connection = self.peer_connection(to, Lane::of(question.len()));
         Box::pin(async move {
             let Some(peer_connection) = peer_connection else {
                 return Err(CallError::NotSent("this host is shutting down".to_owned()));
@@ -490,6 +508,14 @@ fn start_thread() -> io::Result<(Handle, Arc<Notify>)> {
         runtime.block_on(stopped.notified());
     })?;
     Ok((net, stop))
+}
+
+/// Blocks until `holds` is true or the timeout has passed.
+fn wait_until(timeout: Duration, holds: impl Fn() -> bool) {
+    let limit = Instant::now() + timeout;
+    while Instant::now() < limit && !holds() {
+        std::thread::sleep(LAST_WORDS_LOOK);
+    }
 }
 
 /// Returns whether the peer was told that the connection is closed.

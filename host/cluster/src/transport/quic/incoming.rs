@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use granary_core::id::{HostId, Lsn};
+use granary_core::id::Lsn;
 use quinn::{Connection, ConnectionError, Incoming, RecvStream, VarInt};
 
 use super::allowance::Allowance;
 use super::events::{Events, RpcOutcome};
 use super::known::Met;
-use super::message::{FRAME_MOST, HEAD_BYTES, read_head};
+use super::link::{Link, Path};
+use super::message::{HEAD_BYTES, frame_most, read_head};
 use super::strangers::{Admission, Stranger};
 use super::tls::{Protocol, host_of, protocol, welcome_peer, wire_version};
 use super::{Quic, join, message};
@@ -53,52 +54,80 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
         }
         Err(_) => return quic.refused(&remote, "the handshake timed out"),
     };
+    let path = Path::Direct(remote);
     match protocol(&connection) {
         Some(Protocol::Join) => join::welcome(&quic, connection).await,
-        Some(Protocol::Peers(_)) => match host_of(&connection, quic.cluster()) {
-            Some(host) if host != quic.me() => {
-                if quic.traffic().open() >= PEERS_MOST {
-                    quic.refused(&remote, "too many connections");
-                    return connection.close(STRANGER, b"too many connections");
-                }
-                let Ok(met) = quic.meet(host, remote, &connection) else {
-                    return;
-                };
-                drop(stranger);
-                welcome_peer(&connection);
-                quic.traffic().begin(&connection);
-                let end = listen(&quic, host, Arc::new(met), &connection).await;
-                quic.traffic().end(&connection);
-                quic.judged(host, &end);
-            }
-            Some(_) => {
-                quic.refused(
-                    &remote,
-                    "the peer has this host's identity; its data directory may be a copy",
-                );
-                connection.close(
-                    STRANGER,
-                    b"both hosts have the same identity; one data directory may be a copy",
-                );
-            }
-            None => {
-                quic.refused(&remote, "the peer presented no certificate from this cluster");
-                connection.close(STRANGER, b"no certificate from this cluster: join with a token");
-            }
-        },
+        Some(Protocol::Peers(_)) => {
+            let Some(link) = identify(&quic, path, connection) else {
+                return;
+            };
+            drop(stranger);
+            serve_peer(&quic, link).await;
+        }
+        Some(Protocol::Hop) => {
+            let Some(hop) = identify(&quic, path, connection) else {
+                return;
+            };
+            drop(stranger);
+            Box::pin(serve_hop(&quic, hop)).await;
+        }
         None => connection.close(STRANGER, b"unknown protocol"),
     }
 }
 
+/// Accepts a connection from another host of this cluster, and closes any other.
+fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
+    let (logged, sent) = match host_of(&connection, quic.cluster()) {
+        None => (
+            "the peer presented no certificate from this cluster",
+            "no certificate from this cluster: join with a token",
+        ),
+        Some(host) if host == quic.me() => (
+            "the peer has this host's identity; its data directory may be a copy",
+            "both hosts have the same identity; one data directory may be a copy",
+        ),
+        Some(_) if quic.traffic().open() >= PEERS_MOST => ("too many connections", "too many connections"),
+        Some(host) => return Link::new(quic, host, path, connection).ok(),
+    };
+    match path {
+        Path::Direct(remote) => quic.refused(&remote, logged),
+        Path::Relayed(via) => quic.refused(&format!("behind relay {via}"), logged),
+    }
+    connection.close(STRANGER, sent.as_bytes());
+    None
+}
+
+/// Relays a circuit, or serves the peer that connects through it.
+async fn serve_hop(quic: &Quic, hop: Link) {
+    let from = hop.peer;
+    match quic.accept_hop(hop).await {
+        Ok(Some(connection)) if matches!(protocol(&connection), Some(Protocol::Peers(_))) => {
+            if let Some(link) = identify(quic, Path::Relayed(from), connection) {
+                serve_peer(quic, link).await;
+            }
+        }
+        Ok(Some(connection)) => connection.close(STRANGER, b"only peer connections may be relayed"),
+        Ok(None) => {}
+        Err(why) => tracing::debug!(%from, why, "cannot set up a relayed circuit"),
+    }
+}
+
+async fn serve_peer(quic: &Quic, link: Link) {
+    let link = Arc::new(link);
+    welcome_peer(&link.connection);
+    quic.peers().meet(link.peer, link.path.address());
+    let end = listen(quic, &link).await;
+    quic.judged(link.peer, &end);
+}
+
 /// Passes a peer's messages on until its connection ends.
-async fn listen(quic: &Quic, from: HostId, met: Arc<Met>, connection: &Connection) -> ConnectionError {
-    quic.peers().meet(from, connection.remote_address());
-    let events = quic.events();
+async fn listen(quic: &Quic, link: &Arc<Link>) -> ConnectionError {
+    let (events, from, connection) = (quic.events(), link.peer, &link.connection);
     loop {
         tokio::select! {
             datagram = connection.read_datagram() => match datagram {
                 Ok(datagram) => {
-                    if hear(&met, Lsn(0), connection) {
+                    if hear(&link.met, Lsn(0), connection) && !quic.take_link_message(from, &datagram) {
                         events.datagram(from, datagram);
                     }
                 }
@@ -106,19 +135,18 @@ async fn listen(quic: &Quic, from: HostId, met: Arc<Met>, connection: &Connectio
             },
             stream = connection.accept_uni() => match stream {
                 Ok(stream) => {
-                    let frames = quic.held().frames.clone();
-                    let heard = hear_frames(events.clone(), from, met.clone(), connection.clone(), stream, frames);
-                    tokio::spawn(heard);
+                    tokio::spawn(hear_frames(events.clone(), link.clone(), stream, quic.held().frames.clone()));
                 }
                 Err(error) => return error,
             },
             streams = connection.accept_bi() => match streams {
-                Ok((mut send, mut receive)) if hear(&met, Lsn(0), connection) => {
-                    let events = events.clone();
+                Ok((mut send, mut receive)) if hear(&link.met, Lsn(0), connection) => {
+                    // Not the link itself: while that is held, a restarted peer looks like a rival.
+                    let (events, writer) = (events.clone(), link.writer.clone());
                     let (questions, desk) = (quic.held().questions.clone(), quic.desk().clone());
                     tokio::spawn(async move {
                         // The share is held until the answer: until then the question's bytes are there.
-                        let Some((question, held)) = message::read(&mut receive, &questions).await else { return };
+                        let Ok((question, held)) = message::read(&mut receive, &questions).await else { return };
                         let taken = desk.take();
                         let answer = match taken {
                             Some(_) => events.ask(from, question).await,
@@ -126,7 +154,7 @@ async fn listen(quic: &Quic, from: HostId, met: Arc<Met>, connection: &Connectio
                         };
                         drop(held);
                         // The asker may have gone.
-                        if message::write(&mut send, answer.written()).await.is_ok() {
+                        if writer.write(&mut send, answer.written()).await.is_ok() {
                             // A connection that closes earlier loses the answer.
                             let _ = send.stopped().await;
                         }
@@ -150,35 +178,26 @@ fn hear(met: &Met, durable: Lsn, connection: &Connection) -> bool {
     counts
 }
 
-async fn hear_frames(
-    events: Arc<dyn Events>,
-    from: HostId,
-    met: Arc<Met>,
-    connection: Connection,
-    mut stream: RecvStream,
-    frames: Allowance,
-) {
-    let wire = wire_version(&connection);
+async fn hear_frames(events: Arc<dyn Events>, link: Arc<Link>, mut stream: RecvStream, allowance: Allowance) {
+    let (from, wire) = (link.peer, wire_version(&link.connection));
     loop {
         let mut head = [0; HEAD_BYTES];
         if stream.read_exact(&mut head).await.is_err() {
             return;
         }
         let (len, durable) = read_head(head);
-        if len > FRAME_MOST {
+        if len > frame_most(wire) {
             tracing::warn!(%from, len, "frame exceeds the size limit");
-            connection.close(STRANGER, b"frame exceeds the size limit");
+            link.connection.close(STRANGER, b"frame exceeds the size limit");
             return;
         }
-        let held = frames.take(len).await;
-        let mut frame = vec![0; len];
-        if stream.read_exact(&mut frame).await.is_err() {
+        let Some((frame, held)) = message::read_body(&mut stream, len, &allowance).await else {
+            return;
+        };
+        if !hear(&link.met, durable, &link.connection) {
             return;
         }
-        if !hear(&met, durable, &connection) {
-            return;
-        }
-        events.frame(from, from_peer(wire, frame.into()), held);
+        events.frame(from, from_peer(wire, frame), held);
     }
 }
 
@@ -190,7 +209,7 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    pub(super) fn note(&self, remote: &std::net::SocketAddr, why: &str) {
+    pub(super) fn note(&self, remote: &dyn std::fmt::Display, why: &str) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let mut logged = self.logged.lock().expect("no panic under this lock");
         if logged.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {

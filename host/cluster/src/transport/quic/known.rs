@@ -105,8 +105,13 @@ impl Doubts {
 
 impl Quic {
     /// Checks that the host at the other end of a new connection is believed to be who it says. Otherwise the
-    /// connection is closed.
-    pub(super) fn meet(&self, host: HostId, address: SocketAddr, connection: &Connection) -> Result<Met, String> {
+    /// connection is closed. A relayed connection has no address.
+    pub(super) fn meet(
+        &self,
+        host: HostId,
+        address: Option<SocketAddr>,
+        connection: &Connection,
+    ) -> Result<Met, String> {
         let known = self.known();
         let Some(life) = life_of(connection, self.cluster()) else {
             let why = "the certificate has no incarnation number: the host runs an incompatible release";
@@ -134,7 +139,11 @@ impl Quic {
                 }
                 Doubt::Rival(_) | Doubt::Superseded(_) => connection.close(code, why.as_bytes()),
             }
-            self.refused(&address, &format!("the peer claims to be host {host}: {why}"));
+            let claim = format!("the peer claims to be host {host}: {why}");
+            match address {
+                Some(address) => self.refused(&address, &claim),
+                None => self.refused(&"behind a relay", &claim),
+            }
             why
         })
     }

@@ -2,41 +2,40 @@
 //!
 //! Frames wait in a bounded queue during a dial. When the dial fails they are dropped, and a sender that wants an
 //! answer sends again.
+//!
+//! **Not here:** which path the connection takes (`dial`).
 
 use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
 use granary_base::threads;
 use granary_core::id::HostId;
-use quinn::{Connection, ConnectionError, SendStream, VarInt};
+use quinn::ConnectionError;
 use tokio::sync::{mpsc, watch};
 
 use super::Quic;
 use super::allowance::Allowance;
+use super::dial::{Dialled, Dialler};
 use super::events::RpcOutcome;
-use super::known::Met;
-use super::message::{self, ANSWERED, FRAME_MOST, head_of};
+use super::lane::Lane;
+use super::link::{Link, close_if_open};
+use super::message::{self, ANSWERED, Unread, frame_most, head_of};
 use super::redial::Redial;
+use super::send_budget::{Queued, SendBudget};
 use super::tls::wire_version;
 use crate::transport::CallError;
 use crate::wire::to_peer;
 
 /// How many frames may wait for a peer.
 const FRAMES_MOST: usize = 4096;
-/// How many bytes of frames may wait for a peer.
-const BYTES_MOST: usize = 64 << 20;
 /// How many datagrams may wait for a connection; further ones push out the oldest.
 const DATAGRAMS_MOST: usize = 16;
-/// How long a dial may take.
-const DIAL_PATIENCE: Duration = Duration::from_secs(3);
 
 /// A host's connection to one peer, dialled when it's needed and closed when this is dropped.
 pub(super) struct PeerConnection {
-    queue: mpsc::Sender<Bytes>,
+    queue: mpsc::Sender<Queued>,
     /// Signals that somebody wants the connection; one signal is enough.
     wishes: mpsc::Sender<()>,
     shared: Arc<ConnectionShared>,
@@ -46,45 +45,39 @@ pub(super) struct PeerConnection {
 
 /// Shared by a [`PeerConnection`] and the task that keeps the QUIC connection.
 struct ConnectionShared {
-    /// Bytes of frames that wait for this peer.
-    queued: AtomicUsize,
+    budget: Arc<SendBudget>,
     datagrams: Mutex<VecDeque<Bytes>>,
     state: watch::Sender<ConnectionState>,
     redial: Redial,
-    /// Counters of frames to all peers.
-    outgoing: Arc<Outgoing>,
-}
-
-/// Bytes of frames that wait for all peers, and dropped frames.
-#[derive(Debug, Default)]
-pub(super) struct Outgoing {
-    pub(super) bytes: AtomicUsize,
-    pub(super) dropped: AtomicU64,
 }
 
 /// State of the connection to a peer.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 enum ConnectionState {
     /// Nobody has wanted the connection yet, or it has ended.
     Idle,
-    Up(Connection),
+    Up(Arc<Link>),
     /// The last dial has just failed, for this reason.
     Failed(String),
 }
 
 impl PeerConnection {
     /// Opens the connection to a host. Its task ends with the last clone of this, or with the endpoint.
-    pub(super) fn open(quic: &Arc<Quic>, to: HostId) -> Arc<PeerConnection> {
+    pub(super) fn open(quic: &Arc<Quic>, peer: HostId, lane: Lane) -> Arc<PeerConnection> {
         let (queue, frames) = mpsc::channel(FRAMES_MOST);
         let (wishes, wished) = mpsc::channel(1);
         let shared = Arc::new(ConnectionShared {
-            queued: AtomicUsize::new(0),
+            budget: SendBudget::new(quic.outgoing().clone()),
             datagrams: Mutex::default(),
             state: watch::Sender::new(ConnectionState::Idle),
             redial: Redial::default(),
-            outgoing: quic.outgoing().clone(),
         });
-        let keep = shared.clone().keep(quic.clone(), to, wished, frames);
+        let dialler = Dialler {
+            quic: quic.clone(),
+            peer,
+            lane,
+        };
+        let keep = shared.clone().keep(dialler, wished, frames);
         quic.spawn(threads::task("net-peer", keep));
         Arc::new(PeerConnection {
             queue,
@@ -96,17 +89,11 @@ impl PeerConnection {
 
     /// Queues a frame; drops it when the queue is full.
     pub(super) fn send(&self, frame: Bytes) {
-        let (len, shared) = (frame.len(), &self.shared);
-        if len > FRAME_MOST || shared.queued.fetch_add(len, Ordering::Relaxed) + len > BYTES_MOST {
-            shared.queued.fetch_sub(len, Ordering::Relaxed);
-            shared.outgoing.dropped.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(bytes = len, "dropped a frame: the send queue is full");
-            return;
-        }
-        shared.outgoing.bytes.fetch_add(len, Ordering::Relaxed);
-        if self.queue.try_send(frame).is_err() {
-            shared.outgoing.dropped.fetch_add(1, Ordering::Relaxed);
-            shared.taken(len);
+        let budget = &self.shared.budget;
+        if let Some(queued) = budget.admit(frame)
+            && self.queue.try_send(queued).is_err()
+        {
+            budget.count_dropped();
         }
         self.want();
     }
@@ -114,7 +101,7 @@ impl PeerConnection {
     /// Sends a datagram at once, or keeps it for the connection that is being made.
     pub(super) fn datagram(&self, datagram: Bytes) {
         let connection = match &*self.shared.state.borrow() {
-            ConnectionState::Up(connection) => Some(connection.clone()),
+            ConnectionState::Up(link) => Some(link.connection.clone()),
             ConnectionState::Idle | ConnectionState::Failed(_) => None,
         };
         match connection {
@@ -137,14 +124,16 @@ impl PeerConnection {
 
     /// Asks the peer, and waits for the answer.
     pub(super) async fn ask(&self, question: Bytes) -> Result<Bytes, CallError> {
-        let connection = self.connected().await.map_err(CallError::NotSent)?;
+        // Holding the link keeps it open for the response, even if a better one replaces it meanwhile.
+        let link = self.connected().await.map_err(CallError::NotSent)?;
+        let connection = &link.connection;
         let unsent = |error: String| CallError::NotSent(error);
         let (mut send, mut receive) = connection.open_bi().await.map_err(|error| unsent(error.to_string()))?;
         // The other side begins when it has the whole question.
-        let written = message::write(&mut send, vec![question]).await;
+        let written = link.writer.write(&mut send, vec![question]).await;
         written.map_err(|error| unsent(error.to_string()))?;
         let answer = message::read(&mut receive, &self.answers).await;
-        let (answer, _held) = answer.ok_or_else(|| unanswered(connection.close_reason()))?;
+        let (answer, _held) = answer.map_err(|unread| unanswered(unread, connection.close_reason()))?;
         match RpcOutcome::read(&answer) {
             RpcOutcome::With(answer) => Ok(answer),
             RpcOutcome::NotTaken => {
@@ -162,12 +151,12 @@ impl PeerConnection {
         self.shared.redial.is_there();
     }
 
-    async fn connected(&self) -> Result<Connection, String> {
+    async fn connected(&self) -> Result<Arc<Link>, String> {
         let mut state = self.shared.state.subscribe();
         loop {
             let now = state.borrow_and_update().clone();
             match now {
-                ConnectionState::Up(connection) if connection.close_reason().is_none() => return Ok(connection),
+                ConnectionState::Up(link) if link.connection.close_reason().is_none() => return Ok(link),
                 ConnectionState::Failed(why) => {
                     self.want();
                     return Err(why);
@@ -194,37 +183,31 @@ impl ConnectionShared {
     /// Dials the peer whenever the connection is wanted and isn't there, as long as somebody has a [`PeerConnection`].
     async fn keep(
         self: Arc<Self>,
-        quic: Arc<Quic>,
-        to: HostId,
+        dialler: Dialler,
         mut wished: mpsc::Receiver<()>,
-        mut frames: mpsc::Receiver<Bytes>,
+        mut frames: mpsc::Receiver<Queued>,
     ) {
+        let Dialler { quic, peer, lane } = &dialler;
         let mut pauses = 0;
         while wished.recv().await.is_some() {
-            let dialled = match quic.address(to) {
-                Some(address) => dial(&quic, to, address).await,
-                None => Err("the peer's address is unknown".to_owned()),
-            };
-            match dialled {
-                Ok((met, connection, stream)) => {
+            match dialler.dial().await {
+                Ok(dialled) => {
                     pauses = 0;
-                    for datagram in self.datagrams.lock().expect("no panic under this lock").drain(..) {
-                        // Datagrams may get lost.
-                        let _ = connection.send_datagram(datagram);
+                    let end = self.stay_connected(&dialler, dialled, &mut frames).await;
+                    tracing::debug!(host = %peer, why = %end, "peer connection closed");
+                    if *lane == Lane::Short {
+                        quic.relay.links().closed(*peer);
                     }
-                    self.state.send_replace(ConnectionState::Up(connection.clone()));
-                    quic.traffic().begin(&connection);
-                    let end = self.feed(&quic, &connection, stream, &mut frames).await;
-                    quic.traffic().end(&connection);
-                    drop(met);
-                    tracing::debug!(host = %to, why = %end, "peer connection closed");
-                    quic.judged(to, &end);
+                    quic.judged(*peer, &end);
                     self.state.send_replace(ConnectionState::Idle);
                 }
                 Err(why) => {
-                    tracing::debug!(host = %to, why, "cannot reach a host");
+                    tracing::debug!(host = %peer, why, "cannot reach a host");
+                    if *lane == Lane::Short {
+                        quic.dial_failed(*peer);
+                    }
                     self.state.send_replace(ConnectionState::Failed(why));
-                    self.drop_all(&mut frames);
+                    while frames.try_recv().is_ok() {}
                     self.redial.pause(pauses).await;
                     pauses += 1;
                 }
@@ -232,71 +215,85 @@ impl ConnectionShared {
         }
     }
 
-    /// Sends frames until the connection ends, is of no use, or the last [`PeerConnection`] is gone.
+    /// Uses a connection and its replacements, until one of them ends.
+    async fn stay_connected(
+        &self,
+        dialler: &Dialler,
+        mut current: Dialled,
+        frames: &mut mpsc::Receiver<Queued>,
+    ) -> ConnectionError {
+        let (host, mut relay) = (dialler.peer, None);
+        loop {
+            let link = &current.link;
+            match (std::mem::replace(&mut relay, link.via()), link.via()) {
+                _ if dialler.lane != Lane::Short => {}
+                (_, Some(via)) => tracing::warn!(%host, %via, "cannot reach a host directly; using a relay"),
+                (Some(_), None) => tracing::info!(%host, "the direct link to a host works again"),
+                (None, None) => {}
+            }
+            for datagram in self.datagrams.lock().expect("no panic under this lock").drain(..) {
+                // Datagrams may get lost.
+                let _ = link.connection.send_datagram(datagram);
+            }
+            dialler.publish(link, false);
+            self.state.send_replace(ConnectionState::Up(link.clone()));
+            match self.feed(dialler, &mut current, frames).await {
+                Ok(better) => drop(tokio::spawn(retire(std::mem::replace(&mut current, better)))),
+                Err(end) => return end,
+            }
+        }
+    }
+
+    /// Sends frames until there is a better connection. Fails when the connection ends, is of no use, or the last
+    /// [`PeerConnection`] is gone.
     async fn feed(
         &self,
-        quic: &Quic,
-        connection: &Connection,
-        mut stream: SendStream,
-        frames: &mut mpsc::Receiver<Bytes>,
-    ) -> ConnectionError {
+        dialler: &Dialler,
+        Dialled { link, frames: stream }: &mut Dialled,
+        frames: &mut mpsc::Receiver<Queued>,
+    ) -> Result<Dialled, ConnectionError> {
+        let connection = &link.connection;
         let wire = wire_version(connection);
+        let mut replacement = pin!(dialler.replacement(link));
         loop {
-            let frame = tokio::select! {
-                frame = frames.recv() => frame,
-                end = connection.closed() => return end,
+            let queued = tokio::select! {
+                queued = frames.recv() => queued,
+                better = &mut replacement => return Ok(better),
+                end = connection.closed() => return Err(end),
             };
-            let Some(frame) = frame else { break };
-            self.taken(frame.len());
-            let frame = to_peer(wire, frame);
-            let head = Bytes::copy_from_slice(&head_of(&frame, quic.known().durable()));
+            // The frame keeps its share of the budget until flow control has let all of it through.
+            let Some(queued) = queued else { break };
+            let frame = to_peer(wire, queued.frame());
+            if frame.len() > frame_most(wire) {
+                self.budget.count_dropped();
+                let (host, bytes, limit) = (link.peer, frame.len(), frame_most(wire));
+                tracing::warn!(%host, bytes, limit, "dropped a frame that is too large for the peer's release");
+                continue;
+            }
+            let head = Bytes::copy_from_slice(&head_of(&frame, dialler.quic.known().durable()));
             if stream.write_all_chunks(&mut [head, frame]).await.is_err() {
                 break;
             }
         }
-        connection.close(VarInt::from_u32(0), b"");
-        connection.closed().await
-    }
-
-    fn drop_all(&self, frames: &mut mpsc::Receiver<Bytes>) {
-        while let Ok(frame) = frames.try_recv() {
-            self.taken(frame.len());
-        }
-    }
-
-    /// Notes that a frame doesn't wait any more.
-    fn taken(&self, bytes: usize) {
-        self.queued.fetch_sub(bytes, Ordering::Relaxed);
-        self.outgoing.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        close_if_open(connection);
+        Err(connection.closed().await)
     }
 }
 
-/// Returns why a question got no answer, once its connection has ended.
-fn unanswered(end: Option<ConnectionError>) -> CallError {
-    match end {
-        Some(ConnectionError::ApplicationClosed(close)) if close.error_code == ANSWERED => {
+/// Keeps a replaced connection open until its frames have arrived.
+async fn retire(mut replaced: Dialled) {
+    if replaced.frames.finish().is_ok() {
+        // A stalled connection ends by its idle timeout.
+        let _ = replaced.frames.stopped().await;
+    }
+}
+
+/// Returns why a request got no response. Only the peer itself can tell that it did not accept the request.
+fn unanswered(unread: Unread, end: Option<ConnectionError>) -> CallError {
+    match (unread, end) {
+        (Unread::Absent, Some(ConnectionError::ApplicationClosed(close))) if close.error_code == ANSWERED => {
             CallError::NotSent("the peer is shutting down and did not accept the request".to_owned())
         }
         _ => CallError::Unknown("the connection was closed".to_owned()),
     }
-}
-
-async fn dial(quic: &Quic, to: HostId, address: SocketAddr) -> Result<(Met, Connection, SendStream), String> {
-    let connecting = quic.connect(to, address)?;
-    let dialled = async {
-        let connection = connecting.await.map_err(|error| {
-            quic.doubted();
-            error.to_string()
-        })?;
-        let met = quic.meet(to, address, &connection)?;
-        let stream = connection.open_uni().await.map_err(|end| {
-            quic.judged(to, &end);
-            end.to_string()
-        })?;
-        Ok((met, connection, stream))
-    };
-    let late = || Err(format!("timed out connecting to {address}"));
-    tokio::time::timeout(DIAL_PATIENCE, dialled)
-        .await
-        .unwrap_or_else(|_| late())
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use granary_core::id::HostId;
 
+use super::lane::Lane;
 use super::peer_connection::PeerConnection;
 
 /// How many hosts are known at a time, as many as membership may know. Stops a cluster whose hosts are replaced every
@@ -30,9 +31,7 @@ pub(super) struct Peers {
 #[derive(Default)]
 struct Peer {
     address: Option<SocketAddr>,
-    frames: Option<Arc<PeerConnection>>,
-    /// Connection for long frames, so that short ones don't wait behind them.
-    bulk: Option<Arc<PeerConnection>>,
+    lanes: [Option<Arc<PeerConnection>>; Lane::COUNT],
     /// The value of `uses` when this peer was needed last.
     used: u64,
 }
@@ -43,11 +42,11 @@ impl Peers {
         self.peer(host).address = Some(address);
     }
 
-    /// Notes that a host has dialled, and from where, unless its address is known already.
-    pub(super) fn meet(&mut self, host: HostId, address: SocketAddr) {
+    /// Notes that a host has dialled, and from where, unless its address is known already or it used a relay.
+    pub(super) fn meet(&mut self, host: HostId, address: Option<SocketAddr>) {
         let peer = self.peer(host);
-        peer.address.get_or_insert(address);
-        for connection in [&peer.frames, &peer.bulk].into_iter().flatten() {
+        peer.address = peer.address.or(address);
+        for connection in peer.lanes.iter().flatten() {
             connection.is_there();
         }
     }
@@ -61,12 +60,10 @@ impl Peers {
     pub(super) fn peer_connection(
         &mut self,
         to: HostId,
-        is_long: bool,
+        lane: Lane,
         open: impl FnOnce() -> Arc<PeerConnection>,
     ) -> Arc<PeerConnection> {
-        let peer = self.peer(to);
-        let peer_connection = if is_long { &mut peer.bulk } else { &mut peer.frames };
-        peer_connection.get_or_insert_with(open).clone()
+        self.peer(to).lanes[lane as usize].get_or_insert_with(open).clone()
     }
 
     /// Returns a host's entry, and counts the use. A new host may push out the idlest one.

@@ -30,6 +30,10 @@ use crate::wire::WireVersion;
 
 /// Protocol that a host speaks when it wants to join.
 pub(super) const JOIN: &[u8] = b"granary-join/3";
+/// Protocol of a hop to or from a relay. Hosts speak it since wire version 6.
+const HOP: &[u8] = b"granary-relay/1";
+/// Send and receive window of a hop. Bounds what a relay holds when one side of a circuit is slow.
+const HOP_WINDOW: u32 = 256 << 10;
 /// A connection on which nothing is heard for this long is over.
 const IDLE: Duration = Duration::from_secs(3);
 /// Time between signs of life on a quiet connection.
@@ -53,9 +57,12 @@ const DATAGRAMS: usize = 64 << 10;
 const INCOMING_MOST: usize = 256;
 
 /// The TLS settings for an identity.
+#[derive(Clone)]
 pub(super) struct Credentials {
     pub(super) server: ServerConfig,
     pub(super) client: ClientConfig,
+    /// For dialling a hop of a relayed circuit.
+    pub(super) hop: ClientConfig,
 }
 
 impl Credentials {
@@ -90,6 +97,9 @@ impl Credentials {
             .with_single_cert(chain, key)
             .map_err(unusable)?;
         server.alpn_protocols = wire.protocols().chain([JOIN.to_vec()]).collect();
+        server
+            .alpn_protocols
+            .extend((wire >= WireVersion::V6).then(|| HOP.to_vec()));
         server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(|_: NoInitialCipherSuite| AuthorityError::Damaged)?;
         let mut server = ServerConfig::with_crypto(Arc::new(server));
@@ -98,8 +108,11 @@ impl Credentials {
             .max_incoming(INCOMING_MOST)
             .incoming_buffer_size(u64::from(STRANGERS_WINDOW))
             .incoming_buffer_size_total(16 * u64::from(STRANGERS_WINDOW));
+        let mut hop = quic_client(client.clone(), vec![HOP.to_vec()])?;
+        hop.transport_config(Arc::new(for_hops()));
         Ok(Credentials {
             server,
+            hop,
             client: quic_client(client, wire.protocols().collect())?,
         })
     }
@@ -165,6 +178,22 @@ fn for_strangers() -> TransportConfig {
     transport
 }
 
+/// Returns the settings for dialling a hop: the other side opens no streams.
+fn for_hops() -> TransportConfig {
+    let mut transport = for_strangers();
+    transport
+        .max_concurrent_bidi_streams(VarInt::from_u32(0))
+        .receive_window(VarInt::from_u32(HOP_WINDOW))
+        .send_window(u64::from(HOP_WINDOW));
+    transport
+}
+
+/// Gives an accepted connection a hop's limits.
+pub(super) fn welcome_hop(connection: &Connection) {
+    connection.set_receive_window(VarInt::from_u32(HOP_WINDOW));
+    connection.set_send_window(u64::from(HOP_WINDOW));
+}
+
 /// Gives a connection a peer's limits.
 pub(super) fn welcome_peer(connection: &Connection) {
     connection.set_receive_window(VarInt::from_u32(WINDOW));
@@ -178,6 +207,8 @@ pub(super) enum Protocol {
     Join,
     /// Both are hosts of a cluster.
     Peers(WireVersion),
+    /// Both are hosts of a cluster, and the connection carries a tunnel.
+    Hop,
 }
 
 /// Returns the agreed protocol.
@@ -185,6 +216,7 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     let data = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     match data.protocol?.as_slice() {
         JOIN => Some(Protocol::Join),
+        HOP => Some(Protocol::Hop),
         peers => WireVersion::agreed(peers).map(Protocol::Peers),
     }
 }
@@ -193,7 +225,7 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
 pub(super) fn wire_version(connection: &Connection) -> WireVersion {
     match protocol(connection) {
         Some(Protocol::Peers(version)) => version,
-        Some(Protocol::Join) | None => WireVersion::default(),
+        Some(Protocol::Join | Protocol::Hop) | None => WireVersion::default(),
     }
 }
 

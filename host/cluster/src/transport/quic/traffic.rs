@@ -1,18 +1,27 @@
 //! Bytes on the wire, counted by QUIC itself: datagrams of UDP with all that encryption and acknowledgement add.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use quinn::{Connection, VarInt};
 
 /// Counts bytes since the start, connections that have ended included.
 #[derive(Debug, Default)]
-pub(super) struct Traffic(Mutex<Counts>);
+pub(super) struct Traffic(Arc<Mutex<Counts>>);
+
+/// Keeps a connection listed as open until this is dropped.
+#[derive(Debug)]
+pub(super) struct Counted {
+    counts: Arc<Mutex<Counts>>,
+    id: usize,
+}
 
 #[derive(Debug, Default)]
 struct Counts {
     ended: Bytes,
     open: HashMap<usize, Connection>,
+    /// Connections inside tunnels, whose bytes count as those of their hops.
+    tunnelled: HashMap<usize, Connection>,
 }
 
 /// Bytes in both directions.
@@ -25,17 +34,18 @@ pub(crate) struct Bytes {
 }
 
 impl Traffic {
-    /// Counts a connection until [`Traffic::end`].
-    pub(super) fn begin(&self, connection: &Connection) {
-        let mut counts = self.0.lock().expect("no panic under this lock");
-        counts.open.insert(connection.stable_id(), connection.clone());
-    }
-
-    /// Keeps the bytes of a connection that has ended.
-    pub(super) fn end(&self, connection: &Connection) {
-        let mut counts = self.0.lock().expect("no panic under this lock");
-        if counts.open.remove(&connection.stable_id()).is_some() {
-            counts.ended.add(connection);
+    /// Lists a connection as open.
+    pub(super) fn begin(&self, connection: &Connection, is_tunnelled: bool) -> Counted {
+        let counts = &mut *self.0.lock().expect("no panic under this lock");
+        let list = if is_tunnelled {
+            &mut counts.tunnelled
+        } else {
+            &mut counts.open
+        };
+        list.insert(connection.stable_id(), connection.clone());
+        Counted {
+            counts: self.0.clone(),
+            id: connection.stable_id(),
         }
     }
 
@@ -44,7 +54,13 @@ impl Traffic {
         self.0.lock().expect("no panic under this lock").open.len()
     }
 
-    /// Returns the open connections.
+    /// Returns the open connections inside tunnels.
+    pub(super) fn tunnelled(&self) -> Vec<Connection> {
+        let counts = self.0.lock().expect("no panic under this lock");
+        counts.tunnelled.values().cloned().collect()
+    }
+
+    /// Returns the open connections over UDP.
     pub(super) fn connections(&self) -> Vec<Connection> {
         let counts = self.0.lock().expect("no panic under this lock");
         counts.open.values().cloned().collect()
@@ -53,7 +69,8 @@ impl Traffic {
     /// Closes the open connections for which `is_one` is true.
     pub(super) fn close(&self, is_one: impl Fn(&Connection) -> bool, why: &[u8]) {
         let counts = self.0.lock().expect("no panic under this lock");
-        let these = counts.open.values().filter(|connection| is_one(connection));
+        let all = counts.open.values().chain(counts.tunnelled.values());
+        let these = all.filter(|connection| is_one(connection));
         these.for_each(|connection| connection.close(VarInt::from_u32(0), why));
     }
 
@@ -62,6 +79,16 @@ impl Traffic {
         let mut total = counts.ended;
         counts.open.values().for_each(|connection| total.add(connection));
         total
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        let mut counts = self.counts.lock().expect("no panic under this lock");
+        counts.tunnelled.remove(&self.id);
+        if let Some(connection) = counts.open.remove(&self.id) {
+            counts.ended.add(&connection);
+        }
     }
 }
 

@@ -210,7 +210,9 @@ impl Net {
         match output {
             Output::Send { to, datagram, .. } => {
                 let to = index_of(to);
-                assert!(datagram.len() <= 1_200, "a datagram of {} bytes", datagram.len());
+                assert_ne!(to, index, "a host sends to itself");
+                let most = self.settings.datagram_bytes;
+                assert!(datagram.len() <= most, "a datagram of {} bytes", datagram.len());
                 // QUIC and UDP headers count for about 60 bytes more; they are the driver's.
                 self.hosts[index].sent_bytes += datagram.len() as u64;
                 let lost = self.rng.below(1_000) < self.loss_permille;
