@@ -8,6 +8,7 @@
 //! **Not here:** checking and rewriting ([`module`](super::module)), which is our own code, linear in the upload, and
 //! done by the host.
 
+mod budget;
 mod child;
 mod frame;
 mod task;

@@ -5,17 +5,21 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use granary_base::child::{OwnedChild, read};
+use rustix::process::{Pid, getpriority_process, setpriority_process};
 
+use super::budget::{Budget, Overrun, Priority, Usage};
 use super::frame::{Request, answer_limit, read_answer};
 use crate::module::ModuleError;
 
 /// How often the wait for a child looks whether the host stops.
 const LOOK: Duration = Duration::from_millis(50);
+/// How far [`Priority::Low`] is below the host's priority.
+const NICENESS: i32 = 10;
 /// The most bytes to keep of a child's last words.
 const WORDS_LIMIT: u64 = 8 << 10;
 
@@ -27,6 +31,24 @@ pub(super) fn run(
     limit: usize,
     stopping: &AtomicBool,
 ) -> Result<Vec<u8>, ModuleError> {
+    // An unprivileged process cannot raise a child's priority again, so a starved child is replaced.
+    for priority in [Priority::Low, Priority::Normal] {
+        if let Some(answer) = run_at(priority, (program, args), request, limit, stopping)? {
+            return Ok(answer);
+        }
+        tracing::info!("the machine is busy: restarting the compiler at normal priority");
+    }
+    Err(ModuleError::CompileTime(request.config.compiler.deadline))
+}
+
+/// Returns `None` if the child was starved of CPU time.
+fn run_at(
+    priority: Priority,
+    (program, args): (&Path, &[String]),
+    request: &Request<'_>,
+    limit: usize,
+    stopping: &AtomicBool,
+) -> Result<Option<Vec<u8>>, ModuleError> {
     let host = |error: io::Error| ModuleError::Host(format!("cannot run the compiler process: {error}"));
     let child = Command::new(program)
         .args(args)
@@ -38,10 +60,16 @@ pub(super) fn run(
         .spawn()
         .map_err(host)?;
     let mut child = OwnedChild(child);
+    if priority == Priority::Low {
+        // Threads inherit this, and the child starts none before it has its request. A failure only slows calls.
+        let pid = Some(Pid::from_child(&child.0));
+        let _ = getpriority_process(pid).and_then(|nice| setpriority_process(pid, nice + NICENESS));
+    }
     let mut stdin = child.0.stdin.take().expect("asked for");
     let stdout = child.0.stdout.take().expect("asked for");
     let stderr = child.0.stderr.take().expect("asked for");
-    let deadline = Instant::now() + request.config.compiler.deadline;
+    let (started, deadline) = (Instant::now(), request.config.compiler.deadline);
+    let mut budget = Budget::new(deadline, priority);
     thread::scope(|scope| {
         // A child that stops reading gets no more input: only its answer counts.
         scope.spawn(move || drop(request.write(&mut stdin)));
@@ -50,24 +78,25 @@ pub(super) fn run(
         let most = answer_limit(limit) as u64;
         scope.spawn(move || drop(sender.send(read(stdout, most))));
         let answer = loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match receiver.recv_timeout(left.min(LOOK)) {
-                Ok(bytes) => break Some(bytes),
-                Err(RecvTimeoutError::Timeout) if Instant::now() < deadline && !stopping.load(Ordering::Relaxed) => {}
-                Err(_) => break None,
-            }
-        };
-        let Some(answer) = answer else {
+            let ended = match receiver.recv_timeout(deadline.min(LOOK)) {
+                Ok(bytes) => break bytes,
+                Err(_) if stopping.load(Ordering::Relaxed) => {
+                    Err(ModuleError::Host("the host is shutting down".to_owned()))
+                }
+                Err(_) => match budget.charge(started.elapsed(), Usage::of(child.0.id())) {
+                    Ok(()) => continue,
+                    Err(Overrun::Starved) => Ok(None),
+                    Err(Overrun::TimedOut) => Err(ModuleError::CompileTime(deadline)),
+                },
+            };
             // The child's pipes close with it, and so the other threads end.
             child.kill();
-            return Err(match stopping.load(Ordering::Relaxed) {
-                true => ModuleError::Host("the host is shutting down".to_owned()),
-                false => ModuleError::CompileTime(request.config.compiler.deadline),
-            });
+            return ended;
         };
         let status = end(&mut child);
         let words = words.join().unwrap_or_default();
-        read_answer(&answer, limit).unwrap_or_else(|| Err(failure(status, &words, request)))
+        let answer = read_answer(&answer, limit).unwrap_or_else(|| Err(failure(status, &words, request)));
+        answer.map(Some)
     })
 }
 

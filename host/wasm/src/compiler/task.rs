@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use granary_core::id::ModuleHash;
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, nice, set_parent_process_death_signal, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, set_parent_process_death_signal, setrlimit};
 
 use super::Task;
 use super::frame::{self, Received};
@@ -15,8 +15,6 @@ use crate::describe::describe;
 use crate::engine::Engine;
 use crate::module::{CheckedModule, ModuleError, machine_code};
 
-/// How much later than others a child gets a processor: calls go first.
-const NICENESS: i32 = 10;
 /// Descriptors of a child: its pipes, and an engine's few files.
 const DESCRIPTORS: u64 = 64;
 /// Address space for the program itself, its threads and an engine, in bytes.
@@ -38,8 +36,6 @@ fn serve(input: &mut impl Read) -> Result<Vec<u8>, ModuleError> {
     let host = |error: io::Error| ModuleError::Host(error.to_string());
     // A host that is killed leaves no compiler behind.
     let _ = set_parent_process_death_signal(Some(Signal::KILL));
-    // Best effort: without it compiling takes time from calls.
-    let _ = nice(NICENESS);
     let Received {
         task,
         config,
