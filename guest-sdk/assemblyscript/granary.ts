@@ -47,14 +47,25 @@ export function failed(): string | null {
   return failure ? failure!.code : null;
 }
 
-/** Whether the call that failed may have had its effect nevertheless. */
-export function isInDoubt(): bool {
+/** Whether a failed call's effect on its callee persists. */
+export enum Committed { Yes, No, Unknown }
+
+/** Whether the callee's turn was committed, after a call that failed. A callee that returns an error commits. */
+export function committed(): Committed {
+  if (failure == null) return Committed.Yes;
+  const code = failure!.code, propagated = failure!.message.startsWith("a call made by the method failed: ");
+  if (propagated || code == "guest_error" || code == "reply_not_kept") return Committed.Yes;
   // Codes of calls whose turn didn't run, or left no trace.
-  return failure != null && ![
-    "guest_error", "bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
+  return [
+    "bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
     "idempotency_mismatch", "mailbox_full", "memory_limit", "no_quorum", "not_implemented", "overloaded", "quota",
     "read_only_verb", "trap", "turn_timeout", "unauthenticated", "unknown_method", "unknown_type",
-  ].includes(failure!.code);
+  ].includes(code) ? Committed.No : Committed.Unknown;
+}
+
+/** Whether the call that failed may have had its effect nevertheless. */
+export function isInDoubt(): bool {
+  return failure != null && failure!.code != "guest_error" && committed() != Committed.No;
 }
 
 /** Forgets the failure. */

@@ -81,6 +81,10 @@ static text granary_failed(void);   // The code of the failure that the method w
 static bool granary_in_doubt(void); // Whether the call that failed may have had its effect nevertheless.
 static void granary_forgive(void);  // Forgets the failure.
 
+// Whether the callee's turn was committed, after a call that failed. A callee that returns an error commits.
+enum granary_committed { GRANARY_COMMITTED_NO, GRANARY_COMMITTED_YES, GRANARY_COMMITTED_UNKNOWN };
+static enum granary_committed granary_committed(void);
+
 static text granary_format(text format, ...) __attribute__((format(printf, 1, 2)));
 static json granary_first(json list); // An array's first item, an object's first name; 0 when it's empty.
 static json granary_next(json item);  // The next item, in an object a name's value or the next name; 0 at the end.
@@ -508,14 +512,23 @@ static text granary_failed(void) {
 
 static void granary_forgive(void) { granary_result.is_fault = false; }
 
-static bool granary_in_doubt(void) {
+static enum granary_committed granary_committed(void) {
+    // Starts the message of a failure that the callee propagated.
+    static const char propagated[] = "a call made by the method failed: ";
     // Codes of calls whose turn didn't run, or left no trace.
     static const text without_effect =
-        " guest_error bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full"
+        " bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full"
         " idempotency_mismatch mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb"
         " trap turn_timeout unauthenticated unknown_method unknown_type ";
     text code = granary_failed();
-    return code && !strstr(without_effect, granary_format(" %s ", code));
+    if (!code || !strcmp(code, "guest_error") || !strcmp(code, "reply_not_kept")) return GRANARY_COMMITTED_YES;
+    if (!strncmp(granary_result.message.at, propagated, sizeof propagated - 1)) return GRANARY_COMMITTED_YES;
+    return strstr(without_effect, granary_format(" %s ", code)) ? GRANARY_COMMITTED_NO : GRANARY_COMMITTED_UNKNOWN;
+}
+
+static bool granary_in_doubt(void) {
+    text code = granary_failed();
+    return code && strcmp(code, "guest_error") && granary_committed() != GRANARY_COMMITTED_NO;
 }
 
 static void granary_call(text grain, text key, text method, json args, enum granary_type type, void *to) {

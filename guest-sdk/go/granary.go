@@ -47,14 +47,36 @@ type CallError struct {
 
 func (e *CallError) Error() string { return e.Message }
 
-// InDoubt says whether the call may have had its effect nevertheless.
-func (e *CallError) InDoubt() bool {
+// Committed says whether a failed call's effect on its callee persists.
+type Committed string
+
+// The values of Committed, as in HTTP problem documents.
+const (
+	CommittedYes     Committed = "yes"
+	CommittedNo      Committed = "no"
+	CommittedUnknown Committed = "unknown"
+)
+
+// Committed says whether the callee's turn was committed. A callee that returns an error commits.
+func (e *CallError) Committed() Committed {
+	propagated := strings.HasPrefix(e.Message, "a call made by the method failed: ")
+	if propagated || e.Code == "guest_error" || e.Code == "reply_not_kept" {
+		return CommittedYes
+	}
 	// Codes of calls whose turn didn't run, or left no trace.
-	return !slices.Contains([]string{
-		"guest_error", "bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
+	if slices.Contains([]string{
+		"bad_arguments", "chain_too_deep", "deadlock", "disk_reserve", "forbidden", "idempotency_full",
 		"idempotency_mismatch", "mailbox_full", "memory_limit", "no_quorum", "not_implemented", "overloaded", "quota",
 		"read_only_verb", "trap", "turn_timeout", "unauthenticated", "unknown_method", "unknown_type",
-	}, e.Code)
+	}, e.Code) {
+		return CommittedNo
+	}
+	return CommittedUnknown
+}
+
+// InDoubt says whether the call may have had its effect nevertheless.
+func (e *CallError) InDoubt() bool {
+	return e.Code != "guest_error" && e.Committed() != CommittedNo
 }
 
 // Call calls another grain: Call[int64]("counter", "alice", "add", 5).

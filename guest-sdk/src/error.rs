@@ -183,6 +183,17 @@ impl CalleeError for AnyError {
     }
 }
 
+/// Whether a failed call's effect on its callee persists, as `committed` in HTTP problem documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Committed {
+    /// The callee's turn ran to its end, and its changes persist.
+    Yes,
+    /// The callee is unchanged.
+    No,
+    /// The callee's turn may have committed, or may still commit.
+    Unknown,
+}
+
 /// Why a call of another grain gave no value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub enum CallError<E = AnyError> {
@@ -209,17 +220,25 @@ impl<E> CallError<E> {
         }
     }
 
-    /// Whether the callee may have done its work although no value came back. True when the reply was late (`deadline`)
-    /// or unreadable, or when this SDK doesn't know the code. With every other code the call's own turn did not run or
-    /// left no trace; [`CallError::Guest`] is the callee's refusal.
+    /// Whether the callee's turn was committed, taking all attempts of the call into account.
     ///
-    /// A callee that returns a `CallError` passes on the failure of a call of *its own*, and keeps its changes from
-    /// before. Ask such a callee, don't guess.
-    pub fn is_in_doubt(&self) -> bool {
+    /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
+    /// failure of a call that it made.
+    pub fn committed(&self) -> Committed {
         match self {
-            Self::Guest(_) => false,
-            Self::Failed { code, .. } => !WITHOUT_EFFECT.contains(&code.as_str()),
+            Self::Guest(_) => Committed::Yes,
+            Self::Failed { code, message } if code == "reply_not_kept" || message.starts_with(PROPAGATED) => {
+                Committed::Yes
+            }
+            Self::Failed { code, .. } if WITHOUT_EFFECT.contains(&code.as_str()) => Committed::No,
+            Self::Failed { .. } => Committed::Unknown,
         }
+    }
+
+    /// Whether the callee may have done some or all of its work although neither a value nor its own error came back.
+    /// If this is false, the callee refused with [`CallError::Guest`] or is unchanged, so it is safe to compensate.
+    pub fn is_in_doubt(&self) -> bool {
+        matches!(self, Self::Failed { .. }) && self.committed() != Committed::No
     }
 
     pub(crate) fn bad_arguments(message: String) -> Self {
@@ -238,7 +257,11 @@ impl<E> CallError<E> {
     }
 }
 
-/// Codes of calls whose turn did not run, or ran and left no trace in its grain.
+/// Starts the message of a failure that the callee propagated after committing its own turn.
+pub(crate) const PROPAGATED: &str = "a call made by the method failed: ";
+
+/// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
+/// whose outcome is unknown.
 const WITHOUT_EFFECT: [&str; 19] = [
     "bad_arguments",
     "chain_too_deep",

@@ -76,7 +76,7 @@ mod typed;
 pub use bytes::Bytes;
 pub use call::{Call, CallList, RawCall};
 pub use context::Context;
-pub use error::{AnyError, CallError, CalleeError, GrainError, MethodError};
+pub use error::{AnyError, CallError, CalleeError, Committed, GrainError, MethodError};
 pub use fault::{Fault, FaultKind};
 pub use grain::{Durability, Grain, Placement};
 pub use saved::{SavedState, StateError};

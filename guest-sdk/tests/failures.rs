@@ -4,6 +4,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use granary_sdk::Committed;
 use granary_sdk::prelude::*;
 use granary_sdk::testing::{Fail, Host};
 
@@ -82,6 +83,36 @@ fn a_call_whose_reply_is_lost_took_place() {
         let failure = host.grain::<Letters>("a").put().unwrap_err();
         assert!(failure.is_in_doubt(), "{failure}");
         assert_eq!(here(&host, "a"), 1);
+    }
+}
+
+#[test]
+fn a_failure_says_whether_its_call_was_committed() {
+    for host in hosts() {
+        let put_all = || host.grain::<Letters>("a").put_all(others()).unwrap_err();
+        host.fail_next::<Letters>("a", "overloaded");
+        assert_eq!(put_all().committed(), Committed::No);
+        host.fail_next::<Letters>("b", "overloaded");
+        let propagated = put_all();
+        assert_eq!(
+            (propagated.code(), propagated.committed()),
+            ("overloaded", Committed::Yes)
+        );
+        assert!(propagated.is_in_doubt());
+        assert_eq!(here(&host, "a"), 1);
+        host.fail_next::<Letters>("a", Fail::ReplyLost);
+        assert_eq!(put_all().committed(), Committed::Unknown);
+    }
+}
+
+#[test]
+fn the_refused_repeat_of_a_committed_call_is_in_doubt() {
+    for host in hosts() {
+        let put = || host.idempotent("k").grain::<Letters>("a").put();
+        assert_eq!(put(), Ok(1));
+        host.fail_next::<Letters>("a", "no_quorum");
+        assert_eq!(put().unwrap_err().committed(), Committed::Unknown);
+        assert_eq!(put(), Ok(1));
     }
 }
 

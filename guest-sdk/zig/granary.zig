@@ -75,17 +75,29 @@ pub fn call(
     return error.CallFailed;
 }
 
-/// Whether the call that failed last may have had its effect nevertheless.
-pub fn isInDoubt() bool {
+/// Whether a failed call's effect on its callee persists.
+pub const Committed = enum { yes, no, unknown };
+
+/// Whether the callee's turn was committed, for the call that failed last. A callee that returns an error commits.
+pub fn committed() Committed {
+    const code = fault.code.slice();
+    if (std.mem.eql(u8, code, "guest_error") or std.mem.eql(u8, code, "reply_not_kept")) return .yes;
+    if (std.mem.startsWith(u8, fault.message.slice(), "a call made by the method failed: ")) return .yes;
     // Codes of calls whose turn didn't run, or left no trace.
     const without_effect = [_][]const u8{
-        "guest_error",     "bad_arguments",        "chain_too_deep", "deadlock",     "disk_reserve",
-        "forbidden",       "idempotency_full",     "mailbox_full",   "memory_limit", "no_quorum",
-        "not_implemented", "idempotency_mismatch", "overloaded",     "quota",        "read_only_verb",
-        "trap",            "turn_timeout",         "unknown_method", "unknown_type", "unauthenticated",
+        "bad_arguments",    "chain_too_deep", "deadlock",       "disk_reserve",    "forbidden",
+        "idempotency_full", "mailbox_full",   "memory_limit",   "no_quorum",       "not_implemented",
+        "overloaded",       "quota",          "read_only_verb", "trap",            "idempotency_mismatch",
+        "turn_timeout",     "unknown_method", "unknown_type",   "unauthenticated",
     };
-    for (without_effect) |code| if (std.mem.eql(u8, code, fault.code.slice())) return false;
-    return fault.kind == .call_failed;
+    for (without_effect) |known| if (std.mem.eql(u8, known, code)) return .no;
+    return .unknown;
+}
+
+/// Whether the call that failed last may have had its effect nevertheless.
+pub fn isInDoubt() bool {
+    if (fault.kind != .call_failed or std.mem.eql(u8, fault.code.slice(), "guest_error")) return false;
+    return committed() != .no;
 }
 
 /// `std.log` writes log records.

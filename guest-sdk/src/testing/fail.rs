@@ -3,7 +3,8 @@
 /// What goes wrong with a grain's next call, for [`Host::fail_next`](super::Host::fail_next).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fail {
-    /// The call doesn't reach its grain and fails with this code, for example `mailbox_full`.
+    /// The call doesn't reach its grain and fails with this code, for example `mailbox_full`. The repeat of a
+    /// keyed call that has committed fails with `deadline` instead.
     Refused(String),
     /// The grain traps at the end of its turn: `trap`. What it changed is gone, what it called stands.
     Trap,

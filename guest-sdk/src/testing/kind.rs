@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt;
 
+use crate::describe::Kind;
 use crate::instance::Instance;
 use crate::{Context, Fault, Grain};
 
@@ -10,6 +11,8 @@ use crate::{Context, Fault, Grain};
 pub(super) struct GrainKind {
     pub(super) make: fn() -> Box<dyn AnyInstance>,
     pub(super) stateless: bool,
+    /// Whether the method of this name is a `#[read]` method.
+    pub(super) is_read: fn(&str) -> bool,
     /// The version of its states.
     pub(super) version: u32,
 }
@@ -19,6 +22,10 @@ impl GrainKind {
         Self {
             make: || Box::new(Instance::<G>::new()),
             stateless: G::STATELESS,
+            is_read: |name| {
+                let mut methods = G::describe().methods.into_iter();
+                methods.any(|method| method.name == name && method.kind == Kind::Read)
+            },
             version: G::VERSION,
         }
     }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::call::Failure;
+use crate::error::PROPAGATED;
 use crate::{Context, Fault, FaultKind, RawCall};
 
 use super::caller::{Caller, Resident};
@@ -18,6 +19,7 @@ use super::schedule::ChainId;
 
 /// As on a real host.
 const DEPTH_LIMIT: usize = 16;
+const INJECTED: &str = "failure injected by the test";
 
 /// A call on its way.
 #[derive(Debug)]
@@ -68,7 +70,11 @@ impl Place {
         let grain = GrainName::from(&request.call);
         let fail = self.catalog.known().failures.remove(&grain);
         if let Some(Fail::Refused(code)) = fail {
-            return Err(failure(&code, "failure injected by the test"));
+            // As on a real host, refusing the repeat of a committed call does not claim that it had no effect.
+            return Err(match self.stored_reply(&grain, request) {
+                Some(_) => failure("deadline", &format!("the outcome is unknown after {code}: {INJECTED}")),
+                None => failure(&code, INJECTED),
+            });
         }
         if !(1..=1024).contains(&grain.key.len()) {
             return Err(failure("bad_arguments", "a key must be 1 to 1,024 bytes long"));
@@ -85,10 +91,13 @@ impl Place {
             return Err(failure("unknown_type", &why));
         };
         if !kind.stateless && self.catalog.schedule.enter(self.chain, &grain).is_err() {
-            return Err(failure(
-                "deadlock",
-                &format!("call cycle: {grain} is waiting for this call"),
-            ));
+            let deadlock = || {
+                Err(failure(
+                    "deadlock",
+                    &format!("call cycle: {grain} is waiting for this call"),
+                ))
+            };
+            return self.stored_reply(&grain, request).unwrap_or_else(deadlock);
         }
         let mut known = self.catalog.known();
         known.journal.begins(self.chain, request.depth, &request.call);
@@ -105,6 +114,13 @@ impl Place {
             Some(Fail::ReplyLost) => Err(failure("deadline", "lost reply injected by the test")),
             _ => reply,
         }
+    }
+
+    /// The reply to an earlier request for the same call under the same key.
+    fn stored_reply(&self, grain: &GrainName, request: &Request) -> Option<Reply> {
+        let known = self.catalog.known();
+        let replied = known.grains.get(grain)?.replies.get(request.once.as_ref()?)?;
+        (replied.call == request.call).then(|| replied.reply.clone())
     }
 
     fn turn(&self, (grain, kind): (&GrainName, GrainKind), request: &Request, fail: Option<&Fail>) -> Reply {
@@ -158,6 +174,15 @@ impl Place {
             _ => {}
         }
         let state = instance.copy()?;
+        let reply = reply.map_err(|mut fault| {
+            if fault.kind == FaultKind::CallFailed && fault.error.is_none() {
+                fault.message = match (kept.kind.is_read)(&request.call.method) {
+                    true => fault.message.trim_start_matches(PROPAGATED).to_owned(),
+                    false => format!("{PROPAGATED}{}", fault.message),
+                };
+            }
+            fault
+        });
         Ok(Ended {
             instance,
             state,

@@ -82,8 +82,9 @@ impl Transport for Http {
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
         }
-        let mut response = request.send(&call.args[..]).map_err(|error| no_answer(&error))?;
-        let reply = body(&mut response).map_err(|error| no_answer(&error))?;
+        let failed = |error| no_answer(&error, self.idempotency_key.is_some());
+        let mut response = request.send(&call.args[..]).map_err(failed)?;
+        let reply = body(&mut response).map_err(failed)?;
         if response.status().is_success() {
             Ok(reply)
         } else {
@@ -122,14 +123,19 @@ fn body(response: &mut Response<Body>) -> Result<Vec<u8>, Error> {
 }
 
 /// A call without an answer, by the codes that a grain would get for another host that is gone.
-fn no_answer(error: &Error) -> CallError {
+fn no_answer(error: &Error, may_be_a_repeat: bool) -> CallError {
     let refused = match error {
         Error::ConnectionFailed | Error::HostNotFound => true,
         Error::Io(error) => error.kind() == std::io::ErrorKind::ConnectionRefused,
         _ => false,
     };
     CallError::Failed {
-        code: if refused { "no_quorum" } else { "deadline" }.to_owned(),
+        code: if refused && !may_be_a_repeat {
+            "no_quorum"
+        } else {
+            "deadline"
+        }
+        .to_owned(),
         message: format!("no answer from the host: {error}"),
     }
 }
@@ -143,7 +149,13 @@ fn problem(reply: &[u8]) -> CallError {
         let value = document["error"].clone();
         return CallError::Guest(AnyError { value, message });
     }
-    CallError::Failed { code, message }
+    let failure = CallError::Failed { code, message };
+    if document["committed"] == "unknown" && !failure.is_in_doubt() {
+        // As a host tells a calling grain.
+        let (code, message) = ("deadline".to_owned(), format!("the outcome is unknown after {failure}"));
+        return CallError::Failed { code, message };
+    }
+    failure
 }
 
 /// Any text as one segment of a path.
@@ -164,6 +176,8 @@ mod tests {
     fn a_problem_is_a_call_s_failure() {
         let failure = problem(br#"{"code": "trap", "detail": "it fell"}"#);
         assert_eq!(failure.to_string(), "trap: it fell");
+        let unknown = problem(br#"{"code": "no_quorum", "detail": "two are down", "committed": "unknown"}"#);
+        assert_eq!(unknown.committed(), granary_sdk::Committed::Unknown);
         let own = problem(br#"{"code": "guest_error", "detail": "no shelf", "error": {"Missing": 12}}"#);
         let CallError::Guest(own) = own else { panic!("{own:?}") };
         assert_eq!(
