@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use granary_tests::seed::{self, Random};
-use granary_tests::{Cluster, soak, wait};
-use serde_json::Value;
+use granary_tests::{Cluster, Request, soak, wait};
+use serde_json::{Value, json};
 
 use crate::writers::{self, Writers};
 
@@ -98,7 +98,7 @@ fn a_host_that_reaches_no_majority_takes_no_turns_and_goes_on_when_it_does_again
     let mut client = cluster.hosts[0].client();
     let reply = wait::until("the host notices", || {
         let reply = client.send(
-            &granary_tests::Request::new("POST", "/v1/grains/counter/k0/add")
+            &Request::new("POST", "/v1/grains/counter/k0/add")
                 .header("granary-timeout", "2s")
                 .body("[1]"),
         );
@@ -106,16 +106,16 @@ fn a_host_that_reaches_no_majority_takes_no_turns_and_goes_on_when_it_does_again
     });
     assert!([503, 504].contains(&reply.status), "{}", reply.text());
     // Earlier values are read by callers who accept an old answer, and by nobody else.
-    let get = granary_tests::Request::new("GET", "/v1/grains/counter/k2/get").header("granary-timeout", "2s");
+    let get = Request::new("GET", "/v1/grains/counter/k2/get").header("granary-timeout", "2s");
     assert!([503, 504].contains(&client.send(&get).status));
     let old = client.send(&get.header("granary-read", "stale"));
     assert_eq!((old.integer(), old.header("granary-read")), (1, Some("stale")));
-    let add = granary_tests::Request::new("POST", "/v1/grains/counter/k2/add").body("[1]");
+    let add = Request::new("POST", "/v1/grains/counter/k2/add").body("[1]");
     client
         .send(&add.header("granary-read", "stale"))
         .problem(400, "bad_arguments");
     let reply = client.send(
-        &granary_tests::Request::new("POST", "/v1/grains/counter/k1/add")
+        &Request::new("POST", "/v1/grains/counter/k1/add")
             .header("granary-timeout", "2s")
             .body("[1]"),
     );
@@ -132,5 +132,41 @@ fn a_host_that_reaches_no_majority_takes_no_turns_and_goes_on_when_it_does_again
             // Adds that weren't acknowledged may have happened.
             assert!((1..=12).contains(&value), "{value}");
         }
+    }
+}
+
+#[test]
+fn keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
+    let mut cluster = Cluster::start(3);
+    cluster.deploy("probe");
+    let mut client = cluster.hosts[0].client();
+    let keyed = |path: &str, key: &str, timeout: &str, body: Value| {
+        let request = Request::new("POST", format!("/v1/grains/probe/{path}")).header("idempotency-key", key);
+        request.header("granary-timeout", timeout).body(body.to_string())
+    };
+    for (key, at) in [("x", 0), ("y", 1), ("z", 1)] {
+        client
+            .send(&keyed(&format!("{key}/add"), "first", "50s", json!([5])))
+            .expect(200);
+        cluster.migrate(0, &format!("probe/{key}"), at);
+    }
+    // A grain on another host that has no stored reply says so, which leaves no doubt.
+    let cycle = json!(["probe", "y", "call", ["probe", "x", "add", [1]]]);
+    let outcome = client.send(&keyed("x/call", "cycle", "50s", cycle)).value();
+    assert_eq!(outcome["value"]["code"], "deadlock", "{outcome}");
+    let trapped = client.send(&keyed("y/trap_now", "trap", "50s", json!([])));
+    assert_eq!(trapped.problem(500, "trap")["committed"], "no");
+
+    cluster.hosts[1].kill();
+    let mut reader = cluster.hosts[2].client();
+    let read = Request::new("GET", "/v1/grains/probe/z/get").header("granary-timeout", "50s");
+    reader.write(&read).unwrap();
+    assert_eq!(client.send(&keyed("y/add", "second", "50s", json!([1]))).integer(), 6);
+    assert_eq!(reader.read().unwrap().integer(), 5);
+
+    cluster.hosts[2].kill();
+    for path in ["x/add", "y/add"] {
+        let problem = client.send(&keyed(path, "first", "300ms", json!([5]))).json();
+        assert_eq!(problem["committed"], "unknown", "{problem}");
     }
 }

@@ -165,7 +165,7 @@ impl Activation {
             Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
             Input::Durable => self.release(now, out),
             Input::Withdraw(token) => self.withdraw(token, out),
-            Input::Cancel(token) => self.cancel(token, out),
+            Input::Cancel(token) => self.cancel(now, token, out),
             Input::Oust => return self.oust(out),
             Input::Depart => self.depart(out),
             Input::Evict => self.evict(now, out),
@@ -283,8 +283,12 @@ impl Activation {
                 "the grain's mailbox is full (limit: {} requests or {} bytes): retry later",
                 self.limits.mailbox_messages, self.limits.mailbox_bytes
             );
-            self.fail(request.token, CallFailure::before(Code::MailboxFull, detail), out);
-            return;
+            let failure = CallFailure::before(Code::MailboxFull, detail);
+            // Refusing a flood from outside has to stay cheap, and its clients can retry to learn the outcome.
+            return match request.chain.is_empty() {
+                true => self.fail(request.token, failure, out),
+                false => self.refuse(now, &request, failure, out),
+            };
         }
         self.at_work.extend(request.once.map(|once| once.call));
         self.mailbox.push(request);
@@ -341,7 +345,7 @@ impl Activation {
             }
             if let Err(failure) = self.room_for_reply(now, &request) {
                 self.forget_call(request.once);
-                self.fail(request.token, failure, out);
+                self.refuse(now, &request, failure, out);
                 continue;
             }
             if self.must_upgrade(now, &request) {
@@ -419,6 +423,12 @@ impl Activation {
                 Ok(value) => return self.finish(now, running, Ok(value), RestsOn::State, 0, out),
                 Err(failure) => (failure, RestsOn::State),
             },
+            // No reply was stored for this call, which a quorum can confirm unless its absence is the failure.
+            TurnEnd::Refused(failure)
+                if running.may_commit && running.once.is_some() && failure.code != Code::NoQuorum =>
+            {
+                (failure, RestsOn::State)
+            }
             TurnEnd::Refused(failure) => (failure, RestsOn::Nothing),
             // A read's changes to memory stay there however the read ends.
             TurnEnd::Undone(failure) if !running.may_commit => (failure, RestsOn::State),

@@ -1,6 +1,12 @@
 //! How a call can fail, in the words that callers see: the codes of problem documents and of guests' call errors.
 
+pub mod attempts;
+
 use std::fmt;
+
+/// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
+/// for [`Committed`], so the SDKs recognize such a failure by this prefix. It must never change.
+pub const PROPAGATED: &str = "a call made by the method failed: ";
 
 /// Whether a call's effect on its grain lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,6 +165,46 @@ codes! {
     ChainTooDeep = "chain_too_deep", 508, retry false;
 }
 
+impl Code {
+    /// Whether compiled guests conclude from this code that the call had no effect. Every released SDK embeds this
+    /// list or a part of it, and treats any other code as in doubt.
+    fn means_no_effect_to_guests(self) -> bool {
+        use Code::*;
+        matches!(
+            self,
+            BadArguments
+                | ChainTooDeep
+                | Deadlock
+                | DiskReserve
+                | Forbidden
+                | GuestError
+                | IdempotencyFull
+                | IdempotencyMismatch
+                | MailboxFull
+                | MemoryLimit
+                | NoQuorum
+                | NotImplemented
+                | Overloaded
+                | Quota
+                | ReadOnlyVerb
+                | Trap
+                | TurnTimeout
+                | Unauthenticated
+                | UnknownMethod
+                | UnknownType
+        )
+    }
+
+    /// Whether the request itself is at fault, so that an identical one cannot have been accepted earlier.
+    fn is_invalid_request(self) -> bool {
+        use Code::*;
+        matches!(
+            self,
+            BadArguments | ChainTooDeep | NotFound | ReadOnlyVerb | TooLarge | UnknownMethod | UnknownType
+        )
+    }
+}
+
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
@@ -193,20 +239,45 @@ impl CallFailure {
         }
     }
 
-    /// The failure for a call that may be a repeat. A refusal before the grain looked for a stored reply says nothing
-    /// of the first call's effect.
+    /// The failure of a keyed write that was refused before its grain looked for a stored reply. The request may be a
+    /// repeat, and the refusal says nothing about the original.
     pub fn of_a_repeat(self) -> CallFailure {
-        use Code::{Deadline, InProgress, MailboxFull, Moved, NoQuorum, Overloaded};
-        match self.code {
-            Deadline if self.committed == Committed::No => CallFailure::deadline(Committed::Unknown),
-            InProgress | MailboxFull | Moved | NoQuorum | Overloaded if self.committed == Committed::No => {
-                CallFailure {
-                    committed: Committed::Unknown,
-                    ..self
-                }
-            }
-            _ => self,
+        if self.code.is_invalid_request() {
+            self
+        } else {
+            self.in_doubt()
         }
+    }
+
+    /// The same failure, given that an earlier attempt may have committed.
+    pub fn in_doubt(self) -> CallFailure {
+        match (self.committed, self.code) {
+            (Committed::Yes | Committed::Unknown, _) => self,
+            (Committed::No, Code::Deadline) if self == CallFailure::deadline(Committed::No) => {
+                CallFailure::deadline(Committed::Unknown)
+            }
+            (Committed::No, _) => CallFailure {
+                detail: format!("{}; an earlier attempt may have committed", self.detail),
+                committed: Committed::Unknown,
+                ..self
+            },
+        }
+    }
+
+    /// The failure as a calling guest gets it. Guests derive [`Committed`] from the code and the [`PROPAGATED`] prefix.
+    ///
+    /// An unknown outcome becomes `deadline` rather than a new code: a guest may propagate the code into a stored
+    /// reply, which hosts of earlier releases have to read.
+    pub fn for_guest(self) -> CallFailure {
+        let (code, detail) = match self.committed {
+            Committed::Yes => return self,
+            Committed::Unknown if self.code.means_no_effect_to_guests() => {
+                (Code::Deadline, format!("the outcome is unknown after {self}"))
+            }
+            // A read method propagates failures too, but commits nothing.
+            Committed::No | Committed::Unknown => (self.code, self.detail.trim_start_matches(PROPAGATED).to_owned()),
+        };
+        CallFailure { code, detail, ..self }
     }
 
     /// The failure of a request that reached an ended or ending activation: the request didn't run.
@@ -267,14 +338,58 @@ mod tests {
         ] {
             assert_eq!(told(code), Committed::Unknown, "{code}");
         }
-        // The grain has looked.
-        for code in [
-            Code::Trap,
-            Code::BadArguments,
-            Code::IdempotencyMismatch,
-            Code::IdempotencyFull,
-        ] {
+        for code in [Code::Deadlock, Code::DiskReserve, Code::Internal, Code::Forbidden] {
+            assert_eq!(told(code), Committed::Unknown, "{code}");
+        }
+        for code in [Code::BadArguments, Code::UnknownType] {
             assert_eq!(told(code), Committed::No, "{code}");
         }
+    }
+
+    #[test]
+    fn guests_get_an_unknown_outcome_as_a_deadline_that_names_the_cause() {
+        let refused = CallFailure::before(Code::NoQuorum, "two replicas are down");
+        assert_eq!(refused.clone().for_guest(), refused);
+        let unknown = refused.in_doubt().for_guest();
+        assert_eq!(unknown.code, Code::Deadline);
+        assert!(unknown.detail.contains("no_quorum: two replicas are down"), "{unknown}");
+    }
+
+    #[test]
+    fn every_sdk_derives_the_outcome_from_the_same_codes_and_prefix() {
+        for sdk in [
+            include_str!("../../../guest-sdk/src/error.rs"),
+            include_str!("../../../guest-sdk/c/granary.h"),
+            include_str!("../../../guest-sdk/go/granary.go"),
+            include_str!("../../../guest-sdk/zig/granary.zig"),
+            include_str!("../../../guest-sdk/assemblyscript/granary.ts"),
+        ] {
+            assert!(sdk.contains(&format!("\"{PROPAGATED}\"")));
+            let (_, list) = sdk.split_once("Codes of calls whose turn").unwrap();
+            let (_, list) = list.split_once('"').unwrap();
+            let list = list.split([';', '}']).next().unwrap();
+            let words: Vec<&str> = list.split(['"', ' ']).collect();
+            for code in Code::ALL.iter().filter(|code| **code != Code::GuestError) {
+                assert_eq!(
+                    words.contains(&code.as_str()),
+                    code.means_no_effect_to_guests(),
+                    "{code}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_committed_failure_reaches_guests_as_propagated() {
+        let of_a_read = CallFailure::before(Code::Trap, format!("{PROPAGATED}it fell"));
+        let of_a_write = CallFailure {
+            committed: Committed::Yes,
+            ..of_a_read.clone()
+        };
+        assert_eq!(of_a_read.for_guest().detail, "it fell");
+        assert_eq!(
+            of_a_write.for_guest().detail,
+            "a call made by the method failed: it fell"
+        );
     }
 }

@@ -21,6 +21,8 @@ pub struct ChildCalls {
     numbers: BTreeMap<Like, Numbers>,
     /// Calls whose outcome isn't known yet.
     under_way: BTreeMap<CallId, (Like, u32)>,
+    /// Calls that ended with an unknown outcome. They may still commit while the guest sends them again.
+    in_doubt: BTreeSet<CallId>,
 }
 
 #[derive(Debug, Default)]
@@ -37,6 +39,7 @@ impl ChildCalls {
             caller,
             numbers: BTreeMap::new(),
             under_way: BTreeMap::new(),
+            in_doubt: BTreeSet::new(),
         }
     }
 
@@ -53,18 +56,24 @@ impl ChildCalls {
         call
     }
 
-    /// Notes a call's outcome. Without an effect its number is free again.
-    pub fn end<T>(&mut self, call: CallId, outcome: &Result<T, CallFailure>) {
+    /// Notes a call's result and returns it as the guest may see it. Without an effect its number is free again.
+    pub fn end<T>(&mut self, call: CallId, result: Result<T, CallFailure>) -> Result<T, CallFailure> {
         let Some((like, number)) = self.under_way.remove(&call) else {
-            return;
+            return result;
         };
-        let took_effect = outcome
-            .as_ref()
-            .err()
-            .is_none_or(|failure| failure.committed == Committed::Yes);
-        if let Some(numbers) = self.numbers.get_mut(&like).filter(|_| !took_effect) {
-            numbers.given_back.insert(number);
+        let failure = match result {
+            Err(failure) if failure.committed != Committed::Yes => failure,
+            took_effect => return took_effect,
+        };
+        self.numbers.entry(like).or_default().given_back.insert(number);
+        if failure.committed == Committed::Unknown {
+            self.in_doubt.insert(call);
         }
+        Err(if self.in_doubt.contains(&call) {
+            failure.in_doubt()
+        } else {
+            failure
+        })
     }
 }
 
@@ -88,10 +97,10 @@ mod tests {
         let mut first = calls();
         for _ in 0..3 {
             let call = first.begin(CALLEE, [0; 16]);
-            first.end(call, &refused());
+            first.end(call, refused()).unwrap_err();
         }
         let took_effect = first.begin(CALLEE, [0; 16]);
-        first.end(took_effect, &Ok(()));
+        first.end(took_effect, Ok(())).unwrap();
         let next = first.begin(CALLEE, [0; 16]);
         let mut repeat = calls();
         assert_eq!(repeat.begin(CALLEE, [0; 16]), took_effect);
@@ -103,10 +112,22 @@ mod tests {
         let mut calls = calls();
         let names: Vec<CallId> = (0..3).map(|_| calls.begin(CALLEE, [0; 16])).collect();
         assert!(names[0] != names[1] && names[1] != names[2]);
-        calls.end(names[1], &refused());
-        calls.end(names[0], &Ok(()));
+        calls.end(names[1], refused()).unwrap_err();
+        calls.end(names[0], Ok(())).unwrap();
         assert_eq!(calls.begin(CALLEE, [0; 16]), names[1]);
         assert!(!names.contains(&calls.begin(CALLEE, [1; 16])), "it says something else");
+    }
+
+    #[test]
+    fn a_call_stays_in_doubt_when_the_guest_retries_it_and_is_refused() {
+        let mut calls = calls();
+        let mut outcome = |fingerprint, result| {
+            let call = calls.begin(CALLEE, fingerprint);
+            calls.end(call, result).unwrap_err().committed
+        };
+        assert_eq!(outcome([0; 16], Err(CallFailure::stopped())), Committed::Unknown);
+        assert_eq!(outcome([0; 16], refused()), Committed::Unknown);
+        assert_eq!(outcome([1; 16], refused()), Committed::No);
     }
 
     #[test]
@@ -117,7 +138,7 @@ mod tests {
             committed: Committed::Yes,
             ..CallFailure::before(Code::GuestError, "")
         };
-        calls.end(first, &Err::<(), _>(failure));
+        calls.end(first, Err::<(), _>(failure)).unwrap_err();
         assert_ne!(calls.begin(CALLEE, [0; 16]), first);
     }
 }

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::{CallFailure, Durability};
+use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::reply_table::Outcome;
 use crate::time::Time;
@@ -48,8 +48,17 @@ impl Envelope {
     /// Whether the request may be sent again though nobody knows whether it has run: a repeat has no second effect.
     pub fn is_repeatable(&self) -> bool {
         // Not a deletion: others may have used the key since.
-        let reads = matches!(self.work, Work::Call { read: true, .. });
-        reads || self.once.is_some()
+        self.is_read() || self.once.is_some()
+    }
+
+    /// Whether the request calls a `#[read]` method.
+    pub fn is_read(&self) -> bool {
+        matches!(self.work, Work::Call { read: true, .. })
+    }
+
+    /// Whether an earlier request with the same call id may have committed.
+    pub fn is_keyed_write(&self) -> bool {
+        self.once.is_some() && !self.is_read()
     }
 
     /// The grain, and the request for its mailbox.
@@ -225,7 +234,7 @@ impl Outcome {
             } => Err(CallFailure {
                 code,
                 // The message may tell of an effect: the failed call's.
-                detail: format!("a call made by the method failed: {message}"),
+                detail: format!("{PROPAGATED}{message}"),
                 committed: crate::api::Committed::Yes,
                 error,
                 status,

@@ -1,6 +1,7 @@
 //! Problem documents (RFC 9457), and the one place that picks a status.
 
-use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::RequestId;
 use granary_core::message::Reply;
@@ -8,6 +9,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::ReplyBody;
+use super::arguments::path;
 use super::config::HttpConfig;
 use super::headers;
 
@@ -19,6 +21,8 @@ pub(super) struct HttpError {
     /// Another status than the code's, where HTTP has a word of its own.
     status: Option<StatusCode>,
     reply: Option<Box<Reply>>,
+    /// Whether the failure already accounts for earlier attempts of the call.
+    is_outcome: bool,
 }
 
 impl HttpError {
@@ -62,8 +66,28 @@ impl HttpError {
     pub(super) fn of_reply(failure: CallFailure, reply: Reply) -> HttpError {
         HttpError {
             reply: (reply.revision.0 > 0).then(|| Box::new(reply)),
+            is_outcome: true,
             ..failure.into()
         }
+    }
+
+    /// Accounts for earlier attempts if this is the refusal of a keyed write that was never passed to its grain.
+    pub(super) fn for_request(self, request: &Parts) -> HttpError {
+        self.if_unsent_repeat(request, CallFailure::of_a_repeat)
+    }
+
+    /// Like [`for_request`](Self::for_request), for an invalid request that another revision may have accepted.
+    pub(super) fn for_request_after_deploy(self, request: &Parts) -> HttpError {
+        self.if_unsent_repeat(request, CallFailure::in_doubt)
+    }
+
+    fn if_unsent_repeat(mut self, request: &Parts, adapt: fn(CallFailure) -> CallFailure) -> HttpError {
+        let may_write = matches!(request.method, Method::POST | Method::DELETE);
+        let is_keyed = request.headers.contains_key(headers::IDEMPOTENCY_KEY);
+        if !self.is_outcome && may_write && is_keyed && request.uri.path().starts_with(path::PREFIX) {
+            self.failure = Box::new(adapt(*self.failure));
+        }
+        self
     }
 
     /// The failure's code.
@@ -141,6 +165,7 @@ impl From<CallFailure> for HttpError {
             allow: None,
             status: None,
             reply: None,
+            is_outcome: false,
         }
     }
 }

@@ -37,6 +37,7 @@ pub use handed_over::HandedOver;
 pub use jobs::WriteStall;
 pub(crate) use jobs::copy_read::{CopyRead, read_copy, saved_copy};
 pub(crate) use jobs::stateless::run_stateless;
+pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]
 pub use jobs::upgrade::floats::fuzz_floats;
 pub use memory::budget::machine_memory;

@@ -36,11 +36,12 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use granary_core::admission::Settings;
+use granary_core::api::CallFailure;
+use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::balance::CallGraph;
 use granary_core::id::{GrainId, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
 use granary_core::read_cache::ReadCache;
-use granary_core::routing::ForwardState;
 use granary_core::time::Time;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;
@@ -49,7 +50,7 @@ pub use self::admission::{AdmissionControl, AdmittedCall};
 pub use self::call_times::CallCounts;
 pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
-pub(crate) use self::forward::Tried;
+use self::local::Pending;
 pub use self::migrating::Migrations;
 use self::read_cache::Lookup;
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
@@ -111,13 +112,18 @@ impl Calls {
     async fn ask_grain(&self, envelope: Envelope) -> Reply {
         let alone = self.stays_alone().await;
         if let Some(cluster) = self.parts().cluster() {
-            return Box::pin(self.forward(cluster, &envelope, None, ForwardState::default())).await;
+            return Box::pin(self.outcome_anywhere(cluster, &envelope)).await;
         }
+        let attempts = Attempts::new(&envelope);
         let pending = self.deliver(envelope, Caller::Outside);
         drop(alone);
+        attempts.finish(self.reply_to(pending).await.0)
+    }
+
+    async fn reply_to(&self, pending: Result<Pending, CallFailure>) -> (Reply, Lsn) {
         match pending {
-            Ok(pending) => pending.reply(self.parts().clock).await.0,
-            Err(failure) => Reply::refused(failure),
+            Ok(pending) => pending.reply(self.parts().clock).await,
+            Err(failure) => (Reply::refused(failure), Lsn(0)),
         }
     }
 
@@ -155,16 +161,17 @@ impl Calls {
                     None if has_commits => Caller::Grain,
                     _ => Caller::Outside,
                 };
-                let pending = self.deliver(call, caller).map_err(Reply::refused)?;
-                Ok((pending, place))
+                let attempts = Attempts::new(&call);
+                let again = call.is_keyed_write().then(|| (call.clone(), caller));
+                Ok((attempts, self.deliver(call, caller), again, place))
             }
         };
         let sent: Vec<_> = calls.into_iter().map(deliver).collect();
         let mut replies = Vec::with_capacity(sent.len());
         for sent in sent {
             replies.push(match sent {
-                Ok((pending, place)) => {
-                    let (reply, seen) = pending.reply(self.parts().clock).await;
+                Ok((attempts, pending, again, place)) => {
+                    let (reply, seen) = self.outcome_here(attempts, pending, again).await;
                     self.keep(place, &reply);
                     (reply, seen)
                 }
@@ -172,6 +179,29 @@ impl Calls {
             });
         }
         replies
+    }
+
+    /// Waits for the outcome of a turn's call on a standalone host. `again` is the call, if it can be retried.
+    async fn outcome_here(
+        &self,
+        mut attempts: Attempts,
+        mut pending: Result<Pending, CallFailure>,
+        again: Option<(Envelope, Caller)>,
+    ) -> (Reply, Lsn) {
+        loop {
+            let (reply, seen) = self.reply_to(pending).await;
+            let Some((call, caller)) = &again else {
+                return (attempts.finish(reply), seen);
+            };
+            match attempts.record(self.parts().clock.time(), Attempt::Replied(reply)) {
+                Next::Done(reply) => return (reply, seen),
+                Next::Retry(next, backoff) => {
+                    attempts = next;
+                    tokio::time::sleep(backoff).await;
+                    pending = self.deliver(call.clone(), *caller);
+                }
+            }
+        }
     }
 
     /// Makes a turn's calls in a cluster, where each may go to another host. Calls to one grain go one after the other,
@@ -198,7 +228,7 @@ impl Calls {
                 replies[at] = Some(reply);
             }
         }
-        let stopped = || Reply::refused(granary_core::api::CallFailure::stopped());
+        let stopped = || Reply::refused(CallFailure::stopped());
         // Replies that were forwarded are committed: nothing waits for this host's log.
         let committed = |reply: Option<Reply>| (reply.unwrap_or_else(stopped), Lsn(0));
         replies.into_iter().map(committed).collect()

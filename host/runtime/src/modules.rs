@@ -9,6 +9,7 @@ mod agreed_tests;
 mod compat;
 mod failed_upgrades;
 mod following;
+mod pending;
 mod revisions;
 mod table;
 
@@ -27,6 +28,7 @@ use crate::description::Contract;
 
 pub use self::failed_upgrades::{UpgradeFailure, UpgradeStatus};
 use self::following::Following;
+use self::pending::Pending;
 pub(crate) use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
 pub use self::table::{Agreed, Consensus, ConsensusFuture, Table, TableEdit};
@@ -93,6 +95,7 @@ struct Shared {
     agreement: OnceLock<Arc<dyn Consensus>>,
     /// How far this host has followed its cluster's agreement.
     following: Following,
+    pending: Pending,
 }
 
 /// A type whose current module is damaged or gone. The other types are served.
@@ -130,6 +133,7 @@ impl Modules {
             deploying: Mutex::new(()),
             agreement: OnceLock::new(),
             following: Following::default(),
+            pending: Pending::default(),
         };
         let modules = Modules {
             shared: Arc::new(shared),

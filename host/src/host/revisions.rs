@@ -45,6 +45,8 @@ enum RevisionRequest {
     Module([u8; 32]),
     /// The revisions of a type that the host keeps.
     Kept(String),
+    /// Send the description of this revision of a type, if it is the current one.
+    Describe(String, u32),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +56,7 @@ enum RevisionResponse {
     Taken(bool),
     Module(Option<Vec<u8>>),
     Kept(Option<Vec<u32>>),
+    Description(Option<Vec<u8>>),
 }
 
 /// The agreed table, as far as this host has heard.
@@ -195,6 +198,24 @@ impl Consensus for Revisions {
         })
     }
 
+    fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>> {
+        let request = RevisionRequest::Describe(kind.as_str().to_owned(), revision.0);
+        let request = encode_request(Topic::Revisions, &request);
+        Box::pin(async move {
+            let mut asking = tokio::task::JoinSet::new();
+            for host in self.others() {
+                let (cluster, request) = (self.cluster.clone(), request.clone());
+                asking.spawn(async move { decode(&cluster.request(host, request, READ_PATIENCE).await.ok()?) });
+            }
+            while let Some(response) = asking.join_next().await {
+                if let Ok(Some(RevisionResponse::Description(Some(document)))) = response {
+                    return Some(document);
+                }
+            }
+            None
+        })
+    }
+
     fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
         let asked = encode_request(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
         Box::pin(async move {
@@ -231,6 +252,10 @@ impl Follower {
                 RevisionResponse::Taken(self.follow().await)
             }
             RevisionRequest::Module(module) => RevisionResponse::Module(self.modules.bytes(&ModuleHash(module)).await),
+            RevisionRequest::Describe(kind, revision) => {
+                let kind = GrainType::new(&kind).ok()?;
+                RevisionResponse::Description(self.modules.description(&kind, Revision(revision)))
+            }
             RevisionRequest::Kept(kind) => {
                 let kept = self.modules.stored_revisions(&GrainType::new(&kind).ok()?).await;
                 RevisionResponse::Kept(kept.map(|kept| kept.iter().map(|revision| revision.0).collect()))

@@ -127,11 +127,23 @@ impl Activation {
         }
     }
 
-    pub(super) fn cancel(&mut self, token: Token, out: &mut Vec<Output>) {
+    pub(super) fn cancel(&mut self, now: Now, token: Token, out: &mut Vec<Output>) {
         if let Some(request) = self.mailbox.remove(token) {
             self.forget_call(request.once);
             let detail = "call cycle: the grain is directly or indirectly waiting for its caller";
-            self.fail(token, CallFailure::before(Code::Deadlock, detail), out);
+            self.refuse(now, &request, CallFailure::before(Code::Deadlock, detail), out);
+        }
+    }
+
+    /// Refuses a request that has not run. If the stored replies are loaded, a keyed write gets its own instead, or a
+    /// failure that rests on there being none: only then may its caller conclude that the call never committed.
+    pub(super) fn refuse(&mut self, now: Now, request: &Request, failure: CallFailure, out: &mut Vec<Output>) {
+        let has_replies = self.reply_clock.is_some();
+        if !(has_replies && request.once.is_some() && request.may_commit()) {
+            self.fail(request.token, failure, out);
+        } else if !self.repeat(now, request, out) {
+            let whom = (Some(request.token), request.caller);
+            self.answer(now, whom, Err(failure), RestsOn::State, 0, out);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Calls: `/v1/grains/{type}/{key}/{method}`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::request::Parts;
@@ -12,6 +13,7 @@ use granary_core::message::{Reply, RestsOn};
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
 use granary_runtime::description::{self, MethodKind};
 use hyper::body::Body;
+use tokio::time::Instant;
 
 use crate::access::Act;
 use crate::api::{Api, Caller};
@@ -20,6 +22,9 @@ use crate::arguments::{body, query};
 use crate::backend::{Backend, Deployed};
 use crate::error::HttpError;
 use crate::{Response, arguments, full, headers};
+
+/// The pause between lookups of a type while there is no quorum.
+const LOOKUP_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Calls a method of a grain, which was taken on.
 pub(crate) async fn call<H, B>(
@@ -37,9 +42,13 @@ where
     // A caller that may not even read isn't told which methods there are.
     caller.may(Act::Read(&grain.kind))?;
     let timeout = headers::timeout(&parts.headers, &api.config)?;
-    let found = timeout::lazy(|| timeout, deployed(&api.backend, &grain.kind)).await;
-    let deployment = found.map_err(|_| CallFailure::deadline(Committed::No))??;
-    let described = method_of(&deployment, method, caller)?;
+    let found = deployed_within(&api.backend, &grain.kind, parts, timeout).await;
+    let (deployment, timeout) = found.map_err(|error| error.for_request(parts))?;
+    let invalid = |error: HttpError| match api.backend.history(&grain.kind).len() {
+        0 | 1 => error,
+        _ => error.for_request_after_deploy(parts),
+    };
+    let described = method_of(&deployment, method, caller).map_err(invalid)?;
     let by_query = by_query(&parts.method, described)?;
     let idempotency = headers::idempotency(&parts.headers, &caller.client)?;
     let freshness = headers::freshness(&parts.headers)?;
@@ -68,7 +77,8 @@ where
             Some(body) => body::read(body, api.body_limits(), &api.body_memory).await?,
             None => body::Read::default(),
         };
-        (arguments::from_body(described, &read.bytes, depth_limit)?, read.share)
+        let args = arguments::from_body(described, &read.bytes, depth_limit);
+        (args.map_err(|failure| invalid(failure.into()))?, read.share)
     };
     let invocation = Invocation {
         id: caller.id,
@@ -113,6 +123,35 @@ async fn respond<H>(api: &Api<H>, kind: MethodKind, mut reply: Reply) -> Result<
     headers::json(response.headers_mut());
     headers::stamp(response.headers_mut(), &reply);
     Ok(response)
+}
+
+/// A type's current module, and how much of `timeout` is left. A host that has not heard of the type needs a quorum
+/// to look it up. A request that is safe to repeat waits for one.
+async fn deployed_within<H: Backend>(
+    backend: &H,
+    kind: &GrainType,
+    request: &Parts,
+    timeout: Duration,
+) -> Result<(Deployed, Duration), HttpError> {
+    let (mut waits_since, mut cause) = (None, None);
+    let find = async {
+        loop {
+            let is_repeatable = || request.method.is_safe() || request.headers.contains_key(headers::IDEMPOTENCY_KEY);
+            match deployed(backend, kind).await {
+                Err(error) if error.code() == Code::NoQuorum && is_repeatable() => cause = Some(error),
+                found => return found,
+            }
+            tokio::time::sleep(LOOKUP_BACKOFF).await;
+        }
+    };
+    let limit = || {
+        waits_since = Some(Instant::now());
+        timeout
+    };
+    let found = timeout::lazy(limit, find).await;
+    let deployment = found.map_err(|_| cause.unwrap_or_else(|| CallFailure::deadline(Committed::No).into()))??;
+    let waited = waits_since.map_or(Duration::ZERO, |since| since.elapsed());
+    Ok((deployment, timeout.saturating_sub(waited)))
 }
 
 /// A type's current module.

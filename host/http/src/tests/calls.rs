@@ -153,6 +153,24 @@ async fn failures_are_problem_documents() {
 }
 
 #[tokio::test]
+async fn a_keyed_write_that_is_refused_on_the_way_may_have_committed_before() {
+    let served = Served::start().await;
+    let mut wire = served.connect().await;
+    let key = "idempotency-key: k\r\n";
+    for (verb, path, headers, committed) in [
+        // The type has earlier revisions, which may have had the method.
+        ("POST", "counter/a/removed", key, "unknown"),
+        ("POST", "counter/a/removed", "", "no"),
+        ("POST", "never-deployed/a/add", key, "no"),
+        // The backend has accounted for earlier attempts.
+        ("POST", "counter/a/full", key, "no"),
+    ] {
+        let problem = wire.ask(verb, &format!("/v1/grains/{path}"), headers, "").await.json();
+        assert_eq!(problem["committed"], committed, "{verb} {path}: {problem}");
+    }
+}
+
+#[tokio::test]
 async fn headers_say_how_long_how_often_and_on_whose_behalf() {
     let served = Served::start().await;
     let mut wire = served.connect().await;

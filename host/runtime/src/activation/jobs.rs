@@ -15,7 +15,7 @@ pub(super) mod load;
 mod log_only;
 mod stall;
 pub(super) mod stateless;
-mod translate;
+pub(super) mod translate;
 pub(super) mod turn;
 mod turn_calls;
 pub(super) mod upgrade;

@@ -189,14 +189,20 @@ struct SentFailure {
     status: Option<u16>,
 }
 
+/// A value of [`SentFailure::committed`]: no, and the grain has no stored reply for this keyed write either. Release
+/// 8bdc53f reads it as unknown and never sends it, so a mixed cluster errs towards doubt.
+const VERIFIED_NO: u8 = 3;
+
 impl SentReply {
     pub(super) fn new(reply: Reply) -> SentReply {
+        let is_verified = reply.rests_on == RestsOn::State;
         SentReply {
             result: reply.result.map_err(|failure| SentFailure {
                 code: failure.code.as_str().to_owned(),
                 detail: failure.detail,
                 committed: match failure.committed {
                     Committed::Yes => 0,
+                    Committed::No if is_verified => VERIFIED_NO,
                     Committed::No => 1,
                     Committed::Unknown => 2,
                 },
@@ -215,6 +221,7 @@ impl SentReply {
     }
 
     pub(super) fn open(self) -> Reply {
+        let is_verified = matches!(&self.result, Err(failure) if failure.committed == VERIFIED_NO);
         Reply {
             result: self.result.map_err(|failure| CallFailure {
                 // A peer of a later release may have more codes.
@@ -222,7 +229,7 @@ impl SentReply {
                 detail: failure.detail,
                 committed: match failure.committed {
                     0 => Committed::Yes,
-                    1 => Committed::No,
+                    1 | VERIFIED_NO => Committed::No,
                     _ => Committed::Unknown,
                 },
                 error: failure.error,
@@ -235,8 +242,8 @@ impl SentReply {
                 1 => Durability::Relaxed,
                 _ => Durability::Volatile,
             },
-            // The grain's host has confirmed the reply.
-            rests_on: RestsOn::Nothing,
+            // The grain's host has confirmed the reply, so its grounds matter only for a keyed write's outcome.
+            rests_on: if is_verified { RestsOn::State } else { RestsOn::Nothing },
             by: self.by,
         }
     }
@@ -270,6 +277,17 @@ mod tests {
             let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
             let (opened, _) = sent.open(HostId([4; 16]), Time(0)).unwrap();
             assert_eq!((opened.once, opened.span), (Some(once), None));
+        }
+    }
+
+    #[test]
+    fn forwarding_preserves_whether_the_grain_looked_for_a_stored_reply() {
+        for rests_on in [RestsOn::Nothing, RestsOn::State] {
+            let reply = Reply {
+                rests_on,
+                ..Reply::refused(CallFailure::before(Code::Deadlock, "a cycle"))
+            };
+            assert_eq!(SentReply::new(reply.clone()).open(), reply);
         }
     }
 

@@ -1,15 +1,13 @@
 //! Brings a request to its grain in a cluster: here when the grain is active here, else where routing says. The request
 //! goes out again when the grain has moved meanwhile.
 //!
-//! A request is sent again when it's known not to have run, or when a repeat has no second effect. Reads and calls with
-//! an id have none. Otherwise the caller hears that the outcome is unknown.
+//! Only the host where a call began retries it, as [`Attempts`] decides. Other hosts make one attempt.
 //!
 //! **Not here:** finding a grain's host (`granary_core::routing`), carrying bytes (`cluster::transport`).
 
-use std::time::Duration;
-
 use granary_base::timeout;
 use granary_cluster::{CallError, Handle, Route, decode};
+use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainType, HostId};
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
@@ -18,25 +16,13 @@ use granary_core::routing::{ForwardState, RouteError};
 
 use super::Calls;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
-
-/// The first pause before a request goes out again; each further one is twice as long.
-const PAUSE: Duration = Duration::from_millis(2);
-/// The longest pause before a request goes out again.
-const PAUSE_MOST: Duration = Duration::from_millis(500);
+use crate::activation::adapt_to_host;
 
 /// The host that has sent a request here, and its number for the request.
 pub(super) type Sender = (HostId, u64);
 
-/// Outcome of one try to serve a request.
-pub(crate) enum Tried {
-    Done(Reply),
-    /// The request didn't run, or may run again.
-    Again(ForwardState, CallFailure),
-}
-
 impl Calls {
-    /// Sends a request to its grain, wherever that is, and waits for the reply. `sender`: the host that has sent it
-    /// here.
+    /// Serves a request that another host has sent here, or passes it on.
     pub(super) async fn forward(
         &self,
         cluster: &Handle,
@@ -44,40 +30,51 @@ impl Calls {
         sender: Option<Sender>,
         forward_state: ForwardState,
     ) -> Reply {
-        let (mut forward_state, mut pause) = (forward_state, PAUSE);
+        let attempt = self.attempt(cluster, envelope, sender, forward_state, &mut None).await;
+        let mut reply = attempt.into_reply();
+        if !envelope.is_keyed_write() {
+            // The sender needs the grounds only for a keyed write, and earlier releases would read them as a doubt.
+            reply.rests_on = RestsOn::Nothing;
+        }
+        reply
+    }
+
+    /// Sends a call that begins on this host to its grain, wherever that is, and waits for the outcome.
+    pub(super) async fn outcome_anywhere(&self, cluster: &Handle, envelope: &Envelope) -> Reply {
+        let (mut attempts, mut tried) = (Attempts::new(envelope), None);
         loop {
-            let failure = match self.try_forward(cluster, envelope, sender, forward_state).await {
-                Tried::Done(reply) => return reply,
-                Tried::Again(next, failure) => {
-                    forward_state = next;
-                    failure
-                }
+            let forward_state = ForwardState {
+                tried: tried.take(),
+                ..ForwardState::default()
             };
-            let left = self.time_left(envelope.deadline);
-            // A host that has sent the request here tries again itself: it may know by then where the grain is.
-            if left <= pause || sender.is_some() {
-                return Reply::refused(failure);
+            let attempt = self.attempt(cluster, envelope, None, forward_state, &mut tried).await;
+            match attempts.record(self.parts().clock.time(), attempt) {
+                Next::Done(reply) => return reply,
+                Next::Retry(next, backoff) => {
+                    attempts = next;
+                    self.parts().metrics.resent.inc();
+                    tokio::time::sleep(backoff).await;
+                }
             }
-            self.parts().metrics.resent.inc();
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MOST);
         }
     }
 
-    async fn try_forward(
+    /// Makes one attempt to bring a request to its grain. Sets `silent` to a host that did not respond.
+    async fn attempt(
         &self,
         cluster: &Handle,
         envelope: &Envelope,
         sender: Option<Sender>,
         forward_state: ForwardState,
-    ) -> Tried {
+        silent: &mut Option<HostId>,
+    ) -> Attempt {
         let id = envelope.grain.id();
         let ended = self.migrations.ended(id);
         if timeout::lazy(|| self.time_left(envelope.deadline), ended)
             .await
             .is_err()
         {
-            return Tried::Done(Reply::refused(CallFailure::deadline(Committed::No)));
+            return Attempt::Unsent(CallFailure::deadline(Committed::No));
         }
         let is_here = envelope.stateless || self.catalog.find(id).is_some_and(|driver| driver.is_serving());
         let way = if is_here {
@@ -87,57 +84,55 @@ impl Calls {
             let route = cluster.route(id, policy, from, forward_state);
             match timeout::lazy(|| self.time_left(envelope.deadline), route).await {
                 Ok(way) => way,
-                Err(_) => return Tried::Done(Reply::refused(CallFailure::deadline(Committed::No))),
+                Err(_) => return Attempt::Unsent(CallFailure::deadline(Committed::No)),
             }
         };
         match way {
             Route::Here => {
                 self.count(envelope, sender, self.parts().storage.host());
                 self.parts().metrics.arrivals.count(forward_state.hops);
-                self.serve_here(cluster, envelope, sender).await
+                Attempt::Replied(self.serve_here(cluster, envelope, sender).await)
             }
             Route::There(to, forward_state) => {
                 self.count(envelope, sender, to);
-                let way = (to, forward_state);
-                self.send_there(cluster, envelope, sender, way).await
-            }
-            Route::Closed => Tried::Done(Reply::refused(stops())),
-            Route::Refused(why) => {
-                let code = match why {
-                    RouteError::TooManyHops => Code::Moved,
-                    RouteError::TooManyWaiting => Code::Overloaded,
-                    RouteError::Lost(_) => Code::NoQuorum,
-                };
-                let detail = match why {
-                    RouteError::TooManyHops => {
-                        "the request was forwarded too many times while the grain was moving: retry the request"
+                let sent = self.send_there(cluster, envelope, sender, (to, forward_state)).await;
+                *silent = sent.is_err().then_some(to);
+                match sent {
+                    Ok(reply) => Attempt::Replied(reply),
+                    Err(CallError::Unknown(why)) => Attempt::Replied(lost(&why)),
+                    Err(CallError::NotSent(why)) => {
+                        let detail = format!("the grain's host is unreachable: {why}");
+                        Attempt::Unsent(CallFailure::before(Code::NoQuorum, detail))
                     }
-                    RouteError::TooManyWaiting => {
-                        "too many requests are waiting for a grain directory lookup: retry later"
-                    }
-                    RouteError::Lost(_) => "no host responded to the grain directory lookup: check `granary status`",
-                };
-                Tried::Again(ForwardState::default(), CallFailure::before(code, detail))
+                }
             }
+            // A host that forwarded the request retries it elsewhere.
+            Route::Closed => Attempt::Aborted(CallFailure::before(
+                Code::Moved,
+                "this host is shutting down: retry on another host",
+            )),
+            Route::Refused(why) => Attempt::Unsent(unrouted(why)),
         }
     }
 
     /// Brings a request to its grain here, or begins an activation for it.
-    pub(crate) async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Tried {
-        let find = self.parts().modules.find(&envelope.grain.kind);
-        match timeout::lazy(|| self.time_left(envelope.deadline), find).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(failure)) => return Tried::Done(Reply::refused(failure)),
-            Err(_) => return Tried::Done(Reply::refused(CallFailure::deadline(Committed::No))),
-        }
+    pub(crate) async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Reply {
+        let runnable = match timeout::lazy(|| self.time_left(envelope.deadline), self.runnable(envelope)).await {
+            Ok(Ok(runnable)) => runnable,
+            Ok(Err(failure)) => return Reply::refused(failure),
+            Err(_) => {
+                let detail = "the deadline passed while the grain's host was fetching or compiling its module";
+                return Reply::refused(CallFailure::before(Code::Deadline, detail));
+            }
+        };
         // Replies from grain to grain are committed first in a cluster, so a caller on this host waits like one
         // outside.
-        let pending = match self.deliver(envelope.clone(), Caller::Outside) {
+        let pending = match self.deliver(runnable, Caller::Outside) {
             Ok(pending) => pending,
-            Err(failure) => return Tried::Done(Reply::refused(failure)),
+            Err(failure) => return Reply::refused(failure),
         };
         let Some(driver) = pending.driver.clone() else {
-            return Tried::Done(pending.reply(self.parts().clock).await.0);
+            return pending.reply(self.parts().clock).await.0;
         };
         let _arrived = sender.map(|call| self.remote_calls.arrive(call, &driver, pending.token));
         let (mut reply, _) = pending.reply(self.parts().clock).await;
@@ -146,39 +141,42 @@ impl Calls {
             // Only another host has a route to remember.
             reply.by = by;
         }
-        match &reply.result {
-            Err(failure) if failure.code == Code::Moved => {
-                let failure = failure.clone();
-                if failure.committed == Committed::No || envelope.is_repeatable() {
-                    return Tried::Again(ForwardState::default(), failure);
-                }
-                Tried::Done(reply)
-            }
-            _ if reply.rests_on == RestsOn::State => self.confirm(cluster, envelope, by, reply).await,
-            _ => Tried::Done(reply),
+        match reply.rests_on {
+            RestsOn::State => self.confirm(cluster, envelope, by, reply).await,
+            _ => reply,
         }
+    }
+
+    /// The request in a form that this host has the code for.
+    async fn runnable(&self, envelope: &Envelope) -> Result<Envelope, CallFailure> {
+        let modules = &self.parts().modules;
+        let revisions = modules.find(&envelope.grain.kind).await?;
+        let mut envelope = envelope.clone();
+        if matches!(envelope.work, Work::Call { revision, .. } if revisions.is_pending(revision)) {
+            Box::pin(adapt_to_host(modules, &revisions, &mut envelope.work)).await?;
+        }
+        Ok(envelope)
     }
 
     /// Confirms a reply that rests on the state that is known here. A quorum has to say, after the request came, that
     /// no other host has committed since. Such replies are reads, deletions of what isn't there, stored replies, and
     /// failures that tell something of the state.
-    async fn confirm(&self, cluster: &Handle, envelope: &Envelope, by: Option<Ballot>, reply: Reply) -> Tried {
+    async fn confirm(&self, cluster: &Handle, envelope: &Envelope, by: Option<Ballot>, reply: Reply) -> Reply {
         let fresh = async {
             match by {
                 Some(by) => cluster.read(envelope.grain.id(), by, reply.seq).await,
                 None => false,
             }
         };
+        // `moved` would make the first host run the call again. Its failed turn may have called other grains, and
+        // without a key those calls would take effect twice.
+        let may_run_again = envelope.is_repeatable() || !matches!(envelope.work, Work::Call { .. });
         match tokio::time::timeout(self.time_left(envelope.deadline), fresh).await {
-            Ok(true) => Tried::Done(reply),
-            // Nothing was committed here, but a turn that may write may have called others.
-            Ok(false) if envelope.is_repeatable() || envelope.work == Work::Delete => {
-                Tried::Again(ForwardState::default(), CallFailure::moved())
-            }
-            Ok(false) => Tried::Done(Reply::refused(CallFailure::moved())),
-            Err(_) => {
-                let detail = "too few of the grain's replicas responded: check `granary status`";
-                Tried::Done(Reply::refused(CallFailure::before(Code::NoQuorum, detail)))
+            Ok(true) => reply,
+            Ok(false) if may_run_again => Reply::refused(CallFailure::moved()),
+            Ok(false) | Err(_) => {
+                let detail = "too few of the grain's replicas confirmed its state: check `granary status`";
+                Reply::refused(CallFailure::before(Code::NoQuorum, detail))
             }
         }
     }
@@ -195,13 +193,15 @@ impl Calls {
         envelope: &Envelope,
         sender: Option<Sender>,
         (to, forward_state): (HostId, ForwardState),
-    ) -> Tried {
+    ) -> Result<Reply, CallError> {
         let number = number_of(envelope, self.parts().token());
         let sent = SentEnvelope::new(envelope, forward_state, number, self.parts().clock.time());
         let callee = envelope.grain.id();
         let _edge = match self.wait_edge(envelope, callee) {
             Ok(edge) => edge,
-            Err(failure) => return Tried::Done(Reply::refused(failure)),
+            // The callee's host sees the same cycle in the chain, and can look for a stored reply first.
+            Err(_) if envelope.is_keyed_write() && envelope.chain.contains(&callee) => None,
+            Err(failure) => return Ok(Reply::refused(failure)),
         };
         let here = self.parts().storage.host();
         let name = || format!("to {}", &to.to_string()[..8]);
@@ -220,53 +220,41 @@ impl Calls {
             }
             None => answer.await,
         };
-        let gone = ForwardState {
-            tried: Some(to),
-            ..ForwardState::default()
+        let Some(reply) = decode::<SentReply>(&answer?).map(SentReply::open) else {
+            return Ok(lost(
+                "cannot decode the response; that host may be running an incompatible release",
+            ));
         };
-        match answer {
-            Ok(bytes) => match decode::<SentReply>(&bytes) {
-                Some(sent) => {
-                    let reply = sent.open();
-                    if let Some(by) = reply.by.filter(|by| by.host != to) {
-                        // The request was sent on from there.
-                        cluster.learned(callee, by);
-                    }
-                    match &reply.result {
-                        Err(failure)
-                            if failure.code == Code::Moved
-                                && (failure.committed == Committed::No || envelope.is_repeatable()) =>
-                        {
-                            Tried::Again(ForwardState::default(), failure.clone())
-                        }
-                        _ => Tried::Done(reply),
-                    }
-                }
-                None => Tried::Done(Reply::refused(unknown(
-                    "cannot decode the response; that host may be running an incompatible release",
-                ))),
-            },
-            Err(CallError::NotSent(why)) => {
-                let failure = CallFailure::before(Code::NoQuorum, format!("the grain's host is unreachable: {why}"));
-                Tried::Again(gone, failure)
-            }
-            Err(CallError::Unknown(why)) if envelope.is_repeatable() => Tried::Again(gone, unknown(&why)),
-            Err(CallError::Unknown(why)) => Tried::Done(Reply::refused(unknown(&why))),
+        if let Some(by) = reply.by.filter(|by| by.host != to) {
+            // The request was sent on from there.
+            cluster.learned(callee, by);
         }
+        Ok(reply)
     }
 }
 
-/// The failure of a stopping host: the sender finds another one.
-fn stops() -> CallFailure {
-    CallFailure::before(Code::Moved, "this host is shutting down: retry on another host")
+fn unrouted(why: RouteError) -> CallFailure {
+    match why {
+        RouteError::TooManyHops => CallFailure::before(
+            Code::Moved,
+            "the request was forwarded too many times while the grain was moving: retry the request",
+        ),
+        RouteError::TooManyWaiting => CallFailure::before(
+            Code::Overloaded,
+            "too many requests are waiting for a grain directory lookup: retry later",
+        ),
+        RouteError::Lost(_) => CallFailure::before(
+            Code::NoQuorum,
+            "no host responded to the grain directory lookup: check `granary status`",
+        ),
+    }
 }
 
-fn unknown(why: &str) -> CallFailure {
-    CallFailure {
+/// Stands in for the reply of a request that may have run.
+fn lost(why: &str) -> Reply {
+    let detail = format!("no valid response from the grain's host: {why}");
+    Reply::refused(CallFailure {
         committed: Committed::Unknown,
-        ..CallFailure::before(
-            Code::Deadline,
-            format!("no valid response from the grain's host: {why}"),
-        )
-    }
+        ..CallFailure::before(Code::Deadline, detail)
+    })
 }

@@ -36,7 +36,13 @@ impl Calls {
         } else {
             envelope.grain.id()
         };
-        let edge = self.wait_edge(&envelope, id)?;
+        let (edge, closes_cycle) = match self.wait_edge(&envelope, id) {
+            Ok(edge) => (edge, false),
+            // The call may have committed before. It enters the mailbox and is cancelled at once, so that the grain
+            // answers with its stored reply if it has one.
+            Err(_) if envelope.is_keyed_write() => (None, true),
+            Err(deadlock) => return Err(deadlock),
+        };
         let span = self.begin_call(&mut envelope);
         let (grain, request) = envelope.open(token, caller);
         let waiting = parts.backlog.admit(&request)?;
@@ -47,6 +53,9 @@ impl Calls {
         } else {
             Some(self.catalog.deliver((&grain, id), &revisions, request, waiter))
         };
+        if let Some(driver) = driver.as_ref().filter(|_| closes_cycle) {
+            driver.cancel(token);
+        }
         Ok(Pending {
             driver,
             token,

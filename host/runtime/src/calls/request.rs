@@ -103,7 +103,6 @@ impl Calls {
             let fingerprint = revisions.current().contract.fingerprint(&target.method, &call.args);
             key.once(&call.grain, fingerprint)
         });
-        let may_be_a_repeat = once.is_some() && !target.read;
         let envelope = Envelope {
             max_age: match call.freshness {
                 Freshness::ByMethod => target.max_age,
@@ -118,15 +117,15 @@ impl Calls {
             // Other calls' turns run first, then all replies are written.
             cohort::join().await;
         }
-        of_a_repeat(may_be_a_repeat, reply)
+        reply
     }
 
     /// Deletes a grain, through its mailbox.
     pub async fn delete(&self, deletion: Deletion) -> Reply {
         let grain = deletion.grain;
         let once = deletion.idempotency.map(|key| key.once(&grain, DELETION));
-        let reply = self.serve(self.envelope(deletion.id, grain, Work::Delete, once, deletion.timeout));
-        of_a_repeat(once.is_some(), reply.await)
+        let envelope = self.envelope(deletion.id, grain, Work::Delete, once, deletion.timeout);
+        self.serve(envelope).await
     }
 
     /// Sends a request of the host itself to a grain. A grain that comes into memory only for that leaves again.
@@ -162,17 +161,5 @@ impl Calls {
             stateless: false,
             span: None,
         }
-    }
-}
-
-/// Adapts the failure of a call that may be a repeat. If its grain hasn't looked for the first call's reply, that one
-/// may have run.
-fn of_a_repeat(may_be_one: bool, reply: Reply) -> Reply {
-    match reply.result {
-        Err(failure) if may_be_one => Reply {
-            result: Err(failure.of_a_repeat()),
-            ..reply
-        },
-        result => Reply { result, ..reply },
     }
 }

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, GrainKey, GrainType, ModuleHash, Revision};
+use granary_core::message::Work;
 use granary_core::rng::Rng;
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::{Engine, WasmConfig};
 
 use super::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit, UpgradeFailure};
+use crate::activation::adapt_to_host;
 
 const HOSTS: usize = 3;
 const MODULES: u64 = 3;
@@ -30,6 +32,8 @@ struct Agreement {
     /// Held while no module gets from host to host.
     gate: tokio::sync::Mutex<()>,
     fetches: AtomicUsize,
+    /// The host that supplies descriptions.
+    peer: Mutex<Option<Modules>>,
 }
 
 impl Agreement {
@@ -42,6 +46,7 @@ impl Agreement {
             kept: Mutex::default(),
             gate: tokio::sync::Mutex::default(),
             fetches: AtomicUsize::new(0),
+            peer: Mutex::default(),
         })
     }
 
@@ -98,6 +103,13 @@ impl Consensus for Agreement {
         })
     }
 
+    fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>> {
+        let peer = self.peer.lock().unwrap().clone();
+        Box::pin(std::future::ready(
+            peer.and_then(|peer| peer.description(kind, revision)),
+        ))
+    }
+
     fn kept(&self, _: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
         Box::pin(async move { self.kept.lock().unwrap().clone() })
     }
@@ -113,7 +125,7 @@ fn hash(module: &[u8]) -> ModuleHash {
 
 fn module(n: u64) -> Vec<u8> {
     let document = format!(
-        r#"{{"name":"digit","durability":"committed","version":1,"doc":"{n}","methods":[{{"name":"get","kind":"read"}}]}}"#
+        r#"{{"name":"digit","durability":"committed","version":1,"doc":"{n}","methods":[{{"name":"get","kind":"read"}},{{"name":"only{n}","kind":"read"}}]}}"#
     );
     let (data, len) = (document.replace('"', "\\\""), document.len());
     let handler = "granary:grain/handler@0.1.0";
@@ -471,4 +483,40 @@ async fn grains_stay_stuck_when_a_deploy_is_undone_before_a_host_hears_of_it() {
     assert_eq!(other.adopt(&agreement).await, Ok(()));
     assert_eq!((revisions.history().len(), revisions.revision()), (3, Revision(2)));
     assert_eq!(revisions.failed_upgrades().count(), 1);
+}
+
+#[tokio::test]
+async fn a_host_serves_on_its_revision_while_the_next_one_is_not_ready() {
+    let (engine, agreement) = (engine(), Agreement::new());
+    let (maker, _) = Host::join(&engine, &agreement).await;
+    maker.deploy(&kind(), 0).await;
+    let (other, _) = Host::join(&engine, &agreement).await;
+    let revision = maker.deploy(&kind(), 1).await;
+    *agreement.peer.lock().unwrap() = Some(maker.modules.clone());
+    let call = |method: &str, revision| Work::Call {
+        method: method.into(),
+        args: b"[]".to_vec(),
+        read: true,
+        revision,
+    };
+    let adapt = |mut work: Work| {
+        let modules = other.modules.clone();
+        tokio::spawn(async move {
+            let revisions = modules.find(&kind()).await.unwrap();
+            adapt_to_host(&modules, &revisions, &mut work).await.map(|()| work)
+        })
+    };
+    let shut = agreement.gate.lock().await;
+    let new_method = adapt(call("only1", revision));
+    while other.modules.compiling_for().is_none() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(
+        adapt(call("get", revision)).await.unwrap(),
+        Ok(call("get", Revision(1)))
+    );
+    assert!(!new_method.is_finished());
+    drop(shut);
+    assert_eq!(new_method.await.unwrap(), Ok(call("only1", revision)));
+    assert_eq!(other.modules.compiling_for(), None);
 }

@@ -92,7 +92,8 @@ impl Modules {
     pub async fn find(&self, kind: &GrainType) -> Result<Arc<TypeRevisions>, CallFailure> {
         let known = self.revisions(kind);
         let again = match &known {
-            Ok(revisions) if !revisions.is_in_doubt() => return known,
+            // A type that has followed the table before serves on its revision while the next one compiles.
+            Ok(revisions) if !revisions.is_in_doubt() || revisions.version() > 0 => return known,
             // Once: readers of an old copy on a host that has lost the others mustn't wait for them each time.
             Ok(_) => Duration::MAX,
             Err(_) => ASK_AGAIN,
@@ -184,7 +185,7 @@ impl Shared {
         revisions: &TypeRevisions,
         revision: Revision,
     ) -> Result<(), CallFailure> {
-        if revision < revisions.next() || self.agreement.get().is_none() {
+        if !revisions.is_pending(revision) || self.agreement.get().is_none() {
             return Ok(());
         }
         let is_known = |newest: &Agreed| newest.table.has_revision(revisions.kind(), revision);
@@ -263,6 +264,7 @@ impl Shared {
 
     /// Makes a revision ready before writing that it's current: one that can't run here is refused.
     async fn make_current(self: &Arc<Self>, record: &ModuleRecord) -> Result<Arc<Deployment>, CallFailure> {
+        let _compiling = self.pending.begin_compiling();
         let bytes = self.pull(record.module).await?;
         let (code, contract) = self.prepare(record.module, bytes, Contract::read).await?;
         self.write(record, record.revision).await?;

@@ -213,6 +213,12 @@ impl TypeRevisions {
         self.record(revision).and_then(|record| self.record(record.follows))
     }
 
+    /// Whether `revision` is newer than all that this host has.
+    pub(crate) fn is_pending(&self, revision: Revision) -> bool {
+        // Nearly every call is for the current revision, which takes no lock to see.
+        revision != self.revision() && revision >= self.next()
+    }
+
     /// The number of the next new revision.
     pub(super) fn next(&self) -> Revision {
         let last = self.records().iter().map(|record| record.revision.0).max();

@@ -59,6 +59,9 @@ pub trait Consensus: Send + Sync {
     /// A module's bytes from a host that has them.
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>>;
 
+    /// A revision's description from a host that runs it.
+    fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>>;
+
     /// The revisions of a type that the other hosts keep, all together; `None` when one doesn't say.
     fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>>;
 }

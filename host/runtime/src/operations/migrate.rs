@@ -19,7 +19,6 @@ use super::peers::{ask, ask_within, silent};
 use super::wire::{ViewRequest, ViewResponse};
 use super::{Operations, alone};
 use crate::activation::Driver;
-use crate::calls::Tried;
 
 /// How long the running turn may take, and the commits before it.
 const LAST_TURN: Duration = Duration::from_secs(60);
@@ -122,13 +121,13 @@ impl Operations {
         let request = RequestId([0; 16]);
         let envelope = self.calls.envelope(request, grain, Work::Upgrade, None, TAKE_PATIENCE);
         while Instant::now() < limit {
-            match self.calls.serve_here(cluster, &envelope, None).await {
-                Tried::Done(_) => {
+            match self.calls.serve_here(cluster, &envelope, None).await.result {
+                Err(failure) if failure.code == Code::Moved => tokio::time::sleep(TAKE_PAUSE).await,
+                _ => {
                     self.calls.note_migration(id, self.parts().storage.host());
                     self.balancing.note_arrival(self.parts().clock.time(), id);
                     return self.catalog().find(id)?.ballot();
                 }
-                Tried::Again(..) => tokio::time::sleep(TAKE_PAUSE).await,
             }
         }
         None

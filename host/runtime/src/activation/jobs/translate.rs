@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::id::Revision;
 use granary_core::message::{Request, Work};
 use serde_json::value::RawValue;
 
 use crate::activation::grain::Grain;
-use crate::description::{Method, MethodKind};
-use crate::modules::Deployment;
+use crate::description::{Contract, Method, MethodKind};
+use crate::modules::{Deployment, Modules, TypeRevisions};
 
 /// The request in the form of the revision that runs, or the failure when that revision has no way to run it. Nothing
 /// ran.
@@ -40,6 +41,35 @@ pub(super) async fn translate(
     Ok(request)
 }
 
+/// Prepares work for a revision that this host is still compiling. Converts it to the revision that runs here, or waits
+/// for the compiler if that cannot be done, as for a new method. The wait is outside the mailbox, so it holds up no
+/// other call.
+pub(crate) async fn adapt_to_host(
+    modules: &Modules,
+    revisions: &TypeRevisions,
+    work: &mut Work,
+) -> Result<(), CallFailure> {
+    let Work::Call {
+        method,
+        args,
+        read,
+        revision,
+    } = work
+    else {
+        return Ok(());
+    };
+    let (meant, current) = (
+        modules.pending_contract(revisions, *revision).await,
+        revisions.current(),
+    );
+    let converted = meant.and_then(|meant| convert((*revision, &meant), &current, (&**method, *read, &args[..])).ok());
+    match converted {
+        Some(converted) => (*args, *revision) = (converted, current.revision),
+        None => modules.wait_for(revisions, *revision).await?,
+    }
+    Ok(())
+}
+
 fn why_here(grain: &Grain, running: &Deployment) -> String {
     let revision = running.revision.0;
     match grain.revisions.failed_upgrades().find(grain.id) {
@@ -61,9 +91,16 @@ pub(super) fn between(
     if meant.module == running.module {
         return Ok(args.to_vec());
     }
+    convert((meant.revision, &meant.contract), running, (method, read, args))
+}
+
+fn convert(
+    (revision, meant): (Revision, &Contract),
+    running: &Deployment,
+    (method, read, args): (&str, bool, &[u8]),
+) -> Result<Vec<u8>, (Code, String)> {
     let unknown = |what: String| (Code::UnknownMethod, what);
     let (_, asked) = meant
-        .contract
         .method(method)
         .ok_or_else(|| unknown(format!("there is no method `{method}`")))?;
     let (_, found) = running
@@ -74,7 +111,7 @@ pub(super) fn between(
         // The turn would change the state without a commit.
         let what = format!(
             "`{method}` is a read method in revision {} but a write method in revision {}",
-            meant.revision.0, running.revision.0
+            revision.0, running.revision.0
         );
         return Err((Code::UpgradeFailed, what));
     }

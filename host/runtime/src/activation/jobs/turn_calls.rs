@@ -73,7 +73,7 @@ impl TurnCalls {
         }
         // Other grains must not see a state that this activation may yet lose.
         if let Err(failure) = self.grain.commits.settled(self.seq, self.time_left()).await {
-            return vec![Err(failure); count];
+            return vec![Err(self.unsent(failure)); count];
         }
         let mut results: Vec<Option<Result<Vec<u8>, CallFailure>>> = vec![None; count];
         let (mut envelopes, mut sent) = (Vec::with_capacity(count), Vec::with_capacity(count));
@@ -83,7 +83,7 @@ impl TurnCalls {
                     sent.push((result, envelope.once));
                     envelopes.push(envelope);
                 }
-                Err(failure) => *result = Some(Err(failure)),
+                Err(failure) => *result = Some(Err(self.unsent(failure))),
             }
         }
         let replies = match self.grain.parts.call_router() {
@@ -92,16 +92,24 @@ impl TurnCalls {
         };
         for ((result, once), (reply, horizon)) in sent.into_iter().zip(replies) {
             self.seen.fetch_max(horizon.0, Ordering::AcqRel);
-            if let (Some(mut children), Some(once)) = (self.children(), once) {
-                children.end(once.call, &reply.result);
-            }
-            *result = Some(reply.result);
+            *result = Some(match (self.children(), once) {
+                (Some(mut children), Some(once)) => children.end(once.call, reply.result),
+                _ => reply.result,
+            });
         }
         let stopped = || Err(CallFailure::stopped());
         results
             .into_iter()
             .map(|result| result.unwrap_or_else(stopped))
             .collect()
+    }
+
+    /// The failure of a call that this turn did not send. If the turn is a repeat, an earlier run may have sent it.
+    fn unsent(&self, failure: CallFailure) -> CallFailure {
+        match self.children {
+            Some(_) => failure.of_a_repeat(),
+            None => failure,
+        }
     }
 
     /// A call as a request that can go anywhere, or why it can't be one.
@@ -187,6 +195,7 @@ fn client_of(id: GrainId) -> u64 {
 }
 
 fn call_error(failure: CallFailure) -> GuestCallError {
+    let failure = failure.for_guest();
     GuestCallError {
         code: failure.code.as_str().to_owned(),
         message: failure.detail,

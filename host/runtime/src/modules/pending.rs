@@ -1,0 +1,85 @@
+//! Revisions that other hosts already run and this host is still fetching or compiling.
+//!
+//! Such a host keeps serving on the revision that it has. Calls from the others are made for the new revision, and
+//! converting their arguments takes only its description, which a peer can supply without any compiling.
+//!
+//! **Not here:** making a revision ready (`following`), converting arguments (`activation::jobs::translate`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainType, Revision};
+
+use super::{Modules, TypeRevisions};
+use crate::description::Contract;
+
+/// How long to remember that no peer supplied a description, so that a stream of calls does not become one of RPCs.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+
+/// When peers were asked for a description, and the result.
+type Fetched = (Instant, Option<Arc<Contract>>);
+
+#[derive(Default)]
+pub(super) struct Pending {
+    /// Locked during a fetch, so that concurrent calls share it.
+    contracts: tokio::sync::Mutex<BTreeMap<(GrainType, Revision), Fetched>>,
+    /// Since when a type's current revision is being made ready. That happens for one type at a time.
+    compiling_since: Mutex<Option<Instant>>,
+}
+
+/// Marks the host as compiling until it is dropped.
+pub(super) struct Compiling<'a>(&'a Pending);
+
+impl Pending {
+    pub(super) fn begin_compiling(&self) -> Compiling<'_> {
+        *self.compiling_since.lock().expect("no panic under this lock") = Some(Instant::now());
+        Compiling(self)
+    }
+}
+
+impl Drop for Compiling<'_> {
+    fn drop(&mut self) {
+        *self.0.compiling_since.lock().expect("no panic under this lock") = None;
+    }
+}
+
+impl Modules {
+    /// For how long this host has been fetching or compiling a revision that is current in its cluster.
+    pub(crate) fn compiling_for(&self) -> Option<Duration> {
+        let since = self.shared.pending.compiling_since.lock();
+        since.expect("no panic under this lock").map(|since| since.elapsed())
+    }
+
+    /// The description of a type's current revision, for a host that does not run it yet.
+    pub fn description(&self, kind: &GrainType, revision: Revision) -> Option<Vec<u8>> {
+        let current = self.current(kind).filter(|current| current.revision == revision)?;
+        serde_json::to_vec(&current.contract.description).ok()
+    }
+
+    /// The contract of a revision that this host does not have yet, if a peer supplies it.
+    pub(crate) async fn pending_contract(
+        &self,
+        revisions: &TypeRevisions,
+        revision: Revision,
+    ) -> Option<Arc<Contract>> {
+        let peers = self.shared.agreement.get()?;
+        let key = (revisions.kind().clone(), revision);
+        let mut contracts = self.shared.pending.contracts.lock().await;
+        match contracts.get(&key) {
+            Some((at, contract)) if contract.is_some() || at.elapsed() < ASK_AGAIN => return contract.clone(),
+            _ => {}
+        }
+        let document = peers.describe(revisions.kind(), revision).await;
+        let contract = document.and_then(|document| Contract::read(&document).ok().map(Arc::new));
+        contracts.retain(|(kind, revision), _| self.revisions(kind).is_ok_and(|of| of.is_pending(*revision)));
+        contracts.insert(key, (Instant::now(), contract.clone()));
+        contract
+    }
+
+    /// Waits until this host has a revision that others already run.
+    pub(crate) async fn wait_for(&self, revisions: &TypeRevisions, revision: Revision) -> Result<(), CallFailure> {
+        self.shared.catch_up(revisions, revision).await
+    }
+}
