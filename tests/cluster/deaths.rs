@@ -170,3 +170,33 @@ fn keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
         assert_eq!(problem["committed"], "unknown", "{problem}");
     }
 }
+
+#[test]
+fn one_low_disk_of_three_is_shown_and_stops_no_writes() {
+    let mut cluster = Cluster::start(3);
+    cluster.deploy("counter");
+    cluster.hosts[2].kill();
+    cluster.hosts[2].sabotage(Some("disk-full"));
+    cluster.hosts[2].start_again();
+    cluster.settle();
+    let low = cluster.id(2);
+    for host in &cluster.hosts {
+        wait::until_equal("the low disk is counted", Some(1.0), || {
+            host.metric("granary_cluster_low_disk_hosts")
+        });
+        for member in host.view()["members"].as_array().unwrap() {
+            assert_eq!(member["low_disk"], member["host"] == low.as_str(), "{member}");
+        }
+    }
+    let add = |key: usize| {
+        let add = Request::new("POST", format!("/v1/grains/counter/{key}/add")).body("[1]");
+        cluster.hosts[key % 3].client().send(&add).integer()
+    };
+    for key in 0..12 {
+        assert_eq!(add(key), 1);
+        assert_ne!(cluster.holder(&format!("counter/{key}")), 2);
+    }
+    // A grain that is on the host already keeps taking writes.
+    cluster.migrate(0, "counter/0", 2);
+    assert_eq!((add(0), cluster.holder("counter/0")), (2, 2));
+}

@@ -80,6 +80,10 @@ metrics! {
     surplus_refused: IntCounter = "granary_cluster_surplus_refused_total";
     /// Calls that this host sent on their way again, since their grain had moved or its host was gone.
     resent: IntCounter = "granary_cluster_resent_total";
+    /// Hosts of the cluster, including this one, whose free disk space is below the reserve.
+    low_disk_hosts: IntGauge = "granary_cluster_low_disk_hosts";
+    /// Hosts of the cluster, including this one, that are still compiling a current revision.
+    compiling_hosts: IntGauge = "granary_cluster_compiling_hosts";
     /// Parts of traced requests that this host has recorded.
     spans: IntCounter = "granary_spans_total";
     /// Recorded parts of traced requests that no collector got, since it was too slow or gone.

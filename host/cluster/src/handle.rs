@@ -1,5 +1,7 @@
 //! The cluster as the rest of the host sees it: requests are commands to the cluster task, answers come back.
 
+mod health;
+
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -16,7 +18,7 @@ use granary_core::configuration::config::{ClusterId, Config, Member};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::membership::MemberChange;
 use granary_core::message::Token;
-use granary_core::placement::{LoadReport, Policy};
+use granary_core::placement::{HealthReports, LoadReport, Policy};
 use granary_core::replication::messages::{CommitHash, Proposal};
 use granary_core::routing::{self, ForwardState, RouteRequest};
 use granary_storage::{DurableSink, Storage, StorageError};
@@ -74,6 +76,7 @@ pub struct Handle {
     tokens: Arc<AtomicU64>,
     config: Arc<Mutex<Option<Arc<Config>>>>,
     others: Arc<Mutex<Arc<BTreeSet<HostId>>>>,
+    health: Arc<Mutex<HealthReports>>,
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
 }
 
@@ -87,6 +90,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         tokens: Arc::default(),
         config: Arc::default(),
         others: Arc::default(),
+        health: Arc::default(),
         transport: Arc::default(),
     };
     (handle, Inbox(inbox))

@@ -87,6 +87,7 @@ impl Directory {
                 self.review(now);
             }
             Input::Load { from, load_report } => self.loads.put(now, from, load_report),
+            Input::Health { from, health } => self.loads.put_health(now, from, health),
             Input::Received { from, message } => self.receive(now, from, message, out),
             Input::Locate {
                 grain,

@@ -11,14 +11,18 @@
 //!   half a second old, all grains would go to one host. Two choices are nearly as good and avoid this (Mitzenmacher:
 //!   "The power of two choices", 2001).
 //!
-//! Load comes in by [`LoadReport`]s, from each host to each other, twice a second: too often for gossip.
+//! Load comes in by [`LoadReport`]s, from each host to each other, twice a second: too often for gossip. Under every
+//! policy, a host that reports impaired [`Health`] gets a grain only if no healthy replica can take it.
 //!
 //! **Not here:** migrating grains that are placed already.
+
+mod health;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::health::{Health, HealthReports};
 use crate::configuration::config::Config;
 use crate::id::HostId;
 use crate::release::ReleaseNumber;
@@ -103,6 +107,7 @@ impl LoadReport {
 #[derive(Clone, Debug)]
 pub struct Loads {
     load_reports: BTreeMap<HostId, (Time, LoadReport)>,
+    health: HealthReports,
     life_nanos: u64,
     most: usize,
 }
@@ -112,6 +117,7 @@ impl Loads {
     pub fn new(life_nanos: u64, most: usize) -> Loads {
         Loads {
             load_reports: BTreeMap::new(),
+            health: HealthReports::default(),
             life_nanos,
             most,
         }
@@ -126,6 +132,11 @@ impl Loads {
         if self.load_reports.len() < self.most || self.load_reports.contains_key(&host) {
             self.load_reports.insert(host, (now, load_report));
         }
+    }
+
+    /// Takes in a host's health.
+    pub fn put_health(&mut self, now: Time, host: HostId, health: Health) {
+        self.health.put(now, host, health);
     }
 
     /// A host's figures, if they are fresh.
@@ -167,16 +178,16 @@ pub fn place(now: Time, policy: Policy, candidates: &Candidates<'_>, loads: &Loa
             .load_report(now, host)
             .is_some_and(|load_report| load_report.draining)
     };
+    let is_impaired = |host: HostId| loads.health.of(now, host).is_impaired();
+    let has_healthy = || hosts.iter().any(|host| !drains(*host) && !is_impaired(*host));
+    let takes = |host: HostId| !(drains(host) || is_impaired(host) && has_healthy());
+    let open = || -> Vec<HostId> { hosts.iter().copied().filter(|host| takes(*host)).collect() };
     match policy {
-        Policy::Primary if !drains(primary) => primary,
-        Policy::Local if hosts.contains(&asker) && !loads.is_full(now, asker) => asker,
-        Policy::Random => {
-            let open: Vec<_> = hosts.iter().copied().filter(|host| !drains(*host)).collect();
-            rng.choose(&open).copied().unwrap_or(primary)
-        }
+        Policy::Primary if takes(primary) => primary,
+        Policy::Local if hosts.contains(&asker) && takes(asker) && !loads.is_full(now, asker) => asker,
+        Policy::Random => rng.choose(&open()).copied().unwrap_or(primary),
         Policy::Primary | Policy::Local | Policy::Balanced => {
-            let open: Vec<_> = hosts.iter().copied().filter(|host| !drains(*host)).collect();
-            better_of_two(now, &open, loads, rng).unwrap_or(primary)
+            better_of_two(now, &open(), loads, rng).unwrap_or(primary)
         }
     }
 }
@@ -294,6 +305,22 @@ mod tests {
             1_000,
             "somebody has to, if all are"
         );
+    }
+
+    #[test]
+    fn an_impaired_host_gets_a_grain_only_if_all_are_impaired() {
+        let health = |low_disk| Health {
+            low_disk,
+            compiling: !low_disk,
+        };
+        let mut figures = loads(&[]);
+        figures.put_health(NOW, host(1), health(true));
+        figures.put_health(NOW, host(2), health(false));
+        for policy in [Policy::Primary, Policy::Local, Policy::Random, Policy::Balanced] {
+            assert_eq!(counts(policy, &figures)[..2], [0, 0], "{policy:?}");
+        }
+        (3..=5).for_each(|number| figures.put_health(NOW, host(number), health(false)));
+        assert_eq!(counts(Policy::Local, &figures), [0, 1_000, 0, 0, 0]);
     }
 
     #[test]

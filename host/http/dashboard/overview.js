@@ -43,6 +43,8 @@ function problems(view, activity, modules) {
   const cluster = view.cluster ?? {};
   for (const member of view.members) {
     if (member.state && member.state !== 'alive') found.push(`Host ${format.host(member.host)} is ${member.state}.`);
+    if (member.low_disk) found.push(`Host ${format.host(member.host)} is low on disk space.`);
+    if (member.compiling) found.push(`Host ${format.host(member.host)} is still compiling a deployed module.`);
   }
   const few = cluster.slots_degraded ?? 0;
   if (few > 0) found.push(`${format.count(few)} slots are under-replicated.`);

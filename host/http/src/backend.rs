@@ -7,6 +7,7 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::message::Reply;
+use granary_core::placement::Health;
 use granary_runtime::calls::{Calls, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
@@ -64,6 +65,9 @@ pub(super) trait Backend: Send + Sync + 'static {
     -> impl Future<Output = LogPage> + Send;
     fn activity(&self, filter: &ActivityFilter) -> impl Future<Output = Activity> + Send;
     fn cluster(&self) -> impl Future<Output = Option<ClusterView>> + Send;
+    fn health(&self, _host: HostId) -> Health {
+        Health::default()
+    }
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send;
     fn token(&self, holds: Duration) -> impl Future<Output = Result<String, CallFailure>> + Send;
     fn rotate(&self) -> impl Future<Output = Result<usize, CallFailure>> + Send;
@@ -207,6 +211,10 @@ impl Backend for HostBackend {
 
     fn cluster(&self) -> impl Future<Output = Option<ClusterView>> + Send {
         self.operations.cluster_view()
+    }
+
+    fn health(&self, host: HostId) -> Health {
+        self.operations.health(host)
     }
 
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send {

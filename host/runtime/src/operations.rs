@@ -14,6 +14,7 @@ mod balance;
 mod bulk_upgrade;
 mod digest;
 mod drain;
+mod health;
 mod list;
 mod logs;
 mod migrate;
@@ -38,6 +39,7 @@ use granary_core::query::Pace;
 
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
+pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};
 pub use self::restart::Executable;

@@ -7,6 +7,7 @@ use std::time::Instant;
 use granary_core::placement::LoadReport;
 use granary_core::release::ReleaseNumber;
 use granary_runtime::activation::Parts;
+use granary_runtime::operations::report_health;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::lag::Lag;
@@ -31,8 +32,10 @@ impl Load {
         }
     }
 
-    /// Returns this host's load since the last call.
+    /// Returns this host's load since the last call. Its health is sent separately, because hosts of earlier releases
+    /// could not decode a longer load report.
     pub(super) fn report_load(&self) -> LoadReport {
+        report_health(&self.parts);
         let (now, used) = (Instant::now(), cpu_seconds());
         let mut last = self.last.lock().expect("no panic under this lock");
         let elapsed = (now - last.0).as_secs_f64().max(1e-3);

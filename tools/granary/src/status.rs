@@ -102,6 +102,9 @@ fn member(member: &Value, answers: bool) -> [String; HEAD.len()] {
         (state @ ("alive" | "suspect"), Value::Bool(false)) => format!("{state}, joining"),
         (state, _) => state.to_owned(),
     };
+    let impairments = [("low_disk", ", low disk"), ("compiling", ", compiling")].into_iter();
+    let impairments = impairments.filter(|(field, _)| member[*field] == true);
+    let state = impairments.fold(state, |state, (_, text)| state + text);
     let zone = member["zone"].as_str().filter(|zone| !zone.is_empty()).unwrap_or("-");
     [
         format!("{mark} {}", word(member, "host")),
@@ -146,6 +149,12 @@ fn word<'a>(value: &'a Value, name: &str) -> &'a str {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_host_s_state_includes_its_impairments() {
+        let row = member(&json!({ "state": "alive", "low_disk": true, "compiling": true }), false);
+        assert!(row.contains(&"alive, low disk, compiling".to_owned()), "{row:?}");
+    }
 
     #[test]
     fn a_cluster_is_a_table_of_its_hosts() {

@@ -6,7 +6,7 @@ use super::message::DirectoryMessage;
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::id::{Ballot, GrainId, HostId};
 use crate::membership::MemberChange;
-use crate::placement::{LoadReport, Policy};
+use crate::placement::{Health, LoadReport, Policy};
 
 /// An event for a directory.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +23,13 @@ pub enum Input {
         from: HostId,
         /// The host's load figures.
         load_report: LoadReport,
+    },
+    /// A host says what is wrong with it; this one, too.
+    Health {
+        /// The reporting host.
+        from: HostId,
+        /// The host's health.
+        health: Health,
     },
     /// A peer's message.
     Received {

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::membership::MemberStatus;
+use granary_core::placement::Health;
 use granary_runtime::operations::{ClusterView, HostView, MemoryStatus, Migration};
 use granary_runtime::restart::Checked;
 use serde::Deserialize;
@@ -46,7 +47,11 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
         None => shown["members"] = json!([{ "host": host, "address": facts.address.to_string() }]),
         Some(view) => {
             shown["cluster"] = cluster(&view);
-            shown["members"] = view.hosts.iter().map(member).collect();
+            let members = view
+                .hosts
+                .iter()
+                .map(|host| member(host, api.backend.health(host.host)));
+            shown["members"] = members.collect();
         }
     }
     Json(shown).into_response()
@@ -86,7 +91,7 @@ fn cluster(view: &ClusterView) -> Value {
     })
 }
 
-fn member(host: &HostView) -> Value {
+fn member(host: &HostView, health: Health) -> Value {
     let state = match host.status {
         MemberStatus::Alive if host.load_report.is_some_and(|load_report| load_report.draining) => "draining",
         MemberStatus::Alive => "alive",
@@ -98,6 +103,8 @@ fn member(host: &HostView) -> Value {
         "host": host.host.to_string(),
         "address": host.address.map(|address| address.to_string()),
         "state": state,
+        "low_disk": health.low_disk,
+        "compiling": health.compiling,
         "in_configuration": host.is_member,
         "zone": host.share.as_ref().map(|share| &share.zone),
         "weight": host.share.as_ref().map(|share| share.weight),

@@ -68,6 +68,10 @@ impl Operations {
                 Err(failure) => ViewResponse::Refused(failure.code.as_str().to_owned(), failure.detail),
             },
             ViewRequest::LastTurns { kind, key } => ViewResponse::LastTurns(self.last_turns_here(&name(&kind, &key)?)),
+            ViewRequest::Health { host, health } => {
+                self.cluster()?.note_health(self.parts().clock.time(), host, health);
+                ViewResponse::HealthNoted
+            }
             ViewRequest::ListForQuery { .. } | ViewRequest::Read(_) => self.answer_query(ask).await?,
         };
         Some(encode(&told))

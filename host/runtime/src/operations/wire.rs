@@ -3,6 +3,7 @@
 use granary_core::api::{Code, Durability};
 use granary_core::balance::{Amount, Offer, Resource};
 use granary_core::id::{Ballot, GrainId, GrainKey, GrainType, HostId, Revision, Seq};
+use granary_core::placement::Health;
 use serde::{Deserialize, Serialize};
 
 use super::bulk_upgrade::Division;
@@ -106,6 +107,11 @@ pub(super) enum ViewRequest {
         kind: String,
         key: String,
     },
+    /// Take note of what is wrong with this host.
+    Health {
+        host: HostId,
+        health: Health,
+    },
 }
 
 /// The answer to a [`ViewRequest`].
@@ -140,6 +146,7 @@ pub(super) enum ViewResponse {
     LastTurns(Vec<TurnRecord>),
     /// The code and the text of why there's no answer.
     Refused(String, String),
+    HealthNoted,
 }
 
 /// Purpose of a question about a bulk upgrade.

@@ -14,7 +14,7 @@ pub(super) fn admit(grain: &Grain, may_commit: bool) -> Result<(), CallFailure> 
     if !may_commit {
         return Ok(());
     }
-    grain.parts.storage.admit().map_err(not_admitted)
+    storage_admits(grain).map_err(not_admitted)
 }
 
 /// Whether a turn's commit will be accepted. Waits for room in the commit log when that is all that is missing.
@@ -26,8 +26,21 @@ pub(super) async fn admit_soon(grain: &Grain, request: &Request) -> Result<(), C
     }
     parts.metrics.log_stalls.inc();
     let left = Duration::from_nanos(request.deadline.nanos_since(parts.clock.time()));
-    let waited = parts.stall.wait(|| parts.storage.admit(), left).await;
+    let waited = parts.stall.wait(|| storage_admits(grain), left).await;
     waited.map_err(not_admitted)
+}
+
+/// In a cluster, one low disk does not stop a write that the other replicas can commit.
+fn storage_admits(grain: &Grain) -> Result<(), StorageError> {
+    let parts = &grain.parts;
+    match (parts.storage.admit(), parts.cluster()) {
+        (Err(StorageError::DiskReserve { .. }), Some(cluster))
+            if cluster.peers_have_space(parts.clock.time(), grain.id) =>
+        {
+            Ok(())
+        }
+        (admitted, _) => admitted,
+    }
 }
 
 /// The failure of a job that storage does not admit. Nothing ran.
