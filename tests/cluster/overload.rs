@@ -5,14 +5,14 @@ use std::thread::available_parallelism;
 
 use granary_tests::{Client, Cluster, Host, Request, wait};
 
-/// For each worker thread a host takes on 64 calls without a question; this is more.
+/// More than the 64 calls per worker thread that start without being queued.
 const CALLS_A_THREAD: usize = 200;
 const PASSED_ON: &str = "granary_cluster_surplus_refused_total";
 const BY_HTTP: &str = "granary_http_surplus_refused_total";
 
 #[test]
 fn a_host_refuses_the_surplus_that_others_pass_on_to_it() {
-    // The first host regards any answer as late, the second none.
+    // The first host refuses nearly every call that has to wait, and the second none.
     let mut cluster = Cluster::start_first(&["--http-latency", "1ms"]);
     cluster.join_with(&["--http-latency", "60s"]);
     cluster.settle();

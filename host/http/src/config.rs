@@ -43,9 +43,9 @@ pub struct HttpConfig {
     /// Calls and deletions whose replies are waited for. 8,192: what one grain's mailbox bounds for a grain, this
     /// bounds for the host.
     pub call_limit: usize,
-    /// How long calls may be in flight, in the median, while the host's processors are busy. Beyond this time the
-    /// surplus is refused. 10 ms: keeps latencies short when more comes in than the host can do.
-    pub latency_target: Duration,
+    /// The longest that a call may wait to start before it is refused. By default only its deadline limits the wait. A
+    /// target keeps latency low under overload, at the price of refusing bursts.
+    pub latency_target: Option<Duration>,
     /// How long a request's headers may take from their first byte. 10 s: stops clients that hold connections by
     /// sending a byte now and then.
     pub header_timeout: Duration,
@@ -66,10 +66,11 @@ pub struct HttpConfig {
 }
 
 impl HttpConfig {
-    /// When calls are refused as surplus, on so many worker threads.
+    /// The settings of admission control for this many worker threads.
     pub fn admission(&self, threads: usize) -> Settings {
+        let nanos = |target: Duration| u64::try_from(target.as_nanos()).unwrap_or(u64::MAX);
         Settings {
-            target_nanos: u64::try_from(self.latency_target.as_nanos()).unwrap_or(u64::MAX),
+            target_nanos: self.latency_target.map(nanos),
             ..Settings::of_threads(threads)
         }
     }
@@ -92,7 +93,7 @@ impl Default for HttpConfig {
             peer_connection_limit: 8_000,
             dashboard: true,
             call_limit: 8_192,
-            latency_target: Duration::from_millis(10),
+            latency_target: None,
             header_timeout: Duration::from_secs(10),
             idle_timeout: Duration::from_secs(75),
             body_timeout: Duration::from_secs(10),

@@ -5,7 +5,6 @@ pub(super) mod arrival;
 pub(super) mod descriptors;
 pub(super) mod listener;
 pub(super) mod per_ip;
-pub(super) mod queue_delay;
 
 use std::convert::Infallible;
 use std::io;
@@ -24,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use self::activity::{ActivityTracker, Phase, TrackedStream};
-use self::arrival::{Arrival, Ends};
+use self::arrival::Ends;
 use self::listener::{Accepted, Stream};
 use super::access::request_id;
 use super::api::Api;
@@ -66,7 +65,7 @@ pub(super) async fn run<H: Backend, S: Stream>(
         let (api, rest, activity) = (&api, &rest, &activity);
         async move {
             activity.busy();
-            let response = answer(api, rest, Arrival::new(ends, activity.waited()), request).await;
+            let response = answer(api, rest, ends, request).await;
             if response.extensions().get::<Endless>().is_some() {
                 activity.begin_endless();
             }

@@ -7,8 +7,9 @@ use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, header};
 use granary_base::spans::{OpenSpan, TraceParent};
+use granary_core::admission::Source;
 use granary_core::api::Code;
-use granary_core::id::{RequestId, SpanId};
+use granary_core::id::{GrainName, RequestId, SpanId};
 use http_body_util::Either;
 use hyper::body::Body;
 use tower::ServiceExt;
@@ -17,7 +18,7 @@ use super::access::{Need, Principal, Purpose, Trail, request_id};
 use super::api::{Api, Caller};
 use super::arguments::{body, path};
 use super::backend::Backend;
-use super::connection::arrival::Arrival;
+use super::connection::arrival::Ends;
 use super::dashboard;
 use super::error::HttpError;
 use super::headers::{self, Client};
@@ -42,12 +43,7 @@ impl Drop for InFlight<'_> {
 }
 
 /// Answers a request.
-pub(super) async fn answer<H, B>(
-    api: &Arc<Api<H>>,
-    rest: &axum::Router,
-    arrival: Arrival,
-    request: Request<B>,
-) -> Response
+pub(super) async fn answer<H, B>(api: &Arc<Api<H>>, rest: &axum::Router, ends: Ends, request: Request<B>) -> Response
 where
     H: Backend,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -63,16 +59,7 @@ where
     let noted = tracing::enabled!(tracing::Level::DEBUG).then(|| AccessLogEntry::of(&parts));
     let is_chunked = parts.headers.contains_key(header::TRANSFER_ENCODING);
     let mut allowed_origin = None;
-    let answer = checked(
-        api,
-        rest,
-        arrival,
-        (id, part_of),
-        &parts,
-        &mut body,
-        &mut allowed_origin,
-    )
-    .await;
+    let answer = checked(api, rest, ends, (id, part_of), &parts, &mut body, &mut allowed_origin).await;
     let (mut response, code) = match answer {
         Ok(response) => {
             let code = response.extensions().get::<Code>().copied();
@@ -97,7 +84,7 @@ where
     if let Some(origin) = allowed_origin {
         allow_origin(headers, origin);
     }
-    if code == Some(Code::Unauthenticated) && arrival.ends.peer.ip().to_canonical().is_loopback() {
+    if code == Some(Code::Unauthenticated) && ends.peer.ip().to_canonical().is_loopback() {
         headers.extend(api.owner.clone().map(|path| (headers::OWNER_SOCKET, path)));
     }
     if let Some(span) = &mut span {
@@ -141,7 +128,7 @@ fn begin_span<H>(
 async fn checked<H, B>(
     api: &Arc<Api<H>>,
     rest: &axum::Router,
-    Arrival { ends, waited }: Arrival,
+    ends: Ends,
     (id, span): (RequestId, Option<SpanId>),
     parts: &Parts,
     body: &mut Option<B>,
@@ -177,23 +164,55 @@ where
     };
     if let Some(grain) = path.strip_prefix(path::PREFIX) {
         return match path::parse(grain)? {
-            path::Target::Method(grain, method) => {
-                let admitted = api.admission_control.admit(&grain, waited);
-                let mut admitted = admitted.inspect_err(|_| {
-                    api.metrics.surplus_refused.inc();
-                    api.call_times.count(waited, true);
-                })?;
-                let called = invoke::call(api, &caller, parts, (grain, &method), body, &mut admitted).await;
-                let has_failed = called.as_ref().is_err_and(|refusal| refusal.code().status() >= 500);
-                api.call_times.count(admitted.answered(), has_failed);
-                called
-            }
+            path::Target::Method(grain, method) => call(api, &caller, parts, (grain, &method), body).await,
             // All but calls are boxed: a request's future has room for its largest branch, and is copied whole.
             path::Target::Grain(grain) => Box::pin(grains::one(api, &caller, parts, grain)).await,
             path::Target::Type(kind) => Box::pin(grains::list(api, &caller, parts, kind)).await,
         };
     }
     Box::pin(routed(api, rest, caller, parts, body)).await
+}
+
+/// Queues a call and runs it, or refuses it because of load. Its body stays unread while it waits.
+async fn call<H, B>(
+    api: &Arc<Api<H>>,
+    caller: &Caller,
+    parts: &Parts,
+    (grain, method): (GrainName, &str),
+    body: &mut Option<B>,
+) -> Result<Response, HttpError>
+where
+    H: Backend,
+    B: Body<Data = Bytes> + Unpin,
+{
+    let arrived = tokio::time::Instant::now();
+    // An invalid header is reported later, after the caller's rights have been checked.
+    let timeout = headers::timeout(&parts.headers, &api.config).unwrap_or(api.config.default_deadline);
+    let is_load = |error: &HttpError| matches!(error.code(), Code::Overloaded | Code::MailboxFull);
+    let called = match api.admission_control.admit(Source::Client, &grain, timeout).await {
+        Ok(mut admitted) => {
+            let called = invoke::call(api, caller, parts, (grain, method), body, &mut admitted).await;
+            if !called.as_ref().is_err_and(is_load) {
+                admitted.answered();
+            }
+            called
+        }
+        Err(refusal) => {
+            api.metrics.surplus_refused.inc();
+            Err(refusal.into())
+        }
+    };
+    let (took, error) = (arrived.elapsed(), called.as_ref().err());
+    let has_failed = error.is_some_and(|error| error.code().status() >= 500);
+    api.call_times.count(took, has_failed);
+    if error.is_some_and(is_load) {
+        // The connection's next request is not read meanwhile, which is the backpressure.
+        let delay = api.admission_control.refusal_delay().min(timeout.saturating_sub(took));
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+    }
+    called
 }
 
 /// Has axum's routes answer a request that isn't about grains, if its caller has the right.

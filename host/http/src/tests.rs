@@ -6,6 +6,7 @@ mod guard;
 mod hostile;
 mod logs;
 mod others;
+mod overload;
 mod queries;
 mod script;
 mod upgrades;

@@ -74,7 +74,7 @@ pub(crate) struct HttpLimits {
     /// Maximum number of calls in flight [default: 8192]
     #[arg(id = "http-calls", long = "http-calls", env = "GRANARY_HTTP_CALLS", value_name = "N")]
     calls: Option<usize>,
-    /// Latency target above which a busy host sheds load [default: 10ms]
+    /// Maximum time a call may be queued before it is rejected [default: half of its deadline]
     #[arg(
         id = "http-latency",
         long = "http-latency",
@@ -182,11 +182,9 @@ impl HttpLimits {
     }
 
     fn apply_durations(self, file: HttpLimits, config: &mut HttpConfig) -> Result<(), String> {
-        time(
-            "--http-latency",
-            &mut config.latency_target,
-            self.latency.or(file.latency),
-        )?;
+        if let Some(text) = self.latency.or(file.latency) {
+            config.latency_target = Some(units::timeout_of("--http-latency", &text)?);
+        }
         time(
             "--http-header-timeout",
             &mut config.header_timeout,

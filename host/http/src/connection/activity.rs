@@ -9,12 +9,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::listener::Stream;
-use super::queue_delay::QueueDelay;
 
 /// The phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +37,6 @@ struct Activity {
     sent: AtomicU64,
     /// Whether the system takes no more bytes for the client.
     is_stuck: AtomicBool,
-    /// Nanoseconds that the bytes which came last had waited; 0 when that isn't known.
-    waited: AtomicU64,
     /// Whether somebody wants to know if the connection is broken.
     is_asked: AtomicBool,
     /// Whether the reply that is being sent goes on until its client leaves.
@@ -87,11 +83,6 @@ impl ActivityTracker {
         self.0.phase.store(self.turn() + PHASES, Ordering::Relaxed);
     }
 
-    /// How long the request which came last waited for its turn; 0 when it came along with the one before.
-    pub(crate) fn waited(&self) -> Duration {
-        Duration::from_nanos(self.0.waited.swap(0, Ordering::Relaxed))
-    }
-
     /// Bytes sent so far, while there are more that the client doesn't take.
     pub(crate) fn stuck(&self) -> Option<u64> {
         let is_stuck = self.0.is_stuck.load(Ordering::Relaxed);
@@ -114,10 +105,7 @@ impl ActivityTracker {
         }
     }
 
-    fn bytes(&self, waited: Option<u64>) {
-        if let Some(waited) = waited {
-            self.0.waited.store(waited, Ordering::Relaxed);
-        }
+    fn bytes(&self) {
         if self.phase_and_turn().0 == Phase::Resting {
             self.0.phase.store(self.turn() + 1, Ordering::Relaxed);
         }
@@ -139,7 +127,6 @@ impl ActivityTracker {
 pub(crate) struct TrackedStream<S> {
     pub(crate) stream: S,
     pub(crate) activity: ActivityTracker,
-    queue_delay: QueueDelay,
     /// Bytes that were read before the connection asked for them: by the process before, or while the stream looked
     /// whether its client has left.
     ahead: Vec<u8>,
@@ -152,7 +139,6 @@ impl<S> TrackedStream<S> {
         TrackedStream {
             stream,
             activity,
-            queue_delay: QueueDelay::new(),
             ahead,
             kept_back: None,
         }
@@ -210,17 +196,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrackedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let tracked = &mut *self;
-        let waited = tracked.queue_delay.ended();
         if !tracked.ahead.is_empty() {
             let fits = tracked.ahead.len().min(buf.remaining());
             buf.put_slice(&tracked.ahead[..fits]);
             tracked.ahead.drain(..fits);
-            tracked.activity.bytes(None);
+            tracked.activity.bytes();
             return Poll::Ready(Ok(()));
         }
-        let polled = Pin::new(&mut tracked.stream).poll_read(&mut tracked.queue_delay.context(cx), buf);
+        let polled = Pin::new(&mut tracked.stream).poll_read(cx, buf);
         if buf.filled().len() > before {
-            tracked.activity.bytes(waited);
+            tracked.activity.bytes();
         }
         polled
     }
@@ -288,13 +273,13 @@ mod tests {
         let mut seen = Vec::new();
         for _ in 0..3 {
             seen.push(activity.phase_and_turn());
-            activity.bytes(None);
+            activity.bytes();
             seen.push(activity.phase_and_turn());
-            activity.bytes(None);
+            activity.bytes();
             assert_eq!(activity.phase_and_turn(), *seen.last().unwrap());
             activity.busy();
             seen.push(activity.phase_and_turn());
-            activity.bytes(None);
+            activity.bytes();
             assert_eq!(activity.phase_and_turn(), *seen.last().unwrap());
             activity.rest();
         }

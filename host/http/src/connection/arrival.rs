@@ -1,7 +1,6 @@
-//! How a request came: on which connection, and how long it waited.
+//! The connection on which a request arrived.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 /// Both ends of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -18,18 +17,4 @@ pub(crate) enum Entrance {
     Port,
     /// The socket that only the data folder's owner can open.
     OwnerSocket,
-}
-
-/// How a request came.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Arrival {
-    pub(crate) ends: Ends,
-    /// How long the request's bytes waited for the connection's turn; 0 when that isn't known.
-    pub(crate) waited: Duration,
-}
-
-impl Arrival {
-    pub(crate) fn new(ends: Ends, waited: Duration) -> Arrival {
-        Arrival { ends, waited }
-    }
 }

@@ -1,132 +1,194 @@
-//! Takes calls from outside on, or refuses them when more come than the host can do: drives
-//! `granary_core::admission`. They come by HTTP, or from other hosts that pass them on to their grains here.
+//! Queues, starts and refuses calls from outside: drives `granary_core::admission`. They arrive over HTTP, or from
+//! peers that forward them to a grain here.
 //!
-//! Calls of turns aren't refused: the turn that makes one was taken on before, and its work would be lost.
+//! Calls made by turns bypass the queue: the calling turn was already admitted, and its work would be lost.
 
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use granary_base::clock::Clock;
-use granary_core::admission::{Admission, Settings};
+use granary_core::admission::{Admission, Pacer, Settings, Source, Ticket, Verdict};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
 use granary_core::time::Time;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-use super::scheduling_delay::SchedulingDelay;
+use super::scheduling_delay;
 
-/// Calls in flight are counted by their grains' hashes in so many places: two grains that share one are rare, and
-/// harmless.
-const PLACES: usize = 4096;
-/// With so many calls of one grain in flight, further ones are the first to be refused.
-const CROWD: u32 = 8;
-const UNPOISONED: &str = "no panic under this lock";
-
-/// Admits or refuses calls from outside.
+/// Queues, starts and refuses calls from outside.
 #[derive(Debug)]
 pub struct AdmissionControl {
-    clock: Clock,
-    admission: Mutex<Admission>,
-    scheduling_delay: SchedulingDelay,
-    by_grain: Box<[AtomicU32]>,
-    in_flight: AtomicUsize,
-    /// Calls in flight that weren't of a crowd when they came.
-    single: AtomicUsize,
+    epoch: Instant,
+    state: Mutex<State>,
 }
 
-/// A call that was taken on.
+#[derive(Debug)]
+struct State {
+    admission: Admission,
+    pacer: Pacer,
+    waiters: HashMap<Ticket, oneshot::Sender<Verdict>>,
+    is_probing: bool,
+}
+
+/// A call's place in admission control, given up when dropped.
 pub struct AdmittedCall<'a> {
-    admission_control: &'a AdmissionControl,
-    place: &'a AtomicU32,
-    is_crowded: bool,
-    /// When the call began to wait, and for how long it did.
-    came: Time,
-    waited_nanos: u64,
+    control: &'a AdmissionControl,
+    /// `None` once the call has been refused.
+    ticket: Option<Ticket>,
+    /// `Some` while the call waits for its verdict.
+    verdict: Option<oneshot::Receiver<Verdict>>,
+    arrived: Time,
+    started: Time,
+    is_answered: bool,
     ran_elsewhere: bool,
 }
 
 impl AdmissionControl {
     pub fn new(settings: Settings) -> AdmissionControl {
         AdmissionControl {
-            clock: Clock::start(),
-            admission: Mutex::new(Admission::new(settings)),
-            scheduling_delay: SchedulingDelay::default(),
-            by_grain: (0..PLACES).map(|_| AtomicU32::new(0)).collect(),
-            in_flight: AtomicUsize::new(0),
-            single: AtomicUsize::new(0),
+            epoch: Instant::now(),
+            state: Mutex::new(State {
+                admission: Admission::new(settings),
+                pacer: Pacer::new(settings.refusals_per_second),
+                waiters: HashMap::new(),
+                is_probing: false,
+            }),
         }
     }
 
-    /// Takes on a call that another host has passed on, or refuses it. Its wait for a worker thread is still ahead.
-    pub(crate) fn admit_passed_on(&self, grain: &GrainName) -> Result<AdmittedCall<'_>, CallFailure> {
-        let mut admitted = self.admit(grain, self.scheduling_delay.sample())?;
-        admitted.came = admitted.came.plus_nanos(admitted.waited_nanos);
-        Ok(admitted)
+    /// Waits until a call may start, or fails with `overloaded` well before its `timeout`. Must be polled in the
+    /// context of the runtime that runs turns.
+    pub async fn admit(
+        self: &Arc<Self>,
+        source: Source,
+        grain: &GrainName,
+        timeout: Duration,
+    ) -> Result<AdmittedCall<'_>, CallFailure> {
+        let mut call = self.arrive(source, grain, timeout);
+        let Some(verdict) = &mut call.verdict else {
+            return Ok(call);
+        };
+        let verdict = verdict.await.expect("a waiter is only removed with a verdict");
+        (call.verdict, call.started) = (None, self.now());
+        if verdict == Verdict::Start {
+            return Ok(call);
+        }
+        call.ticket = None;
+        let detail = format!(
+            "the host is overloaded and could not start the call within {} ms: retry later, or reduce the request rate",
+            call.waited().as_millis()
+        );
+        Err(CallFailure::before(Code::Overloaded, detail))
     }
 
-    /// Takes a call on, or refuses it, by its wait for a worker thread and the number of others in flight.
-    pub fn admit(&self, grain: &GrainName, waited: Duration) -> Result<AdmittedCall<'_>, CallFailure> {
-        let place = &self.by_grain[place(grain)];
-        let is_crowded = place.load(Ordering::Relaxed) >= CROWD;
-        // A crowd that waits is no reason to refuse others, however long it is.
-        let ahead = if is_crowded { &self.in_flight } else { &self.single };
-        let (now, waited_nanos) = (self.clock.time(), waited.as_nanos() as u64);
-        let ahead = ahead.load(Ordering::Relaxed);
-        let mut admission = self.admission.lock().expect(UNPOISONED);
-        let is_taken = admission.admits(now, waited_nanos, ahead, is_crowded);
-        drop(admission);
-        if !is_taken {
-            let detail = "the host is overloaded and is shedding load: retry later, or reduce the request rate";
-            return Err(CallFailure::before(Code::Overloaded, detail));
+    /// Returns how long to delay a response that refuses a call because of load.
+    pub fn refusal_delay(&self) -> Duration {
+        let now = self.now();
+        Duration::from_nanos(self.lock().pacer.refused(now))
+    }
+
+    fn arrive(self: &Arc<Self>, source: Source, grain: &GrainName, timeout: Duration) -> AdmittedCall<'_> {
+        let (now, grain) = (self.now(), hash(grain));
+        let timeout = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
+        let mut state = self.lock();
+        let (ticket, starts) = state.admission.arrive(now, source, grain, timeout);
+        let verdict = (!starts).then(|| {
+            let (sender, receiver) = oneshot::channel();
+            state.waiters.insert(ticket, sender);
+            receiver
+        });
+        if !starts && !std::mem::replace(&mut state.is_probing, true) {
+            tokio::spawn(self.clone().probe());
         }
-        place.fetch_add(1, Ordering::Relaxed);
-        self.in_flight.fetch_add(1, Ordering::Relaxed);
-        self.single.fetch_add(usize::from(!is_crowded), Ordering::Relaxed);
-        Ok(AdmittedCall {
-            admission_control: self,
-            place,
-            is_crowded,
-            came: Time(now.0.saturating_sub(waited_nanos)),
-            waited_nanos,
+        AdmittedCall {
+            control: self,
+            ticket: Some(ticket),
+            verdict,
+            arrived: now,
+            started: now,
+            is_answered: false,
             ran_elsewhere: false,
-        })
+        }
+    }
+
+    /// Reports the scheduling delay until no call waits.
+    async fn probe(self: Arc<Self>) {
+        loop {
+            let delay = scheduling_delay::measure().await.as_nanos() as u64;
+            let (now, mut verdicts) = (self.now(), Vec::new());
+            let mut state = self.lock();
+            state.admission.probed(now, delay, &mut verdicts);
+            state.notify(verdicts);
+            state.is_probing = state.admission.has_waiting();
+            if !state.is_probing {
+                return;
+            }
+        }
+    }
+
+    fn now(&self) -> Time {
+        Time(self.epoch.elapsed().as_nanos() as u64)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic under this lock")
+    }
+}
+
+impl State {
+    fn notify(&mut self, verdicts: Vec<(Ticket, Verdict)>) {
+        for (ticket, verdict) in verdicts {
+            if let Some(waiter) = self.waiters.remove(&ticket) {
+                // Cannot fail: a call removes its waiter under this lock before it drops the receiver.
+                let _ = waiter.send(verdict);
+            }
+        }
     }
 }
 
 impl AdmittedCall<'_> {
-    /// Notes that the call's turn ran on another host.
+    /// How much of its deadline the call spent in the queue.
+    pub fn waited(&self) -> Duration {
+        Duration::from_nanos(self.started.nanos_since(self.arrived))
+    }
+
+    /// Notes that the call's turn ran on another host, so its duration says nothing about this one.
     pub fn ran_elsewhere(&mut self) {
         self.ran_elsewhere = true;
     }
 
-    /// Notes that the call is answered, and returns how long that took. A call whose client went away isn't answered.
-    pub fn answered(self) -> Duration {
-        let AdmissionControl { admission, clock, .. } = self.admission_control;
-        let took_nanos = clock.time().nanos_since(self.came);
-        let mut admission = admission.lock().expect(UNPOISONED);
-        if self.ran_elsewhere {
-            admission.answered_elsewhere(self.waited_nanos);
-        } else {
-            admission.answered(took_nanos);
-        }
-        Duration::from_nanos(took_nanos)
+    /// Ends a call that was answered. A call that is refused later, or abandoned by its client, is just dropped.
+    pub fn answered(mut self) {
+        self.is_answered = true;
     }
 }
 
 impl Drop for AdmittedCall<'_> {
     fn drop(&mut self) {
-        let AdmissionControl { in_flight, single, .. } = self.admission_control;
-        self.place.fetch_sub(1, Ordering::Relaxed);
-        in_flight.fetch_sub(1, Ordering::Relaxed);
-        single.fetch_sub(usize::from(!self.is_crowded), Ordering::Relaxed);
+        let Some(ticket) = self.ticket else { return };
+        let (now, mut verdicts) = (self.control.now(), Vec::new());
+        let mut state = self.control.lock();
+        // Verdicts are sent under the lock, so a call that is cancelled while it waits sees here whether it got one.
+        match self.verdict.as_mut().map(oneshot::Receiver::try_recv) {
+            Some(Ok(Verdict::Refuse)) => return,
+            Some(Err(_)) => drop(state.waiters.remove(&ticket)),
+            Some(Ok(Verdict::Start)) | None => {}
+        }
+        if self.is_answered {
+            state.pacer.answered();
+        }
+        let ran = (self.is_answered && !self.ran_elsewhere).then(|| now.nanos_since(self.started));
+        state.admission.leave(now, ticket, ran, &mut verdicts);
+        state.notify(verdicts);
     }
 }
 
-fn place(grain: &GrainName) -> usize {
+fn hash(grain: &GrainName) -> u64 {
     let mut hasher = DefaultHasher::new();
     (grain.kind.as_str(), grain.key.as_str()).hash(&mut hasher);
-    hasher.finish() as usize % PLACES
+    hasher.finish()
 }
 
 #[cfg(test)]
@@ -135,55 +197,47 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_millis(1);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// Any wait is long, any answer late, each call a window.
-    fn strict(always: usize) -> AdmissionControl {
-        AdmissionControl::new(Settings {
-            target_nanos: 0,
-            wait_nanos: 0,
-            window_nanos: 1,
-            least_samples: 1,
-            always,
-        })
+    fn one_slot() -> Arc<AdmissionControl> {
+        Arc::new(AdmissionControl::new(Settings {
+            slots: 1,
+            ..Settings::of_threads(1)
+        }))
     }
 
-    fn grain(key: &str) -> GrainName {
-        GrainName::new(GrainType::new("counter").unwrap(), GrainKey::new(key).unwrap())
+    fn grain() -> GrainName {
+        GrainName::new(GrainType::new("counter").unwrap(), GrainKey::new("a").unwrap())
     }
 
-    #[test]
-    fn a_surplus_hears_that_it_is_one() {
-        let admission_control = strict(0);
-        let grain = grain("a");
-        let refusal = loop {
-            match admission_control.admit(&grain, LONG) {
-                Ok(entered) => drop(entered.answered()),
-                Err(refusal) => break refusal,
-            }
-        };
-        assert_eq!(refusal.code, Code::Overloaded);
-        assert_eq!(admission_control.by_grain[place(&grain)].load(Ordering::Relaxed), 0);
-        assert_eq!(admission_control.in_flight.load(Ordering::Relaxed), 0);
-        assert_eq!(admission_control.single.load(Ordering::Relaxed), 0);
+    #[tokio::test(start_paused = true)]
+    async fn idle_workers_start_calls_beyond_the_slots_and_the_probe_then_ends() {
+        let (control, grain) = (one_slot(), grain());
+        let first = control.admit(Source::Client, &grain, TIMEOUT).await.unwrap();
+        let second = control.admit(Source::Client, &grain, TIMEOUT).await.unwrap();
+        assert!(first.waited().is_zero() && !second.waited().is_zero());
+        assert!(!control.lock().is_probing);
     }
 
-    #[test]
-    fn a_crowd_that_waits_keeps_nobody_else_out() {
-        let admission_control = strict(CROWD as usize + 1);
-        let admit = |key| admission_control.admit(&grain(key), LONG);
-        let mut waiting: Vec<_> = (0..CROWD).map(|_| admit("a").ok().unwrap()).collect();
-        let mut refused = 0;
-        while refused < 100 {
-            match admit("a") {
-                // The crowd grows until it is refused.
-                Ok(entered) => waiting.push(entered),
-                Err(_) => refused += 1,
-            }
-            // And still there's room for calls to other grains.
-            admit("b").ok().unwrap().answered();
-        }
-        waiting.clear();
-        assert_eq!(admission_control.single.load(Ordering::Relaxed), 0);
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_cannot_start_in_time_is_refused() {
+        let (control, grain) = (one_slot(), grain());
+        let _running = control.admit(Source::Client, &grain, TIMEOUT).await.unwrap();
+        let refused = control.admit(Source::Client, &grain, Duration::from_millis(1)).await;
+        assert_eq!(refused.err().unwrap().code, Code::Overloaded);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cancelled_call_frees_its_place_whatever_its_verdict() {
+        let (control, grain) = (one_slot(), grain());
+        let arrive = |timeout| control.arrive(Source::Client, &grain, timeout);
+        let [running, refused, started, queued] = [TIMEOUT, Duration::ZERO, TIMEOUT, TIMEOUT].map(arrive);
+        tokio::time::advance(Duration::from_micros(1)).await;
+        running.answered();
+        assert_eq!(control.lock().waiters.len(), 1);
+        drop((queued, refused, started));
+        assert!(control.lock().waiters.is_empty());
+        let next = [TIMEOUT; 2].map(arrive);
+        assert_eq!(next.each_ref().map(|call| call.verdict.is_none()), [true, false]);
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use granary_cluster::{Handle, decode, encode};
+use granary_core::admission::Source;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_core::message::{Envelope, Reply, Work};
@@ -37,13 +38,18 @@ impl Calls {
         }
     }
 
-    /// Serves a request that another host has sent here, unless it's of a surplus.
+    /// Serves a request that another host has sent here, unless admission control refuses it.
     async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope) -> Reply {
         let sender = (from, sent.number());
         let Some((envelope, forward_state)) = sent.open(from, self.parts().clock.time()) else {
             return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));
         };
-        let admitted = is_from_outside(&envelope).then(|| self.admission_control.admit_passed_on(&envelope.grain));
+        let admitted = if is_from_outside(&envelope) {
+            let left = self.time_left(envelope.deadline);
+            Some(self.admission_control.admit(Source::Peer, &envelope.grain, left).await)
+        } else {
+            None
+        };
         let admitted = match admitted.transpose() {
             Ok(admitted) => admitted,
             Err(failure) => {
