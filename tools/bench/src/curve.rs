@@ -12,8 +12,8 @@ use crate::open::{self, Answered, Keys, Offer};
 use crate::picture::{self, Line, Panel};
 
 const KEYS: usize = 1_000;
-/// How many connections wait for their replies while the host's full rate is measured.
-const WAITING: usize = 32;
+/// Capacity is the rate of a closed loop with this many connections.
+pub(crate) const CAPACITY_CONNECTIONS: usize = 64;
 /// Connections for offered calls, which don't wait.
 const CONNECTIONS: usize = 500;
 /// The offered loads, in percent of the host's full rate.
@@ -29,27 +29,45 @@ pub(crate) struct Calibrated {
 }
 
 impl Calibrated {
-    /// Starts a host, and measures its full rate. Each load lasts for `time`.
-    pub(crate) fn start(time: Duration) -> Outcome<Calibrated> {
-        let server = Server::on_first_processor()?;
-        let _generator = Bound::to("1")?;
-        let call = Call::add("counter", "key-");
-        load::touch(server.address(), &call, KEYS)?;
-        let most = load::run(&Load {
-            to: server.address(),
-            call,
-            connections: WAITING,
+    /// Starts a host with these flags and measures its capacity. Each load lasts for `time`.
+    pub(crate) fn start(time: Duration, flags: &[&str]) -> Outcome<Calibrated> {
+        let mut host = Calibrated {
+            server: Server::on_first_processor(flags)?,
+            most: Measured::default(),
+            time,
+            _generator: Bound::to("1")?,
+        };
+        load::touch(host.server.address(), &Call::add("counter", "key-"), KEYS)?;
+        host.calibrate()?;
+        Ok(host)
+    }
+
+    /// Measures the capacity again, since a machine's speed drifts.
+    pub(crate) fn calibrate(&mut self) -> Outcome<()> {
+        self.most = self.closed_loop(CAPACITY_CONNECTIONS)?;
+        Ok(())
+    }
+
+    /// The capacity in calls per second.
+    pub(crate) fn capacity(&self) -> f64 {
+        self.most.rate()
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.server.pid()
+    }
+
+    /// Runs a closed loop, which fails if a call is refused.
+    pub(crate) fn closed_loop(&self, connections: usize) -> Outcome<Measured> {
+        load::run(&Load {
+            to: self.server.address(),
+            call: Call::add("counter", "key-"),
+            connections,
             keys: KEYS,
             until: Until::Passed {
-                warm_up: time / 5,
-                time,
+                warm_up: self.time / 5,
+                time: self.time,
             },
-        })?;
-        Ok(Calibrated {
-            server,
-            most,
-            time,
-            _generator,
         })
     }
 
@@ -59,7 +77,7 @@ impl Calibrated {
             to: vec![self.server.address()],
             call: Call::add("counter", "key-"),
             keys: Keys::Even(KEYS),
-            rate: self.most.rate() * f64::from(percent) / 100.0,
+            rate: self.capacity() * f64::from(percent) / 100.0,
             connections: CONNECTIONS,
             warm_up: Duration::from_secs(1),
             time: self.time,
@@ -69,10 +87,10 @@ impl Calibrated {
 
 /// Prints the table and draws the picture into the documents.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
-    let host = Calibrated::start(Duration::from_secs(if is_quick { 1 } else { 10 }))?;
+    let host = Calibrated::start(Duration::from_secs(if is_quick { 1 } else { 10 }), &[])?;
     let most = &host.most;
     println!(
-        "one processor for the host, one for the generator; {WAITING} connections that wait for their replies get {:.0}/s, p50 {:.2}, p99 {:.2} ms\n",
+        "one processor for the host, one for the generator; {CAPACITY_CONNECTIONS} connections that wait for their replies get {:.0}/s, p50 {:.2}, p99 {:.2} ms\n",
         most.rate(),
         most.quantile_ms(0.5),
         most.quantile_ms(0.99)

@@ -37,10 +37,10 @@ impl Server {
     }
 
     /// Starts a host that has the first processor only, with the counter. The caller chooses the generator's processor.
-    pub(crate) fn on_first_processor() -> Outcome<Server> {
+    pub(crate) fn on_first_processor(flags: &[&str]) -> Outcome<Server> {
         let mut command = Command::new("taskset");
         command.args(["--cpu-list", "0"]).arg(binary()?);
-        let server = Server::started_by(command, &[])?;
+        let server = Server::started_by(command, flags)?;
         server.deploy("counter")?;
         Ok(server)
     }

@@ -80,7 +80,11 @@ pub(crate) struct Answered {
     pub(crate) accepted_us: Vec<u32>,
     /// Calls that were answered by 429 or 503.
     pub(crate) refused_us: Vec<u32>,
-    pub(crate) seconds: f64,
+    /// Responses that arrived during the offer's time. Rates count only these: a server that pushes back answers every
+    /// call eventually.
+    accepted_in_time: u32,
+    refused_in_time: u32,
+    seconds: f64,
 }
 
 impl Answered {
@@ -102,12 +106,12 @@ impl Answered {
 
     /// Accepted calls in a second.
     pub(crate) fn accepted(&self) -> f64 {
-        self.accepted_us.len() as f64 / self.seconds
+        f64::from(self.accepted_in_time) / self.seconds
     }
 
     /// Refused calls in a second.
     pub(crate) fn refused(&self) -> f64 {
-        self.refused_us.len() as f64 / self.seconds
+        f64::from(self.refused_in_time) / self.seconds
     }
 
     /// Milliseconds that this share of the accepted calls doesn't exceed.
@@ -204,15 +208,15 @@ impl Run {
             let key = self.offer.keys.draw(&mut chance);
             self.offer.call.render(to, key, 0, &mut request);
             let status = connection.status(&request).await?;
-            if due < self.counted_from {
-                continue;
-            }
-            let micros = u32::try_from(due.elapsed().as_micros()).unwrap_or(u32::MAX);
-            let mut answered = self.answered.borrow_mut();
-            match status {
-                200 => answered.accepted_us.push(micros),
-                429 | 503 => answered.refused_us.push(micros),
+            let (now, answered) = (Instant::now(), &mut *self.answered.borrow_mut());
+            let (latencies_us, in_time) = match status {
+                200 => (&mut answered.accepted_us, &mut answered.accepted_in_time),
+                429 | 503 => (&mut answered.refused_us, &mut answered.refused_in_time),
                 _ => return Err(std::io::Error::other(format!("a call was answered by status {status}"))),
+            };
+            *in_time += u32::from((self.counted_from..self.counted_from + self.offer.time).contains(&now));
+            if due >= self.counted_from {
+                latencies_us.push(u32::try_from((now - due).as_micros()).unwrap_or(u32::MAX));
             }
         }
     }

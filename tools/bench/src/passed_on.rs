@@ -1,7 +1,7 @@
 //! More and more calls to a slow host's grains, all of which come in by other hosts: whether the slow host refuses its
 //! surplus, and how long the calls take that it takes on.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -18,14 +18,14 @@ const SHARE: f64 = 0.3;
 const KEYS: usize = 600;
 /// The offered loads, in percent of what the slow host can do.
 const OFFERED: &[u32] = &[50, 75, 90, 110, 150, 300];
-/// The load that is also offered to a host that takes on everything.
-const SURPLUS: u32 = 150;
+/// The load that is also offered to a host with a tight latency target.
+const OVERLOAD: u32 = 150;
 
 /// Prints a row for each load.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     let time = Duration::from_secs(if is_quick { 2 } else { 10 });
-    let eager = Cluster::start(&["--http-latency", "60s"])?;
-    let most = eager.most()?;
+    let cluster = Cluster::start(&[])?;
+    let most = cluster.most()?;
     println!(
         "calls to grains of a host with {SHARE} processors, which can do {most:.0}/s; they come in by two others\n"
     );
@@ -35,10 +35,12 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         println!("{}", cluster.offer(rate, time)?.row(&format!("{percent} %{how}"), rate));
         Ok(())
     };
-    print_row(&eager, SURPLUS, ", all taken on")?;
-    drop(eager);
-    let cluster = Cluster::start(&[])?;
-    OFFERED.iter().try_for_each(|percent| print_row(&cluster, *percent, ""))
+    OFFERED
+        .iter()
+        .try_for_each(|percent| print_row(&cluster, *percent, ""))?;
+    drop(cluster);
+    let tight = Cluster::start(&["--http-latency", "10ms"])?;
+    print_row(&tight, OVERLOAD, ", 10 ms target")
 }
 
 /// Three hosts, the first of which is slow, with all grains in memory.
@@ -77,7 +79,7 @@ impl Cluster {
             call: Call::compute(),
             keys: self.keys.clone(),
             rate,
-            // Few enough that a slow machine which takes all on answers within a call's deadline.
+            // More than a host starts at once, so that calls queue there.
             connections: 400,
             warm_up: Duration::from_secs(1),
             time,
@@ -86,10 +88,7 @@ impl Cluster {
 
     /// How many calls a second the slow host does when there are always some.
     fn most(&self) -> Outcome<f64> {
-        let began = Instant::now();
-        let surplus = self.offer(1000.0, Duration::from_secs(2))?;
-        let calls = surplus.accepted() * 3.0;
-        Ok(calls / began.elapsed().as_secs_f64())
+        Ok(self.offer(1000.0, Duration::from_secs(2))?.accepted())
     }
 }
 

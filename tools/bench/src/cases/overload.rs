@@ -1,87 +1,124 @@
-//! More calls than a host can do: do those that it accepts keep their latency, and what does a refusal cost?
+//! Goodput under many connections and under more calls than a host can answer, as ratios to its capacity in the same
+//! run.
 
-use std::io::Write;
-use std::net::TcpStream;
+use std::process::Command;
 use std::time::Duration;
 
 use super::{Effort, Found};
 use crate::Outcome;
-use crate::cluster::processor_us;
-use crate::curve::Calibrated;
-use crate::host::Server;
-use crate::load::Call;
-use crate::open::{self, Keys, Offer};
-use crate::table::Row;
+use crate::curve::{CAPACITY_CONNECTIONS, Calibrated};
+use crate::footprint::kib;
+use crate::open::{self, Answered, Offer};
+use crate::table::{Row, thousands};
 
-/// How many times its p99 at 90 % load an accepted call's may be at 150 %, in every run.
-const BAR: f64 = 2.0;
-const REFUSAL_BAR_US: f64 = 10.0;
+/// The share of its capacity that a host must keep as goodput.
+const GOODPUT: f64 = 0.7;
+const CLOSED_LOOP_CONNECTIONS: [usize; 3] = [256, 1_000, 2_000];
+/// Nearly as many as a host accepts from one address, so that the queue builds up in the host and not in the generator.
+const OPEN_LOOP_CONNECTIONS: usize = 7_000;
+/// How much peak memory may grow when an overload lasts twice as long.
+const MEMORY_GROWTH: f64 = 1.2;
 
 pub(super) fn measure(effort: Effort) -> Outcome<Found> {
-    let time = Duration::from_secs_f64(2.5 * effort.seconds());
-    let (mut runs, mut notes) = (Vec::new(), Vec::new());
-    for _ in 0..effort.rounds() {
-        let host = Calibrated::start(time)?;
-        let (busy, over) = (open::run(&host.offer(90))?, open::run(&host.offer(150))?);
-        notes.push(format!(
-            "overload: {:.0}/s accepted (p50 {:.1} ms) and {:.0}/s refused at 90 %, {:.0}/s (p50 {:.1} ms) and {:.0}/s at 150 %",
-            busy.accepted(), busy.accepted_ms(0.5), busy.refused(), over.accepted(), over.accepted_ms(0.5), over.refused()
-        ));
-        runs.push((over.accepted_ms(0.99), busy.accepted_ms(0.99)));
+    raise_open_file_limit()?;
+    let time = Duration::from_secs_f64(1.5 * effort.seconds());
+    let mut host = Calibrated::start(time, &[])?;
+    let mut rows = Vec::new();
+    for connections in CLOSED_LOOP_CONNECTIONS {
+        // A closed loop fails at the first refusal.
+        let rate = host.closed_loop(connections)?.rate();
+        let case = format!("closed loop, {connections} connections, none refused");
+        rows.push(goodput_row(case, rate, host.capacity()));
     }
-    let each = |figure: fn(&(f64, f64)) -> f64| {
-        let figures: Vec<String> = runs.iter().map(|run| format!("{:.1}", figure(run))).collect();
-        figures.join(", ")
-    };
-    let latency = Row {
-        case: "p99 of accepted calls at 150 % load, each run".into(),
-        ours: format!("{} ms", each(|run| run.0)),
-        against: format!("{} ms at 90 %", each(|run| run.1)),
-        ratio: format!("{}x", each(|run| run.0 / run.1)),
-        bar: format!("<= {BAR:.0}x"),
-        holds: Some(runs.iter().all(|run| run.0 <= BAR * run.1)),
-    };
+    host.calibrate()?;
+    let below = open_loop(&host, 75)?;
+    rows.push(Row {
+        case: "open loop at 75 %, refusals".into(),
+        ours: below.refused_us.len().to_string(),
+        against: format!("{} answered", thousands(below.accepted_us.len() as f64)),
+        bar: "0".into(),
+        holds: Some(below.refused_us.is_empty()),
+        ..Row::default()
+    });
+    let above = open_loop(&host, 200)?;
+    rows.push(goodput_row(
+        "open loop at 200 %".into(),
+        above.accepted(),
+        host.capacity(),
+    ));
+    rows.push(memory_row(&host)?);
+    drop(host);
+
+    let host = Calibrated::start(time, &["--http-latency", "10ms"])?;
+    let tight = open_loop(&host, 200)?;
+    let case = "open loop at 200 %, --http-latency 10ms".into();
+    rows.push(goodput_row(case, tight.accepted(), host.capacity()));
+    let notes = [("75 %", below), ("200 %", above), ("200 % with a 10 ms target", tight)].map(|(load, answered)| {
+        format!(
+            "overload at {load}: {:.0}/s answered (p50 {:.1} ms, p99 {:.1} ms) and {:.0}/s refused",
+            answered.accepted(),
+            answered.accepted_ms(0.5),
+            answered.accepted_ms(0.99),
+            answered.refused()
+        )
+    });
     Ok(Found {
-        rows: vec![latency, refusal(time / 2)?],
-        notes,
+        rows,
+        notes: notes.into(),
     })
 }
 
-/// Floods a host that takes one call at a time, and the limit. That one call's body never ends.
-fn refusal(time: Duration) -> Outcome<Row> {
-    /// More than a generator sends, so that the server never sleeps between two.
-    const FLOOD: f64 = 100_000.0;
-    let cost_us = |server: Server| -> Outcome<f64> {
-        let (to, servers) = (vec![server.address()], [server]);
-        let (call, mut request) = (Call::add("counter", "key-"), Vec::new());
-        call.render(to[0], 0, 0, &mut request);
-        let mut endless = TcpStream::connect(to[0])?;
-        endless.write_all(&request[..request.len() - 1])?;
-        let before = processor_us(&servers)?;
-        let answered = open::run(&Offer {
-            to,
-            call,
-            keys: Keys::Even(1),
-            rate: FLOOD,
-            connections: 500,
-            warm_up: Duration::ZERO,
-            time,
-        })?;
-        Ok((processor_us(&servers)? - before) / (answered.accepted_us.len() + answered.refused_us.len()) as f64)
+fn offer(host: &Calibrated, percent: u32) -> Offer {
+    Offer {
+        connections: OPEN_LOOP_CONNECTIONS,
+        ..host.offer(percent)
+    }
+}
+
+fn open_loop(host: &Calibrated, percent: u32) -> Outcome<Answered> {
+    open::run(&offer(host, percent))
+}
+
+fn goodput_row(case: String, rate: f64, capacity: f64) -> Row {
+    Row {
+        case,
+        ours: format!("{}/s", thousands(rate)),
+        against: format!("{}/s at {CAPACITY_CONNECTIONS} connections", thousands(capacity)),
+        ratio: format!("{:.0} %", 100.0 * rate / capacity),
+        bar: format!(">= {:.0} %", 100.0 * GOODPUT),
+        holds: Some(rate >= GOODPUT * capacity),
+    }
+}
+
+/// Overloads a host that was just overloaded for twice as long. If its memory is bounded, the peak stays where it was.
+fn memory_row(host: &Calibrated) -> Outcome<Row> {
+    let peak_mib = || -> Outcome<f64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", host.pid()))?;
+        Ok(kib(&status, "VmHWM:")? as f64 / 1024.0)
     };
-    let (ours, limit) = (
-        cost_us(Server::granary_with(
-            &[],
-            &["--http-calls", "1", "--http-body-timeout", "1m"],
-        )?)?,
-        cost_us(Server::reference()?)?,
-    );
+    let (before, mut longer) = (peak_mib()?, offer(host, 200));
+    longer.time *= 2;
+    open::run(&longer)?;
+    let after = peak_mib()?;
     Ok(Row {
-        case: "processor time of a refusal".into(),
-        ours: format!("{ours:.1} us"),
-        against: format!("{limit:.1} us for a call"),
-        ratio: format!("{:.1}x", ours / limit),
-        bar: format!("< {REFUSAL_BAR_US:.0} us"),
-        holds: Some(ours < REFUSAL_BAR_US),
+        case: "peak memory at 200 % for twice as long".into(),
+        ours: format!("{after:.0} MiB"),
+        against: format!("{before:.0} MiB"),
+        ratio: format!("{:.2}x", after / before),
+        bar: format!("<= {MEMORY_GROWTH}x"),
+        holds: Some(after <= MEMORY_GROWTH * before),
     })
+}
+
+/// The usual soft limit of 1,024 is too low for the generator's connections.
+fn raise_open_file_limit() -> Outcome<()> {
+    let (pid, files) = (std::process::id(), OPEN_LOOP_CONNECTIONS + 1_000);
+    let status = Command::new("prlimit")
+        .args([format!("--pid={pid}"), format!("--nofile={files}:")])
+        .status()
+        .map_err(|error| format!("cannot run prlimit (from util-linux): {error}"))?;
+    if !status.success() {
+        return Err(format!("this case needs {files} open files: raise the hard limit (`ulimit -Hn`)").into());
+    }
+    Ok(())
 }
