@@ -37,12 +37,20 @@ fn machine(root: &Path) -> Option<u64> {
     line.strip_suffix(" kB")?.trim().parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// The lowest limit of this process' cgroups.
+/// The lowest limit of this process' cgroups. `memory.high` counts too: above it the kernel throttles the process, and
+/// without swap it cannot reclaim grains' memories to end that.
 fn cgroup(root: &Path) -> Option<u64> {
     let limit = |group: &Path| {
-        let file = ["memory.max", "memory.limit_in_bytes"].map(|name| std::fs::read_to_string(group.join(name)));
-        let [version_2, version_1] = file;
-        version_2.or(version_1).ok()?.trim().parse::<u64>().ok()
+        // An unset limit reads `max`.
+        let read = |name| {
+            std::fs::read_to_string(group.join(name))
+                .ok()?
+                .trim()
+                .parse::<u64>()
+                .ok()
+        };
+        let names = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+        names.into_iter().filter_map(read).min()
     };
     cgroup::limits(root, "memory", limit).into_iter().min()
 }
@@ -88,6 +96,19 @@ mod tests {
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
         ];
         assert_eq!(available(root(&version_1).path()), Some(2_000_000));
+    }
+
+    #[test]
+    fn the_lower_of_memory_high_and_memory_max_counts() {
+        for (high, max, expected) in [("1000", "max", 1000), ("1000", "2000", 1000), ("max", "2000", 2000)] {
+            let files = [
+                MACHINE,
+                ("proc/self/cgroup", "0::/a/b\n"),
+                ("sys/fs/cgroup/a/memory.high", high),
+                ("sys/fs/cgroup/a/memory.max", max),
+            ];
+            assert_eq!(available(root(&files).path()), Some(expected));
+        }
     }
 
     #[test]
