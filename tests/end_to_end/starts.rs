@@ -87,3 +87,24 @@ fn a_data_folder_that_is_none_and_a_token_file_that_is_missing_are_named() {
         "{no_tokens}"
     );
 }
+
+/// A host whose files may have at most this many bytes.
+fn with_file_size_limit(bytes: u64, flags: &[&str]) -> Host {
+    let script = format!("ulimit -f {}; exec \"$@\"", bytes / 512);
+    Host::prepared(flags).wrapped(&["sh", "-c", &script, "sh"])
+}
+
+#[test]
+fn a_file_size_limit_lowers_the_number_of_resident_grains_or_is_named() {
+    let mut host = with_file_size_limit(100 << 30, &[]);
+    host.start_again();
+    host.deploy("counter");
+    assert_eq!(host.client().call("counter/a/add", "[1]").integer(), 1);
+    host.has_logged("RLIMIT_FSIZE");
+
+    let no_grain_fits = said(with_file_size_limit(512 << 20, &["--memory-limit", "1GiB"]));
+    assert!(
+        no_grain_fits.contains("RLIMIT_FSIZE") && no_grain_fits.contains("--memory-limit"),
+        "{no_grain_fits}"
+    );
+}

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use granary_core::id::ModuleHash;
+use rustix::process::{Resource, getrlimit};
 use wasmtime::{Config, Linker, OptLevel};
 
 use super::compiler::Compiler;
@@ -61,7 +62,7 @@ impl Engine {
     /// Reserves memories and stacks and starts the interrupt tick.
     pub fn new(config: &WasmConfig) -> Result<Arc<Engine>, EngineError> {
         check_limits(config)?;
-        let slab = Slab::new(config.memory_limit, config.max_instances);
+        let slab = Slab::new(config.memory_limit, slots_within_file_size_limit(config)?);
         Engine::over(
             config,
             slab.map_err(|error| EngineError::Io("cannot reserve grain memory", error))?,
@@ -249,6 +250,29 @@ fn check_limits(config: &WasmConfig) -> Result<(), EngineError> {
         ));
     }
     Ok(())
+}
+
+/// Returns how many instances fit. All memories share one sparse file, whose full length counts against `RLIMIT_FSIZE`,
+/// and the kernel kills a process that exceeds that limit.
+fn slots_within_file_size_limit(config: &WasmConfig) -> Result<usize, EngineError> {
+    let limit = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
+    let slots = usize::try_from(limit / config.memory_limit as u64).unwrap_or(usize::MAX);
+    if slots == 0 {
+        return Err(EngineError::Config(
+            "the file size limit (RLIMIT_FSIZE) is below --memory-limit, so no grain fits into the memory file: \
+             raise it with `ulimit -f unlimited` or `LimitFSIZE=infinity`",
+        ));
+    }
+    if slots < config.max_instances {
+        tracing::warn!(
+            resident = slots,
+            wanted = config.max_instances,
+            limit,
+            "the file size limit (RLIMIT_FSIZE) allows fewer resident grains than --max-resident: raise it with \
+             `ulimit -f unlimited` or `LimitFSIZE=infinity`, or lower --memory-limit"
+        );
+    }
+    Ok(slots.min(config.max_instances))
 }
 
 /// The engine's settings. Settings of memories belong together with [`SlabMemories`], which has writable bytes behind
