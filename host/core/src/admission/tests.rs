@@ -1,3 +1,5 @@
+//! Tests of admission control: goodput and latency in the [model](super::model), and the rules one by one.
+
 use super::model::{Clients, MS, SECOND, run};
 use super::*;
 
