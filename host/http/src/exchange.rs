@@ -70,7 +70,7 @@ where
             if let Some(body) = body.as_mut().filter(|_| code != Code::SlowClient) {
                 body::discard(body, &parts.headers, api.config.body_timeout).await;
             }
-            (refusal.into_response(id), Some(code))
+            (refusal.for_request(&parts).into_response(id), Some(code))
         }
     };
     let headers = response.headers_mut();

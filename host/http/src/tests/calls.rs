@@ -157,7 +157,11 @@ async fn a_keyed_write_that_is_refused_on_the_way_may_have_committed_before() {
     let served = Served::start().await;
     let mut wire = served.connect().await;
     let key = "idempotency-key: k\r\n";
+    let foreign = "idempotency-key: k\r\norigin: https://elsewhere.example\r\n";
     for (verb, path, headers, committed) in [
+        ("POST", "counter/a/add", foreign, "unknown"),
+        ("DELETE", "counter/a", foreign, "unknown"),
+        ("GET", "counter/a/get", foreign, "no"),
         // The type has earlier revisions, which may have had the method.
         ("POST", "counter/a/removed", key, "unknown"),
         ("POST", "counter/a/removed", "", "no"),
