@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use granary_tests::linearizable::{self, Act, Operation};
+use granary_tests::linearizable::Verdict;
+use granary_tests::linearizable::counter::{self, Act, MAX_ADDS, Operation};
 use granary_tests::seed::{self, Random};
 use granary_tests::{Cluster, Request, soak, wait};
 
@@ -22,8 +23,8 @@ use crate::writers::{Failed, judged};
 const CLIENTS: u64 = 4;
 /// Counters at a time; when one has had its operations, another takes its place.
 const KEYS: u64 = 4;
-/// Operations on a counter. Each one whose outcome isn't known doubles the possible orders, to the counter's end.
-const OPERATIONS: u64 = 100;
+/// Operations on a counter, which has room for only `MAX_ADDS` adds.
+const OPERATIONS: u64 = 80;
 /// From the last fault until all hosts see one cluster, on any machine.
 const HEALING_MOST: Duration = Duration::from_secs(60);
 
@@ -57,7 +58,7 @@ fn what_clients_saw_of_counters_that_are_deleted_and_made_again_is_one_order_of_
     }
     report(&histories);
     for (key, operations) in histories {
-        assert_eq!(linearizable::check(operations), Ok(()), "{key}");
+        assert_eq!(counter::check(&operations), Verdict::Legal, "{key}: {operations:?}");
     }
 }
 
@@ -90,17 +91,18 @@ fn strike(cluster: &mut Cluster, targets: &Targets, random: &mut Random) -> usiz
 
 fn start(targets: &Arc<Targets>, random: &mut Random) -> Vec<JoinHandle<Histories>> {
     let clock = Instant::now();
-    let start = |_| {
+    let start = |client| {
         let (targets, random) = (targets.clone(), random.fork());
-        std::thread::spawn(move || work(&targets, clock, random))
+        std::thread::spawn(move || work(&targets, client, clock, random))
     };
     (0..CLIENTS).map(start).collect()
 }
 
-fn work(targets: &Targets, clock: Instant, mut random: Random) -> Histories {
+fn work(targets: &Targets, client: u64, clock: Instant, mut random: Random) -> Histories {
     let now = || u64::try_from(clock.elapsed().as_nanos()).unwrap();
     let mut histories = Histories::new();
     let mut line = Line::default();
+    let mut next_bits: BTreeMap<String, u64> = BTreeMap::new();
     // Clients go on to the next counters at their own pace, and meet on most.
     for number in 0.. {
         if targets.is_over() {
@@ -108,31 +110,32 @@ fn work(targets: &Targets, clock: Instant, mut random: Random) -> Histories {
         }
         let (round, place) = (number / (KEYS * OPERATIONS / CLIENTS), random.below(KEYS));
         let key = format!("l{round}-{place}");
+        // The clients take turns with a counter's bits, so that no two adds have the same.
+        let bit = next_bits.entry(key.clone()).or_insert(client);
         let act = match random.below(20) {
             0..2 => Act::Delete,
-            2..7 => Act::Read,
-            // No other add has this amount, nor do two others together.
-            _ => Act::Add((random.bits() >> 24) as i64),
+            7.. if *bit < u64::from(MAX_ADDS) => Act::Add(std::mem::replace(bit, *bit + CLIENTS) as u32),
+            _ => Act::Read,
         };
         let path = format!("/v1/grains/counter/{key}");
         let request = match act {
-            Act::Add(amount) => Request::new("POST", format!("{path}/add")).body(format!("[{amount}]")),
+            Act::Add(bit) => Request::new("POST", format!("{path}/add")).body(format!("[{}]", 1_i64 << bit)),
             Act::Read => Request::new("GET", format!("{path}/get")),
             Act::Delete => Request::new("DELETE", path),
         };
         let began = now();
         let answered = line.any(targets, &mut random).try_send(&request);
-        let operation = |ended, told| Operation {
+        let operation = |ended, value| Operation {
             act,
             began,
             ended,
-            told,
+            value,
         };
         let failed = match answered {
             Ok(reply) if reply.status == 200 || reply.status == 204 => {
-                let told = if reply.status == 200 { reply.integer() } else { 0 };
+                let value = (reply.status == 200).then(|| reply.integer());
                 let ended = Some(now());
-                histories.entry(key).or_default().push(operation(ended, told));
+                histories.entry(key).or_default().push(operation(ended, value));
                 continue;
             }
             Ok(reply) => judged(&reply),
@@ -142,7 +145,7 @@ fn work(targets: &Targets, clock: Instant, mut random: Random) -> Histories {
         };
         if let Failed::Unknown(_) = failed {
             line.close();
-            histories.entry(key).or_default().push(operation(None, 0));
+            histories.entry(key).or_default().push(operation(None, None));
         }
         std::thread::sleep(Duration::from_millis(10));
     }
