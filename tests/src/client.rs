@@ -19,6 +19,7 @@ pub struct Client {
     /// The owner's socket, if it's used instead of the port.
     socket: Option<PathBuf>,
     stream: Option<BufReader<Stream>>,
+    timeout: Duration,
 }
 
 /// A connection's bytes.
@@ -97,7 +98,13 @@ impl Client {
             address,
             socket: None,
             stream: None,
+            timeout: REPLY_LIMIT,
         }
+    }
+
+    /// Gives up on a reply after this long, so that a paused host cannot block the client.
+    pub fn with_timeout(self, timeout: Duration) -> Client {
+        Client { timeout, ..self }
     }
 
     /// A client by the owner's socket, which lets it do everything.
@@ -181,12 +188,12 @@ impl Client {
         if self.stream.is_none() {
             let stream: Stream = if let Some(socket) = &self.socket {
                 let stream = UnixStream::connect(socket)?;
-                stream.set_read_timeout(Some(REPLY_LIMIT))?;
+                stream.set_read_timeout(Some(self.timeout))?;
                 Box::new(stream)
             } else {
                 let stream = TcpStream::connect(self.address)?;
                 stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(REPLY_LIMIT))?;
+                stream.set_read_timeout(Some(self.timeout))?;
                 Box::new(stream)
             };
             self.stream = Some(BufReader::new(stream));

@@ -1,15 +1,17 @@
 //! `cargo xtask soak [--minutes N]`: the long proofs and the measurements, which are no part of the ordinary tests.
 //!
-//! Parts share the time: chaos over five hosts, counters deleted while hosts are killed, the simulator's seeds in
-//! slices, every fuzz target. The rest is for tests whose sizes and assertions on time and memory need a machine that
-//! is left alone.
+//! Parts share the time: the fault suite, chaos over five hosts, counters deleted while hosts are killed, the
+//! simulator's seeds in slices, every fuzz target. The rest is for tests whose sizes and assertions on time and memory
+//! need a machine that is left alone.
 //!
 //! Seeds are drawn, and each finding comes with the command that repeats it. A part that finds something doesn't stop
 //! the others.
 //!
 //! With `--shipped` it runs instead the tests of durability, hostility and clusters against the binary that users get.
-//! With `--upgrade` it runs only the rolling upgrade from the previous release.
+//! With `--upgrade` it runs only the rolling upgrade from the previous release, and with `--faults` only the fault
+//! suite.
 
+mod fault_suite;
 mod previous_release;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -20,8 +22,9 @@ use crate::{fuzz, host, simulate, test};
 
 const DEFAULT_MINUTES: u64 = 30;
 /// Shares of the time, in percent; the measured tests get the rest.
-const CHAOS_PERCENT: u32 = 20;
-const LIFETIMES_PERCENT: u32 = 10;
+const FAULTS_PERCENT: u32 = 20;
+const CHAOS_PERCENT: u32 = 10;
+const LIFETIMES_PERCENT: u32 = 5;
 const SEEDS_PERCENT: u32 = 15;
 const WHOLE_PERCENT: u32 = 5;
 const FUZZ_PERCENT: u32 = 20;
@@ -55,6 +58,11 @@ const PREVIOUS_BIN: &str = "GRANARY_PREVIOUS_BIN";
 
 /// Runs all parts, and fails when any found something.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
+    if let ["--faults", rest @ ..] = args {
+        let workspace = Workspace::find()?;
+        fault_suite::build(&workspace)?;
+        return fault_suite::run(&workspace, rest);
+    }
     if args == ["--shipped"] {
         return shipped(&Workspace::find()?);
     }
@@ -68,6 +76,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     // The time is for the parts, not for builds: a changed tree's fuzzer takes minutes.
     fuzz::build(&workspace)?;
     test::build_binaries(&workspace)?;
+    fault_suite::build(&workspace)?;
     let previous = previous_release::build(&workspace)?;
     let began = Instant::now();
     let mut soak = Soak {
@@ -76,6 +85,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     };
     soak.test(&workspace, UPGRADE, &[(PREVIOUS_BIN, &previous)]);
     soak.covered.push(format!("rolling upgrade from {previous}"));
+    soak.faults(&workspace, time * FAULTS_PERCENT / 100);
     soak.chaos(&workspace, time * CHAOS_PERCENT / 100);
     soak.lifetimes(&workspace, time * LIFETIMES_PERCENT / 100);
     soak.seeds("seeds of replication", &[], SLICE, time * SEEDS_PERCENT / 100);
@@ -120,7 +130,7 @@ fn minutes(args: &[&str]) -> Result<u64, String> {
         ["--minutes", minutes] => minutes.parse().ok().filter(|minutes| *minutes > 0),
         _ => None,
     }
-    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped | --upgrade]".to_owned())
+    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped | --upgrade | --faults [--help]]".to_owned())
 }
 
 struct Soak {
@@ -129,6 +139,17 @@ struct Soak {
 }
 
 impl Soak {
+    fn faults(&mut self, workspace: &Workspace, time: Duration) {
+        let (seed, seconds) = (drawn().to_string(), time.as_secs().to_string());
+        let args = ["--seed", &seed, "--seconds", &seconds];
+        if let Err(error) = fault_suite::run(workspace, &args) {
+            self.found
+                .push(format!("  cargo xtask soak --faults {}: {error}", args.join(" ")));
+        }
+        self.covered
+            .push(format!("the fault suite for {seconds} s; its table is above"));
+    }
+
     fn chaos(&mut self, workspace: &Workspace, time: Duration) {
         let seconds = time.as_secs().max(15).to_string();
         self.test(
@@ -226,7 +247,7 @@ mod tests {
 
     #[test]
     fn shares_leave_time_for_what_is_measured() {
-        let shares = CHAOS_PERCENT + LIFETIMES_PERCENT + SEEDS_PERCENT + WHOLE_PERCENT + FUZZ_PERCENT;
+        let shares = FAULTS_PERCENT + CHAOS_PERCENT + LIFETIMES_PERCENT + SEEDS_PERCENT + WHOLE_PERCENT + FUZZ_PERCENT;
         assert!(shares <= 75, "{shares}");
     }
 }

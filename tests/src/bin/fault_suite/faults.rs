@@ -1,0 +1,243 @@
+//! The faults. Network faults affect only the traffic between hosts, so clients can still reach every host.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use granary_tests::{Host, Request, built};
+
+use crate::outage::{LIMIT, Reach};
+use crate::probes::GUEST;
+use crate::testbed::{Testbed, cluster_port, members};
+
+/// One way to disturb a cluster. Its functions panic if the cluster does not do what they ask.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fault {
+    pub(crate) name: &'static str,
+    /// Runs before the hosts start.
+    pub(crate) prepare: fn(&mut Testbed<'_>),
+    /// Starts the fault, and returns which hosts can work together while it lasts.
+    pub(crate) inject: fn(&mut Testbed<'_>) -> Reach,
+    /// The time between injecting and healing.
+    pub(crate) hold: Duration,
+    /// Ends the fault. Afterwards all running hosts must serve every grain.
+    pub(crate) heal: fn(&mut Testbed<'_>),
+}
+
+pub(crate) const FAULTS: [Fault; 14] = [
+    Fault::new("majority", partition, restore_network),
+    Fault::new("bridge", bridge, restore_network),
+    Fault::new("one-way", one_way, restore_network),
+    Fault::new("deaf", deaf, restore_network),
+    Fault::new("long-partition", long_partition, restore_network)
+        .prepared(|testbed| testbed.set_flags(&["--cluster-remove-after", "5s"])),
+    Fault::new("loss", loss, restore_network),
+    Fault::new("pause", pause, |testbed| {
+        testbed.cluster.freeze(testbed.order[0], false)
+    }),
+    Fault::new("kill", kill_minority, start_killed),
+    Fault::new("kill-all", kill_all, start_killed).brief(),
+    Fault::new("restart", restart, |_| {}).brief(),
+    Fault::new("join", join, |_| {})
+        .prepared(|testbed| testbed.add_spare())
+        .brief(),
+    Fault::new("drain", drain, stop_drained).brief(),
+    Fault::new("deploy", deploy, |_| {}).brief(),
+    Fault::new("low-disk", shrink_disk, restore_disk).prepared(|testbed| testbed.mount(testbed.order[0], DISK_BYTES)),
+];
+
+const LOSS_PERCENT: u32 = 20;
+/// The size of the disk that runs low. A tmpfs takes memory only for its contents.
+const DISK_BYTES: u64 = 2 << 30;
+/// Less than the hosts' reserve of 256 MiB, but enough that no write fails.
+const LOW_FREE_BYTES: u64 = 128 << 20;
+
+impl Fault {
+    /// A fault that outlasts the outage limit, so that healing cannot hide a failover that never happens.
+    const fn new(name: &'static str, inject: fn(&mut Testbed<'_>) -> Reach, heal: fn(&mut Testbed<'_>)) -> Fault {
+        Fault {
+            name,
+            prepare: |_| {},
+            inject,
+            hold: LIMIT.saturating_add(Duration::from_secs(2)),
+            heal,
+        }
+    }
+
+    const fn prepared(self, prepare: fn(&mut Testbed<'_>)) -> Fault {
+        Fault { prepare, ..self }
+    }
+
+    /// For a fault that leaves the cluster nothing to route around once it is injected.
+    const fn brief(self) -> Fault {
+        Fault {
+            hold: Duration::from_secs(2),
+            ..self
+        }
+    }
+}
+
+/// Separates the largest possible minority from the majority.
+fn partition(testbed: &mut Testbed<'_>) -> Reach {
+    let (minority, majority) = split(testbed);
+    testbed.namespace.drop_packets(&between(&minority, &majority));
+    Reach(vec![minority, majority])
+}
+
+/// Separates two halves, except for one host that reaches both.
+fn bridge(testbed: &mut Testbed<'_>) -> Reach {
+    let (left, rest) = split(testbed);
+    testbed.namespace.drop_packets(&between(&left, &rest[1..]));
+    everyone(testbed)
+}
+
+/// Breaks one direction of one link.
+fn one_way(testbed: &mut Testbed<'_>) -> Reach {
+    let order = &testbed.order;
+    testbed.namespace.drop_packets(&from_to(&order[..1], &order[1..2]));
+    everyone(testbed)
+}
+
+/// One host can send to all others but receives nothing.
+fn deaf(testbed: &mut Testbed<'_>) -> Reach {
+    let (victim, others) = testbed.order.split_at(1);
+    testbed.namespace.drop_packets(&from_to(others, victim));
+    Reach(vec![others.to_vec()])
+}
+
+/// A partition that outlasts `--cluster-remove-after`.
+fn long_partition(testbed: &mut Testbed<'_>) -> Reach {
+    let reach = partition(testbed);
+    // A cluster keeps its last three hosts, because their replicas have nowhere else to go.
+    if testbed.order.len() > 3 {
+        let witness = split(testbed).1[0];
+        testbed.wait_until("the majority has removed a host", |testbed| {
+            members(&testbed.cluster.hosts[witness].view()).len() < testbed.order.len()
+        });
+    }
+    reach
+}
+
+fn loss(testbed: &mut Testbed<'_>) -> Reach {
+    let rule = format!("meta l4proto udp numgen random mod 100 < {LOSS_PERCENT}");
+    testbed.namespace.drop_packets(&[rule]);
+    everyone(testbed)
+}
+
+fn restore_network(testbed: &mut Testbed<'_>) {
+    assert!(testbed.namespace.has_dropped_packets(), "the rules matched no packet");
+    testbed.namespace.drop_packets(&[]);
+}
+
+fn pause(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.cluster.freeze(testbed.order[0], true);
+    Reach(vec![testbed.order[1..].to_vec()])
+}
+
+fn kill_minority(testbed: &mut Testbed<'_>) -> Reach {
+    for host in split(testbed).0 {
+        testbed.cluster.hosts[host].kill();
+    }
+    everyone(testbed)
+}
+
+fn kill_all(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.cluster.hosts.iter_mut().for_each(Host::kill);
+    everyone(testbed)
+}
+
+fn start_killed(testbed: &mut Testbed<'_>) {
+    for &host in &testbed.order {
+        let host = &mut testbed.cluster.hosts[host];
+        if !host.is_running() {
+            host.start_again();
+        }
+    }
+}
+
+/// A planned restart of each host in turn.
+fn restart(testbed: &mut Testbed<'_>) -> Reach {
+    for &host in &testbed.order {
+        testbed.cluster.hosts[host].restart();
+        testbed.wait_until("the restarted host is back", Testbed::is_healthy);
+    }
+    everyone(testbed)
+}
+
+fn join(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.join(testbed.order.len());
+    everyone(testbed)
+}
+
+fn drain(testbed: &mut Testbed<'_>) -> Reach {
+    let victim = testbed.order[0];
+    let host = &testbed.cluster.hosts[victim];
+    host.owner()
+        .send(&Request::new("POST", "/v1/cluster/drain"))
+        .expect(202);
+    // The condition on which `granary drain` says that the host can be stopped.
+    testbed.wait_until("the host is drained", |testbed| {
+        let view = host.view();
+        let is_empty = |member: &serde_json::Value| member["host"] == testbed.ids[victim] && member["slots"] == 0;
+        view["cluster"]["activations"] == 0 && view["members"].as_array().unwrap().iter().any(is_empty)
+    });
+    everyone(testbed)
+}
+
+fn stop_drained(testbed: &mut Testbed<'_>) {
+    let status = testbed.cluster.hosts[testbed.order[0]].stop();
+    assert!(status.success(), "the drained host ended with {status}");
+}
+
+/// Deploys a revision that every host has to compile, and then rolls it back through another host.
+fn deploy(testbed: &mut Testbed<'_>) -> Reach {
+    // An empty custom section named `x` changes the module's hash and nothing else.
+    let module = [&built::module_bytes(GUEST)[..], b"\0\x02\x01x"].concat();
+    let client = |position: usize| testbed.cluster.hosts[testbed.order[position]].client();
+    client(0).deploy(GUEST, &module).expect(201);
+    // Lets the clients upgrade their grains.
+    std::thread::sleep(Duration::from_secs(3));
+    let rollback = Request::new("POST", format!("/v1/modules/{GUEST}/rollback"));
+    client(1).send(&rollback).expect(200);
+    everyone(testbed)
+}
+
+fn shrink_disk(testbed: &mut Testbed<'_>) -> Reach {
+    let disk = testbed.cluster.hosts[testbed.order[0]].scratch();
+    testbed.namespace.resize(disk, used_bytes(disk) + LOW_FREE_BYTES);
+    everyone(testbed)
+}
+
+fn restore_disk(testbed: &mut Testbed<'_>) {
+    let disk = testbed.cluster.hosts[testbed.order[0]].scratch();
+    testbed.namespace.resize(disk, DISK_BYTES);
+}
+
+fn used_bytes(path: &Path) -> u64 {
+    let children = std::fs::read_dir(path).into_iter().flatten().flatten();
+    let own = path.symlink_metadata().map_or(0, |metadata| metadata.blocks() * 512);
+    own + children.map(|child| used_bytes(&child.path())).sum::<u64>()
+}
+
+fn everyone(testbed: &Testbed<'_>) -> Reach {
+    Reach(vec![testbed.running()])
+}
+
+/// The largest minority, and the remaining hosts.
+fn split(testbed: &Testbed<'_>) -> (Vec<usize>, Vec<usize>) {
+    let (minority, majority) = testbed.order.split_at((testbed.order.len() - 1) / 2);
+    (minority.to_vec(), majority.to_vec())
+}
+
+fn from_to(senders: &[usize], receivers: &[usize]) -> Vec<String> {
+    let mut rules = Vec::new();
+    for from in senders.iter().copied().map(cluster_port) {
+        let ports = receivers.iter().copied().map(cluster_port);
+        rules.extend(ports.map(|to| format!("udp sport {from} udp dport {to}")));
+    }
+    rules
+}
+
+fn between(left: &[usize], right: &[usize]) -> Vec<String> {
+    [from_to(left, right), from_to(right, left)].concat()
+}

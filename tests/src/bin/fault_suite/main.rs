@@ -1,0 +1,172 @@
+//! The fault suite: real hosts in a private network namespace, one fault per scenario, and clients whose histories are
+//! checked. `cargo xtask soak --faults` builds and runs it.
+//!
+//! [`faults`] break things and know no workload. [`workloads`] check safety and know no fault. [`probes`] measure
+//! availability. [`scenario`] combines them on a fresh cluster.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a panic is how a scenario fails, and the table goes to stdout"
+)]
+
+mod clients;
+mod faults;
+mod namespace;
+mod outage;
+mod probes;
+mod report;
+mod scenario;
+mod testbed;
+mod workloads;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use clap::builder::PossibleValuesParser;
+use clap::{Parser, ValueEnum};
+use granary_tests::Host;
+use granary_tests::seed::Random;
+
+use crate::faults::FAULTS;
+use crate::namespace::Namespace;
+use crate::scenario::Scenario;
+
+/// Inject faults into clusters of real processes, and check linearizability and availability
+#[derive(Debug, Parser)]
+#[command(bin_name = "cargo xtask soak --faults")]
+struct Options {
+    /// Faults to inject [default: all]
+    #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = PossibleValuesParser::new(FAULTS.map(|fault| fault.name)))]
+    only: Vec<String>,
+    /// Cluster sizes
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "3,5", value_parser = clap::value_parser!(u8).range(3..=9))]
+    hosts: Vec<u8>,
+    /// Whether two busy loops compete with the hosts for the CPU
+    #[arg(long, default_value = "both")]
+    busy: Busy,
+    /// Seed for the choice of hosts and operations; it does not fix their timing [default: from the clock]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// Run the scenarios in random order, and start none after this many seconds
+    #[arg(long, value_name = "N")]
+    seconds: Option<u64>,
+    /// Directory for the logs of failed scenarios
+    #[arg(
+        long,
+        value_name = "DIR",
+        env = "GRANARY_FAULT_LOGS",
+        default_value = "target/fault-suite"
+    )]
+    logs: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Busy {
+    No,
+    Yes,
+    Both,
+}
+
+fn main() -> ExitCode {
+    let options = Options::parse();
+    let passed = if namespace::is_child() {
+        Namespace::claim().map(|namespace| run(&namespace, &options))
+    } else {
+        namespace::run_child()
+    };
+    match passed {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// Runs the selected scenarios, prints the table, and returns whether all passed.
+fn run(namespace: &Namespace, options: &Options) -> bool {
+    let from_clock = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let seed = options.seed.unwrap_or_else(from_clock);
+    let scenarios = options.scenarios(seed);
+    println!("fault suite: {} scenarios, seed {seed}", scenarios.len());
+    let began = Instant::now();
+    // Compiles the guests once. All other hosts start with a copy of its machine code.
+    let mut compiled = Host::start();
+    for workload in workloads::all() {
+        workload.guests().iter().for_each(|guest| compiled.deploy(guest));
+    }
+    compiled.deploy(probes::GUEST);
+    compiled.stop();
+    println!("\n{}", report::HEADER);
+    let limit = options.seconds.map_or(Duration::MAX, Duration::from_secs);
+    let (mut ran, mut failures) = (0, Vec::new());
+    for scenario in &scenarios {
+        if ran > 0 && began.elapsed() >= limit {
+            break;
+        }
+        let logs = options.logs.join(scenario.name());
+        let report = scenario.run(namespace, &compiled, &logs);
+        println!("{}", report.row(scenario));
+        ran += 1;
+        if !report.problems.is_empty() {
+            failures.push(report.failure(scenario, &logs));
+        }
+    }
+    failures.iter().for_each(|failure| println!("\n{failure}"));
+    let (failed, left, seconds) = (failures.len(), scenarios.len() - ran, began.elapsed().as_secs());
+    let passed = ran - failed;
+    println!("\n{passed} scenarios passed, {failed} failed and {left} were not started, in {seconds} s");
+    failures.is_empty()
+}
+
+impl Options {
+    fn scenarios(&self, seed: u64) -> Vec<Scenario> {
+        let busy: &[bool] = match self.busy {
+            Busy::No => &[false],
+            Busy::Yes => &[true],
+            Busy::Both => &[false, true],
+        };
+        let is_selected = |name: &str| self.only.is_empty() || self.only.iter().any(|only| only == name);
+        let mut scenarios = Vec::new();
+        for &busy in busy {
+            for &hosts in &self.hosts {
+                let faults = FAULTS.iter().filter(|fault| is_selected(fault.name));
+                scenarios.extend(faults.map(|&fault| Scenario {
+                    fault,
+                    hosts: hosts.into(),
+                    busy,
+                    seed,
+                }));
+            }
+        }
+        if self.seconds.is_some() {
+            let mut random = Random::new(seed);
+            scenarios.sort_by_cached_key(|_| random.bits());
+        }
+        scenarios
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selected(args: &str) -> Result<Vec<String>, String> {
+        let args = ["fault_suite"].into_iter().chain(args.split_whitespace());
+        let options = Options::try_parse_from(args).map_err(|error| error.to_string())?;
+        Ok(options.scenarios(1).iter().map(Scenario::name).collect())
+    }
+
+    #[test]
+    fn flags_select_scenarios() {
+        assert_eq!(selected("").unwrap().len(), FAULTS.len() * 4);
+        assert_eq!(
+            selected("--only kill,bridge --hosts 5 --busy yes").unwrap(),
+            ["bridge-5-busy-1", "kill-5-busy-1"]
+        );
+        assert!(selected("--only flood").unwrap_err().contains("low-disk"));
+        assert!(selected("--hosts 2").unwrap_err().contains("3..=9"));
+    }
+}

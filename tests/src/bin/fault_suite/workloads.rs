@@ -1,0 +1,43 @@
+//! The interface of workloads. To add one, implement [`Workload`] and list it in [`all`]; it then runs under every fault.
+
+mod counters;
+
+use granary_tests::linearizable::Verdict;
+
+use crate::clients::Session;
+
+/// Clients that record what they see, and the check of that record. Each scenario has a new instance.
+pub(crate) trait Workload: Sync {
+    /// The guests to deploy before the clients start.
+    fn guests(&self) -> &'static [&'static str];
+
+    /// Performs one operation, preferably through `host`. Several threads per host call this in a loop.
+    fn step(&self, session: &mut Session<'_>, host: usize);
+
+    /// Reads the final state through `hosts` and checks the history. The fault is healed and the clients have stopped.
+    fn check(&self, session: &mut Session<'_>, hosts: &[usize]) -> Findings;
+}
+
+/// New instances of all workloads.
+pub(crate) fn all() -> Vec<Box<dyn Workload>> {
+    vec![Box::<counters::Counters>::default()]
+}
+
+/// The result of checking a workload.
+#[derive(Debug)]
+pub(crate) struct Findings {
+    pub(crate) counts: Counts,
+    pub(crate) verdict: Verdict,
+    /// Whether the check rejected falsified copies of the history, which shows that it can fail.
+    pub(crate) rejects_tampering: bool,
+    /// The details of a bad verdict, and any other reason to fail the scenario.
+    pub(crate) problems: Vec<String>,
+}
+
+/// The number of operations by outcome.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) done: usize,
+    pub(crate) refused: usize,
+    pub(crate) unknown: usize,
+}
