@@ -37,7 +37,7 @@ usage: cargo xtask COMMAND
   counts          compare core's instruction and allocation counts with the baseline; --renew updates it
   fuzz TARGET     run a fuzz target: --seconds N, --keep adds new inputs to the corpus
   simulate [ARGS] run the cluster simulator: --seeds N, --seed S, --mutation M, --whole
-  soak            run the long tests on an idle machine: --minutes N, --shipped or --upgrade
+  soak            run the long tests on an idle machine: --minutes N, --shipped, --upgrade or --faults
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   package         build the release packages into target/package: --out DIR, --binary FILE, --test
