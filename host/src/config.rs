@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use granary_core::activation::Limits;
 
-pub use granary_cluster::{ClusterConfig, WireVersion};
+pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
 use granary_http::HttpConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;

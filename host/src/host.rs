@@ -149,7 +149,7 @@ impl Host {
         let monitor = MemoryMonitor::start(&catalog).map_err(StartError::Threads)?;
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         let calls = Calls::new(catalog.clone(), config.http.admission(threads));
-        let (member, handle) = open_member(&config, &parts).await?.unzip();
+        let (member, handle) = open_member(&config, &parts, &owner).await?.unzip();
         let (restarter, restarts) = restart::restarter();
         let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
@@ -379,13 +379,14 @@ fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()>
 async fn open_member(
     config: &HostConfig,
     parts: &Arc<Parts>,
+    owner: &OwnerSocket,
 ) -> Result<Option<(Arc<ClusterMember>, Handle)>, StartError> {
     let Some(cluster) = &config.cluster else {
         tracing::info!("running standalone (--alone, or no address to advertise); other hosts cannot join");
         return Ok(None);
     };
     let (handle, inbox) = channel_to_task();
-    let opened = membership::open(config, cluster, parts, (handle.clone(), inbox)).await;
+    let opened = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await;
     let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
     tracing::info!(address = %member.address(), "listening for other hosts");
     Ok(Some((Arc::new(member), handle)))

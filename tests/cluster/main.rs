@@ -8,6 +8,7 @@
 mod authority;
 mod balance;
 mod bankers;
+mod bootstrap;
 mod bulk_upgrades;
 mod chaos;
 mod circles;

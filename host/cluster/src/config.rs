@@ -6,7 +6,10 @@ use std::time::Duration;
 use granary_core::cluster::protocols::WEIGHT;
 use granary_core::configuration::config::{WEIGHT_LIMIT, ZONE_LIMIT};
 use granary_core::configuration::event::Share;
+use granary_core::founding::HOSTS_LIMIT;
 
+use super::secret::Secret;
+use super::startup::Startup;
 use super::wire::WireVersion;
 
 /// How a host takes part in a cluster. A host without this is alone: it has no copies elsewhere and listens for nobody.
@@ -14,13 +17,19 @@ use super::wire::WireVersion;
 pub struct ClusterConfig {
     /// The UDP address for other hosts; port 0 takes a free port.
     pub listen: SocketAddr,
-    /// The address that others are told, if it isn't `listen`: behind a translation of addresses, or when `listen`
-    /// means all.
+    /// The address that others are told, if it isn't `listen`. For a wildcard listener, the default is the local address
+    /// of the route to the seeds or to known peers.
     pub advertise: Option<SocketAddr>,
     /// A join token: a new host joins the cluster that made it. Ignored once the host has joined.
     pub join: Option<String>,
     /// `name:port` of hosts that are asked for others when no other host is known; resolved again each time.
     pub seeds: Vec<String>,
+    /// The secret with which this host joins the cluster at its seeds, and admits other hosts.
+    pub secret: Option<Secret>,
+    /// How many hosts with the secret must be without a cluster before they found one. `None`: this host only joins.
+    pub size: Option<u32>,
+    /// Shows and cancels the wait for the cluster.
+    pub startup: Startup,
     /// Hosts of one zone may fail together: copies are spread over zones. Empty for none.
     pub zone: String,
     /// This host's share of the copies relative to the others', from 1. 100 by default.
@@ -45,6 +54,9 @@ impl ClusterConfig {
             advertise: None,
             join: None,
             seeds: Vec::new(),
+            secret: None,
+            size: None,
+            startup: Startup::default(),
             zone: String::new(),
             weight: WEIGHT,
             remove_after: Duration::from_secs(60),
@@ -54,8 +66,21 @@ impl ClusterConfig {
         }
     }
 
-    /// Checks that a configuration can hold this host's zone and weight.
+    /// Checks that a configuration can hold this host's zone and weight, and that the settings fit together.
     pub fn check(&self) -> Result<(), String> {
+        if let Some(size) = self.size {
+            if !(1..=HOSTS_LIMIT).contains(&(size as usize)) {
+                return Err(format!(
+                    "invalid --cluster-size: expected a number from 1 to {HOSTS_LIMIT}, got {size}"
+                ));
+            }
+            if self.secret.is_none() {
+                return Err("--cluster-size requires --cluster-secret-file and --seed".to_owned());
+            }
+        }
+        if self.secret.is_some() && self.seeds.is_empty() {
+            return Err("--cluster-secret-file requires --seed, a name that resolves to the hosts".to_owned());
+        }
         if self.zone.len() > ZONE_LIMIT {
             return Err(format!(
                 "invalid --zone: expected at most {ZONE_LIMIT} bytes, got {}",

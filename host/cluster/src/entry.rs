@@ -1,10 +1,14 @@
-//! How a host gets its identity in a cluster: from its folder, from another host by a token, or by founding a cluster.
+//! How a host gets its identity in a cluster: from its folder, from another host by a token or the cluster secret, or by
+//! founding a cluster.
 //!
 //! The identity is on the disk before the host speaks to others. Its file also holds the origin, so that a host that
 //! crashes while it joins never takes itself for a founder.
 
+use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
+use granary_base::clock::wall_millis;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
 use granary_storage::{Storage, StorageError};
@@ -14,17 +18,80 @@ use super::error::MemberError;
 use super::handle::FOLDER;
 use super::membership_thread::read_book;
 use super::persistence::journal;
-use super::transport::quic::{Authority, AuthorityError, Identity, JoinToken, NoToken, Origin, join};
+use super::secret::Secret;
+use super::startup::Startup;
+use super::transport::quic::{Authority, AuthorityError, Identity, JoinError, JoinToken, NoToken, Origin, join};
+
+/// The pause between attempts to join with a token.
+const JOIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// A host that has its identity.
+pub(super) struct Entered {
+    pub(super) identity: Identity,
+    /// The addresses of the hosts that it met, if it has just entered by the cluster secret.
+    pub(super) met: Option<Vec<SocketAddr>>,
+}
 
 /// Returns this host's identity, after joining or founding a cluster if it has none. The identity is on the disk by
-/// then.
-pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Storage) -> Result<Identity, MemberError> {
+/// then. May wait until `config.startup` is cancelled.
+pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Storage) -> Result<Entered, MemberError> {
+    let known = known(&data.join(FOLDER), storage.host())?;
+    // A founder that never took part has admitted nobody, so nothing depends on its cluster.
+    let is_member = was_cluster_member(data) || known.as_ref().is_some_and(|known| known.origin == Origin::Joined);
+    let entering = async {
+        match &config.secret {
+            Some(secret) if !is_member => by_secret(data, config, storage, secret, known).await,
+            // A member that has lost its identity file must neither found a cluster nor vote for one.
+            Some(_) if known.is_none() && config.join.is_none() => Err(AuthorityError::Damaged.into()),
+            _ => {
+                let identity = by_token(data, config, storage, known).await?;
+                Ok(Entered { identity, met: None })
+            }
+        }
+    };
+    // Cancellation leaves the files as a crash at that point would.
+    tokio::select! {
+        biased;
+        entered = Box::pin(entering) => entered,
+        () = config.startup.cancelled() => Err(MemberError::Cancelled),
+    }
+}
+
+async fn by_secret(
+    data: &Path,
+    config: &ClusterConfig,
+    storage: &dyn Storage,
+    secret: &Secret,
+    standalone: Option<Identity>,
+) -> Result<Entered, MemberError> {
+    let (folder, me) = (data.join(FOLDER), storage.host());
+    let (identity, met) = if !has_state(storage)? {
+        let process = u64::from_le_bytes(random()?);
+        let (joined, met) = Identity::bootstrap(&folder, config, secret, (me, process)).await?;
+        (joined, Some(met))
+    } else if config.size.is_none() {
+        // The operator enlarges a standalone host, which keeps its data and admits the others.
+        (standalone, None)
+    } else {
+        return Err(MemberError::HasStateAndSize);
+    };
+    let identity = identity.map_or_else(|| found(&folder, me), Ok)?;
+    identity.keep(&folder)?;
+    Ok(Entered { identity, met })
+}
+
+async fn by_token(
+    data: &Path,
+    config: &ClusterConfig,
+    storage: &dyn Storage,
+    known: Option<Identity>,
+) -> Result<Identity, MemberError> {
     let (folder, me) = (data.join(FOLDER), storage.host());
     let token = config.join.as_deref().map(str::parse).transpose();
     let token: Option<JoinToken> = token.map_err(|error: NoToken| MemberError::Token(error.to_string()))?;
-    let identity = match (known(&folder, me)?, token) {
+    let identity = match (known, token) {
         (None, None) => found(&folder, me)?,
-        (None, Some(token)) => join_with(&token, storage).await?,
+        (None, Some(token)) => join_with(&token, storage, &config.startup).await?,
         (Some(identity), None) => return Ok(identity),
         (Some(identity), Some(token)) if token.cluster == identity.cluster => {
             if identity.believes(&token.fingerprint) || identity.was_let_in_by(&token) {
@@ -32,11 +99,11 @@ pub(super) async fn enter(data: &Path, config: &ClusterConfig, storage: &dyn Sto
                 return Ok(identity);
             }
             tracing::info!(cluster = %identity.cluster, "rejoining the cluster because its certificate authority was rotated");
-            join(&token, me).await.map_err(MemberError::Join)?
+            join_when_available(&token, me, &config.startup).await?
         }
         // This host was started without a token before, and nobody has joined it.
         (Some(identity), Some(token)) if identity.origin == Origin::Founded && !was_cluster_member(data) => {
-            join_with(&token, storage).await?
+            join_with(&token, storage, &config.startup).await?
         }
         (Some(identity), Some(_)) => {
             tracing::warn!(cluster = %identity.cluster, "ignoring the join token: this host belongs to a different cluster");
@@ -64,22 +131,43 @@ fn known(folder: &Path, me: HostId) -> Result<Option<Identity>, AuthorityError> 
 }
 
 fn found(folder: &Path, me: HostId) -> Result<Identity, MemberError> {
-    let mut id = [0; 16];
-    getrandom::fill(&mut id).map_err(|error| {
-        let error = std::io::Error::other(error.to_string());
-        MemberError::System("cannot get random bytes from the operating system", error)
-    })?;
-    tracing::info!(cluster = %ClusterId(id), "created a new cluster");
-    let authority = Authority::found(ClusterId(id))?;
+    let cluster = ClusterId(random()?);
+    tracing::info!(%cluster, "created a new cluster");
+    let authority = Authority::found(cluster)?;
     authority.keep(folder)?;
     Ok(Identity::of(&authority, me, Origin::Founded)?)
 }
 
-async fn join_with(token: &JoinToken, storage: &dyn Storage) -> Result<Identity, MemberError> {
+/// Returns random bytes from the operating system.
+pub(super) fn random<const N: usize>() -> Result<[u8; N], MemberError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        let error = std::io::Error::other(error.to_string());
+        MemberError::System("cannot get random bytes from the operating system", error)
+    })?;
+    Ok(bytes)
+}
+
+async fn join_with(token: &JoinToken, storage: &dyn Storage, startup: &Startup) -> Result<Identity, MemberError> {
     if has_state(storage)? {
         return Err(MemberError::HasState);
     }
-    join(token, storage.host()).await.map_err(MemberError::Join)
+    join_when_available(token, storage.host(), startup).await
+}
+
+/// Retries while the issuing host is unavailable, until the token expires. The first attempt ignores the expiry, because
+/// this host's clock may be wrong.
+async fn join_when_available(token: &JoinToken, me: HostId, startup: &Startup) -> Result<Identity, MemberError> {
+    loop {
+        match join(token, me).await {
+            Err(JoinError::Unavailable(address, why)) if wall_millis() < token.expires => {
+                let details = format!("{address}: {why}");
+                startup.waiting("the host that issued the join token is unavailable", &details);
+                tokio::time::sleep(JOIN_PAUSE).await;
+            }
+            joined => return joined.map_err(MemberError::Join),
+        }
+    }
 }
 
 fn has_state(storage: &dyn Storage) -> Result<bool, StorageError> {

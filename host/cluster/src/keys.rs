@@ -34,7 +34,10 @@ use super::wire::{Topic, decode, encode, encode_request};
 /// How long a host may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Pause between two checks whether this host lacks the authority that it should have.
-const LOOK: Duration = Duration::from_secs(2);
+/// Short, because until a second voter has it, the authority is lost with a single disk.
+const LOOK: Duration = Duration::from_millis(200);
+/// Additional pause after no voter has supplied the authority.
+const RETRY: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum KeyRequest {
@@ -152,6 +155,9 @@ impl Keys {
                         tracing::debug!(from = %voter, why, "cannot fetch the certificate authority from a voter")
                     }
                 }
+            }
+            if self.quic.authority().is_none() {
+                tokio::time::sleep(RETRY).await;
             }
         }
     }

@@ -9,6 +9,7 @@
 //!
 //! **Not here:** rules and protocols (core), turns (`activation`), requests on their way (`calls`).
 
+mod addresses;
 mod commands;
 mod config;
 mod dispatch;
@@ -19,6 +20,8 @@ mod keys;
 mod member;
 mod membership_thread;
 mod persistence;
+mod secret;
+mod startup;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -32,6 +35,8 @@ pub use error::MemberError;
 pub use handle::{Handle, Inbox, channel_to_task};
 pub use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
+pub use secret::{Secret, fuzz_secret};
+pub use startup::Startup;
 pub use transport::quic::{AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome};
 pub use transport::{CallError, RpcHandler};
 pub use wire::WireVersion;

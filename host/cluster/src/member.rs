@@ -2,6 +2,7 @@
 //!
 //! **Not here:** the parts' own work, and answers to peers about grains (`calls`, by [`RpcHandler`]).
 
+mod forming;
 mod parting;
 
 use std::collections::BTreeSet;
@@ -26,14 +27,16 @@ use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use super::addresses;
 use super::commands::TaskStatus;
 use super::config::ClusterConfig;
 use super::dispatch::Dispatch;
-use super::entry::{enter, was_cluster_member};
+use super::entry::{Entered, enter, random, was_cluster_member};
 use super::error::MemberError;
 use super::handle::{self, FOLDER, Handle, Inbox, Start};
 use super::keys::Keys;
 use super::membership_thread::{self, MembershipHandle, keep_book, read_book};
+use super::startup::Startup;
 use super::transport::RpcHandler;
 use super::transport::quic::{Authority, Origin, Quic, QuicSettings, TrafficBytes};
 
@@ -64,6 +67,9 @@ pub struct ClusterMember {
     founds: Option<Member>,
     /// Whether no host has ever joined: until one does, this host can be alone.
     is_unknown: bool,
+    /// The expected size, if this host has just entered by the cluster secret.
+    forming: Option<u32>,
+    startup: Startup,
     /// Parts for taking part in the cluster; `None` once it does.
     rest: Mutex<Option<Rest>>,
     /// The membership thread, once the host takes part.
@@ -161,7 +167,7 @@ impl ClusterMember {
         let (folder, me) = (data.join(FOLDER), storage.host());
         let in_folder = |error| MemberError::File(folder.clone(), error);
         std::fs::create_dir_all(&folder).map_err(in_folder)?;
-        let identity = enter(data, config, &**storage).await?;
+        let Entered { identity, met } = enter(data, config, &**storage).await?;
         let authority = Authority::open(&folder)?;
         if read_book(&folder).is_empty() && !identity.hosts.is_empty() {
             keep_book(&folder, identity.hosts.iter().copied()).map_err(in_folder)?;
@@ -173,12 +179,16 @@ impl ClusterMember {
             weight: config.weight,
             zone: config.zone.clone(),
         });
-        let is_unknown = founds.is_some() && !was_cluster_member(data);
+        // An elected founder takes part at once: its journal records that it must not stand for election again.
+        let is_unknown = founds.is_some() && met.is_none() && !was_cluster_member(data);
+        let (forming, startup) = (config.size.filter(|_| met.is_some()), config.startup.clone());
+        let peers = read_book(&folder).into_iter().map(|(_, address)| address);
+        let advertise = addresses::advertised(config, peers.chain(met.unwrap_or_default()).collect()).await;
         let cluster = identity.cluster;
-        let (draw, log) = (drawn()?, storage.clone());
+        let (draw, log) = (u64::from_le_bytes(random()?), storage.clone());
         let quic = Quic::bind(QuicSettings {
             listen: config.listen,
-            advertise: config.advertise,
+            advertise,
             me,
             incarnation: storage.incarnation(),
             draw,
@@ -189,6 +199,9 @@ impl ClusterMember {
             memory: *memory,
             wire: config.wire,
         })?;
+        if let Some(secret) = &config.secret {
+            quic.accept_secret(secret.clone());
+        }
         Ok(ClusterMember {
             me,
             cluster,
@@ -196,6 +209,8 @@ impl ClusterMember {
             handle,
             founds,
             is_unknown,
+            forming,
+            startup,
             rest: Mutex::new(Some(Rest { settings, inbox })),
             members: Arc::default(),
             running: Mutex::default(),
@@ -236,7 +251,7 @@ impl ClusterMember {
             load_report,
             memory: _,
         } = settings;
-        let seed = drawn()?;
+        let seed = u64::from_le_bytes(random()?);
         let start = Start {
             data: &data,
             cluster: self.cluster,
@@ -278,6 +293,9 @@ impl ClusterMember {
         let limit = Instant::now() + READY_PATIENCE;
         let mut said = Instant::now();
         while Instant::now() < limit {
+            if self.startup.is_cancelled() {
+                return;
+            }
             if self
                 .handle
                 .config()
@@ -499,15 +517,6 @@ fn degraded(config: &Config, is_there: impl Fn(HostId) -> bool) -> usize {
         is_arriving || !slot.replicas.hosts().iter().all(|host| there.contains(host))
     };
     config.slots.iter().filter(lacks).count()
-}
-
-fn drawn() -> Result<u64, MemberError> {
-    let mut drawn = [0; 8];
-    getrandom::fill(&mut drawn).map_err(|error| {
-        let error = std::io::Error::other(error.to_string());
-        MemberError::System("cannot get random bytes from the operating system", error)
-    })?;
-    Ok(u64::from_le_bytes(drawn))
 }
 
 impl fmt::Debug for ClusterMember {

@@ -6,6 +6,7 @@
 //! **Not here:** which host is called dead, and when (`granary_core::membership`).
 
 mod book;
+mod seeds;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,6 +25,7 @@ use granary_core::time::Time;
 
 use self::book::Book;
 pub(super) use self::book::{keep_book, read_book};
+use self::seeds::Seeds;
 use granary_base::clock::Clock;
 use granary_base::threads;
 
@@ -35,6 +37,8 @@ use super::transport::Transport;
 const BEAT: Duration = Duration::from_millis(500);
 /// How many datagrams may wait for the thread; further ones are lost, as on any network.
 const WAITING_MOST: usize = 4096;
+/// How many addresses from the previous run serve as seeds. Stops a long address book from causing a storm of dials.
+const FORMER_ADDRESSES_MOST: usize = 64;
 
 /// Commands that the membership thread takes.
 enum MembershipCommand {
@@ -83,8 +87,9 @@ impl MembershipHandle {
         };
         let (shared, runtime) = (members.clone(), tokio::runtime::Handle::current());
         let thread = threads::start("members", move || {
+            let seeds = Seeds::new(start.transport.clone(), runtime.clone());
             let book = Book::open(start.data.join(FOLDER), runtime);
-            MembershipThread::new(start, book, shared).run(&orders);
+            MembershipThread::new(start, book, seeds, shared).run(&orders);
         })?;
         Ok((members, thread))
     }
@@ -150,13 +155,20 @@ struct MembershipThread {
     load_report_at: Time,
     configured: ConfigNumber,
     book: Book,
+    seeds: Seeds,
 }
 
 impl MembershipThread {
-    fn new(start: MembershipSettings, book: Book, shared: MembershipHandle) -> MembershipThread {
+    fn new(start: MembershipSettings, book: Book, seeds: Seeds, shared: MembershipHandle) -> MembershipThread {
         let identity = Identity::new(start.me, start.incarnation, start.address);
+        // A peer is dialled by its ID, which fails if another host has taken its address. A seed accepts any member, so
+        // hosts that have swapped addresses meet there. That is why the book also has this host's own former address.
+        let former = book.hosts().into_iter().map(|(_, address)| address.to_string());
+        let mut names: Vec<String> = former.take(FORMER_ADDRESSES_MOST).chain(start.seeds).collect();
+        names.sort_unstable();
+        names.dedup();
         let settings = Settings {
-            seeds: start.seeds,
+            seeds: names,
             ..Settings::default()
         };
         let now = start.clock.time();
@@ -171,6 +183,7 @@ impl MembershipThread {
             load_report_at: now,
             configured: ConfigNumber(0),
             book,
+            seeds,
         };
         for (host, address) in prober.book.hosts() {
             if host != start.me {
@@ -232,15 +245,18 @@ impl MembershipThread {
                     self.transport.learn(to, address);
                     self.transport.datagram(to, datagram.into());
                 }
-                Output::Dial { seed } => self.transport.dial(seed),
+                Output::Dial { seed } => {
+                    let peers = self.machine.view().active().map(|peer| peer.address);
+                    let known = peers.chain([self.machine.identity().address]).collect();
+                    self.seeds.dial(seed, known);
+                }
                 Output::Changed(change) => {
                     let (host, address) = (change.now.host, change.now.address);
                     tracing::info!(%host, %address, standing = ?change.now.status, "host status changed");
                     *self.shared.view.lock().expect("no panic under this lock") = self.machine.view().clone();
                     self.cluster_task.seen(change);
-                    if change.now.status.is_active() && self.book.note(host, address) {
-                        self.transport.learn(host, address);
-                        self.write_book();
+                    if change.now.status.is_active() {
+                        self.note_peer(host, address);
                     }
                 }
                 Output::Renewed { renewal } => {
@@ -259,8 +275,20 @@ impl MembershipThread {
         }
     }
 
+    fn note_peer(&mut self, host: HostId, address: SocketAddr) {
+        // This host's former address is kept until it has found a peer. A book without peers stays empty, which marks a
+        // founder that nobody has joined.
+        let me = self.machine.identity();
+        self.book.note(me.host, me.address);
+        if self.book.note(host, address) {
+            self.transport.learn(host, address);
+        }
+        self.write_book();
+    }
+
     fn write_book(&mut self) {
-        self.book.write(|host| self.machine.needs(host));
+        let me = self.machine.identity().host;
+        self.book.write(|host| host == me || self.machine.needs(host));
     }
 }
 
@@ -303,7 +331,7 @@ mod tests {
 
         fn learn(&self, _: HostId, _: SocketAddr) {}
 
-        fn dial(&self, _: String) {}
+        fn dial(&self, _: SocketAddr) {}
 
         fn call(&self, _: HostId, _: Bytes, _: Duration) -> RpcFuture {
             Box::pin(async { Err(CallError::NotSent("no calls here".to_owned())) })

@@ -53,7 +53,7 @@ impl Transport for Wire {
 
     fn learn(&self, _: HostId, _: std::net::SocketAddr) {}
 
-    fn dial(&self, _: String) {}
+    fn dial(&self, _: std::net::SocketAddr) {}
 
     fn call(&self, _: HostId, _: Bytes, _: Duration) -> RpcFuture {
         Box::pin(async { Err(CallError::NotSent("no calls here".to_owned())) })

@@ -24,8 +24,8 @@ pub(crate) trait Transport: Send + Sync {
     /// Notes the address at which a host can be reached.
     fn learn(&self, host: HostId, address: SocketAddr);
 
-    /// Looks which host is at `seed` (`host:port`). A host that is found is told as an event.
-    fn dial(&self, seed: String);
+    /// Looks which host is at an address of a seed. A host that is found is told as an event.
+    fn dial(&self, seed: SocketAddr);
 
     /// Asks another host, and waits for the answer.
     fn call(&self, to: HostId, request: Bytes, patience: Duration) -> RpcFuture;

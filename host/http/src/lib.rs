@@ -43,6 +43,7 @@ mod routes;
 mod server;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -56,6 +57,7 @@ pub use facts::HostFacts;
 pub use reload::reloader;
 pub use reload::{Reloader, Reloads};
 pub use server::{ServeError, Server, Sockets};
+pub use waiting::WaitingServer;
 
 use granary_base::audit::Audit;
 use granary_runtime::calls::Calls;

@@ -14,6 +14,7 @@ use granary_cluster::{
     RpcOutcome, Topic, topic_of,
 };
 use granary_core::id::{HostId, Lsn};
+use granary_http::{OwnerSocket, WaitingServer};
 use granary_runtime::activation::{CommitWaiters, Parts};
 use granary_runtime::operations::Operations;
 use granary_storage::DurableSink;
@@ -55,11 +56,13 @@ impl DurableSink for Sinks {
 /// Least limit of the bytes of other hosts' messages, for each kind: enough for several calls with long arguments.
 const MESSAGES_LEAST: u64 = 16 << 20;
 
-/// Takes the network's address and gets this host's identity in its cluster.
+/// Takes the network's address and gets this host's identity in its cluster. If that involves waiting, HTTP requests are
+/// answered with the reason until [`Membership::begin`] returns.
 pub(super) async fn open(
     config: &HostConfig,
     cluster: &ClusterConfig,
     parts: &Arc<Parts>,
+    owner: &OwnerSocket,
     (handle, inbox): (Handle, Inbox),
 ) -> Result<ClusterMember, MemberError> {
     let load = Load::new(parts.clone());
@@ -71,7 +74,23 @@ pub(super) async fn open(
         memory: (parts.budget.view().limit / 16).max(MESSAGES_LEAST),
         load_report: Box::new(move || load.report_load()),
     };
-    ClusterMember::open(settings, handle, inbox).await
+    let mut opening = Box::pin(ClusterMember::open(settings, handle, inbox));
+    let mut reason = cluster.startup.watch();
+    tokio::select! {
+        biased;
+        opened = &mut opening => return opened,
+        _ = reason.changed() => {}
+    }
+    let server = WaitingServer::bind(config.listen, owner).await.map_err(|error| {
+        let error = format!("{}: {error}; choose another address with --listen", config.listen);
+        MemberError::System("cannot listen for HTTP", std::io::Error::other(error))
+    })?;
+    tokio::spawn(server.serve(reason));
+    let opened = opening.await;
+    if opened.is_err() {
+        cluster.startup.finish().await;
+    }
+    opened
 }
 
 /// Joins the host's parts to its cluster: answers other hosts, and founds the cluster when the first one joins.

@@ -21,6 +21,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("image", fuzzing::image_file),
     ("log", fuzzing::log_replay),
     ("module", fuzzing::module),
+    ("secret", fuzzing::fuzz_secret),
 ];
 
 /// The environment variable that names a fuzzer's target.

@@ -1,11 +1,12 @@
 //! Flags of `granary up` about its cluster. The section `[cluster]` of `granary.toml` has the same names, without
 //! `cluster-`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use granary_host::config::ClusterConfig;
+use granary_host::config::{ClusterConfig, Secret};
 use serde::Deserialize;
 
 use crate::units;
@@ -37,9 +38,25 @@ pub(crate) struct Membership {
     /// Join a cluster with a token from `granary token`
     #[arg(long, env = "GRANARY_JOIN", value_name = "TOKEN", hide_env_values = true)]
     join: Option<String>,
-    /// Seed host (`name:port`) to contact when no peers are known
+    /// Name or address at which to look for other hosts; the port defaults to this host's cluster port
     #[arg(long, env = "GRANARY_SEED", value_name = "ADDR", value_delimiter = ',')]
     seed: Vec<String>,
+    /// File with a secret shared by all hosts. A new host uses it to join the cluster at --seed without a token
+    #[arg(
+        id = "cluster_secret_file",
+        long = "cluster-secret-file",
+        env = "GRANARY_CLUSTER_SECRET_FILE",
+        value_name = "FILE"
+    )]
+    secret_file: Option<PathBuf>,
+    /// Number of hosts in the deployment. They create a cluster once all of them are present and none belongs to one
+    #[arg(
+        id = "cluster_size",
+        long = "cluster-size",
+        env = "GRANARY_CLUSTER_SIZE",
+        value_name = "N"
+    )]
+    size: Option<u32>,
     /// Failure zone of this host; replicas are spread across zones
     #[arg(long, env = "GRANARY_ZONE", value_name = "NAME")]
     zone: Option<String>,
@@ -78,9 +95,12 @@ impl Membership {
         let advertise = self.advertise.or(file.advertise);
         let join = self.join.or(file.join);
         let seeds = if self.seed.is_empty() { file.seed } else { self.seed };
-        let says_something = listen.is_some() || advertise.is_some() || join.is_some() || !seeds.is_empty();
+        let (secret_file, size) = (self.secret_file.or(file.secret_file), self.size.or(file.size));
+        let enters = join.is_some() || !seeds.is_empty() || secret_file.is_some() || size.is_some();
+        let says_something = listen.is_some() || advertise.is_some() || enters;
         if self.alone || file.alone {
-            let mistake = "--alone cannot be combined with --cluster-listen, --cluster-advertise, --join or --seed";
+            let mistake = "--alone cannot be combined with --cluster-listen, --cluster-advertise, --join, --seed, \
+                           --cluster-secret-file or --cluster-size";
             return if says_something {
                 Err(mistake.to_owned())
             } else {
@@ -98,11 +118,17 @@ impl Membership {
             None => None,
         };
         config.join = join;
-        config.seeds = seeds;
+        let seeds = seeds.iter().map(|seed| seed.trim()).filter(|seed| !seed.is_empty());
+        config.seeds = seeds.map(|seed| with_port(seed, listen.port())).collect();
+        config.secret = secret_file.as_deref().map(Secret::read).transpose()?;
+        config.size = size;
         config.zone = self.zone.or(file.zone).unwrap_or_default();
         config.weight = self.weight.or(file.weight).unwrap_or(config.weight);
         config.balances = !(self.no_balance || file.no_balance);
         config.check()?;
+        if config.secret.is_some() {
+            config.seeds.iter().try_for_each(|seed| check_seed(seed))?;
+        }
         if let Some(silence) = self.remove_after.or(file.remove_after) {
             config.remove_after = remove_after(&silence)?;
         }
@@ -111,6 +137,26 @@ impl Membership {
         }
         Ok(Some(config))
     }
+}
+
+/// Adds the port to a seed that has none.
+fn with_port(seed: &str, port: u16) -> String {
+    match seed.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
+        Err(_) if seed.contains(':') => seed.to_owned(),
+        Err(_) => format!("{seed}:{port}"),
+    }
+}
+
+/// Refuses a seed that can never resolve, for which a new host would wait forever.
+fn check_seed(seed: &str) -> Result<(), String> {
+    let is_valid = seed.rsplit_once(':').is_some_and(|(name, port)| {
+        !name.is_empty() && !name.contains(['/', ' ']) && port.parse::<u16>().is_ok_and(|port| port > 0)
+    });
+    let expected = "expected NAME or NAME:PORT, with the cluster port of the other hosts";
+    is_valid
+        .then_some(())
+        .ok_or_else(|| units::invalid("--seed", seed, expected))
 }
 
 /// Refuses a time shorter than suspicion: hosts that merely pause would lose their copies each time.
@@ -161,6 +207,44 @@ mod tests {
             ..none.clone()
         };
         assert!(none.settings(listens, http).unwrap().unwrap().join.is_none());
+    }
+
+    #[test]
+    fn a_seed_without_a_port_gets_the_cluster_port() {
+        for (seed, expected) in [
+            ("granary", "granary:7778"),
+            ("granary:1", "granary:1"),
+            ("10.0.0.1", "10.0.0.1:7778"),
+            ("::1", "[::1]:7778"),
+            ("[::1]", "[::1]:7778"),
+            ("[::1]:1", "[::1]:1"),
+        ] {
+            assert_eq!(with_port(seed, 7778), expected);
+        }
+    }
+
+    #[test]
+    fn the_settings_for_an_unattended_start_are_checked_together() {
+        let secret = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&secret, "x".repeat(32)).unwrap();
+        let settings = |text: &str| {
+            let text = text.replace("SECRET", &format!("secret-file = {:?}", secret.path()));
+            Membership::default().settings(toml::from_str(&text).unwrap(), "0.0.0.0:7777".parse().unwrap())
+        };
+        let config = settings("SECRET\nseed = ['granary']\nsize = 3").unwrap().unwrap();
+        assert_eq!((config.size, config.listen.port()), (Some(3), 7778));
+        assert!(config.secret.is_some() && config.seeds == ["granary:7778"]);
+        for (text, error) in [
+            ("size = 3", "requires --cluster-secret-file"),
+            ("SECRET\nsize = 3", "requires --seed"),
+            ("SECRET\nseed = ['']", "requires --seed"),
+            ("SECRET\nseed = ['granary']\nsize = 0", "from 1 to 256"),
+            ("SECRET\nseed = ['http://granary:7777']", "expected NAME or NAME:PORT"),
+            ("SECRET\nalone = true", "--alone cannot be combined"),
+        ] {
+            let said = settings(text).unwrap_err();
+            assert!(said.contains(error), "{text}: {said}");
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::Failure;
 use crate::logging::{self, Form, Output};
 use crate::otlp::{Collector, Exporter};
 use crate::output::note;
-use crate::signals::{self, ExecGuard};
+use crate::signals::{self, ExecGuard, StopDelivery};
 use crate::supervisor::{self, State};
 
 /// How long a host that stops waits for a collector to take the last traces.
@@ -93,9 +93,9 @@ async fn serve(
     // Taken before the host says that it's ready: a reader of that line may send a signal at once.
     let (mut terminate, mut interrupt) = (taken(SignalKind::terminate())?, taken(SignalKind::interrupt())?);
     let (mut hangup, mut user_2) = (taken(SignalKind::hangup())?, taken(SignalKind::user_defined2())?);
-    let host = Host::start(settings.config, before.clone())
-        .await
-        .map_err(|error| refused(&error))?;
+    let Some(host) = start_unless_stopped(settings.config, before.clone()).await? else {
+        return Ok(());
+    };
     before.take();
     let exporter = settings.collector.and_then(|collector| {
         let started = Exporter::start(&collector, host.spans(), &host.id());
@@ -151,6 +151,34 @@ async fn serve(
             }
         }
     }
+}
+
+/// Starts the host, which may wait for its cluster indefinitely. Returns `None` if SIGTERM or SIGINT ends that wait. If
+/// the host starts anyway, the caller's own signal streams report the signal too.
+async fn start_unless_stopped(config: HostConfig, before: Option<Arc<Handover>>) -> Result<Option<Host>, Failure> {
+    let unhandled = |error| Failure::Refused(format!("cannot handle signals: {error}"));
+    let mut terminate = signal(SignalKind::terminate()).map_err(unhandled)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(unhandled)?;
+    let _delivery = StopDelivery::start().map_err(unhandled)?;
+    let startup = config.cluster.as_ref().map(|cluster| cluster.startup.clone());
+    let startup = startup.unwrap_or_default();
+    let mut reason = startup.watch();
+    tokio::spawn(async move {
+        while reason.changed().await.is_ok() && reason.borrow().is_some() {
+            supervisor::tell(State::Waiting);
+        }
+    });
+    let mut starting = Host::start(config, before);
+    let started = tokio::select! {
+        started = &mut starting => Some(started),
+        _ = terminate.recv() => None,
+        _ = interrupt.recv() => None,
+    };
+    if let Some(started) = started {
+        return started.map(Some).map_err(|error| Failure::Refused(error.to_string()));
+    }
+    startup.cancel();
+    Ok(starting.await.inspect_err(|error| tracing::info!("{error}")).ok())
 }
 
 /// Gets ready what a host with these settings would need to take over from the one that asks, and tells it so.

@@ -9,6 +9,8 @@ use std::ffi::c_int;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::thread::JoinHandle;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR2};
 use vmm_sys_util::signal::{block_signal, unblock_signal};
@@ -27,6 +29,33 @@ pub(crate) fn block() {
 pub(crate) fn unblock() {
     for signal in HANDLED {
         unblock_signal(signal).expect("the signal numbers are valid");
+    }
+}
+
+/// A thread on which SIGTERM and SIGINT are delivered while the host starts and all other threads block them. Dropping
+/// this ends the thread, so it is gone before any `exec`.
+pub(crate) struct StopDelivery(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl StopDelivery {
+    pub(crate) fn start() -> io::Result<StopDelivery> {
+        let (end, ended) = channel();
+        let thread = std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
+            for signal in [SIGTERM, SIGINT] {
+                unblock_signal(signal).expect("the signal numbers are valid");
+            }
+            // Returns when the sender is dropped.
+            let _ = ended.recv();
+        })?;
+        Ok(StopDelivery(Some((end, thread))))
+    }
+}
+
+impl Drop for StopDelivery {
+    fn drop(&mut self) {
+        if let Some((end, thread)) = self.0.take() {
+            drop(end);
+            let _ = thread.join();
+        }
     }
 }
 

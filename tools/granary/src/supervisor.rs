@@ -8,6 +8,8 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 /// What a supervisor can be told.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum State {
+    /// The host is waiting for its cluster, so its start must not time out.
+    Waiting,
     /// The host serves.
     Ready,
     /// Another program takes over, and says `Ready` again.
@@ -19,6 +21,7 @@ pub(crate) enum State {
 /// Tells the supervisor, if there is one that wants to know.
 pub(crate) fn tell(state: State) {
     let state = match state {
+        State::Waiting => "EXTEND_TIMEOUT_USEC=60000000",
         State::Ready => "READY=1",
         State::Restarting => "RELOADING=1",
         State::Stopping => "STOPPING=1",

@@ -1,4 +1,4 @@
-//! Addresses of other hosts, kept in a file, so that a host that starts again finds them without a seed.
+//! Addresses of all hosts, kept in a file, so that a host that starts again finds the others without a seed.
 //!
 //! The file is a hint: nothing is lost when it can't be written. A thread that nobody waits for writes it: on the
 //! membership thread, a disk that stands still would make this host look dead.

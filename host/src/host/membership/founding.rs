@@ -43,6 +43,7 @@ impl Membership {
         if takes_part {
             self.member.ready().await;
         }
+        self.member.finish_startup().await;
         Ok(())
     }
 

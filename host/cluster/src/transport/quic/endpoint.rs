@@ -445,13 +445,18 @@ impl Transport for Quic {
         self.peers().learn(host, address);
     }
 
-    fn dial(&self, seed: String) {
+    fn dial(&self, seed: SocketAddr) {
         let Some(this) = self.this.upgrade() else { return };
         self.spawn(async move {
-            match tokio::time::timeout(SEED_PATIENCE, this.look(&seed)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(why)) => tracing::info!(seed, why, "cannot connect to a seed"),
-                Err(_) => tracing::info!(seed, "timed out connecting to a seed"),
+            let found = tokio::time::timeout(SEED_PATIENCE, this.look(seed)).await;
+            let Err(why) = found.unwrap_or_else(|_| Err("timed out".to_owned())) else {
+                return;
+            };
+            // A host that has peers dials the addresses of dead hosts routinely.
+            if this.events().hosts().is_empty() {
+                tracing::info!(%seed, why, "cannot connect to a seed");
+            } else {
+                tracing::debug!(%seed, why, "cannot connect to a seed");
             }
         });
     }
@@ -472,30 +477,18 @@ impl Transport for Quic {
 
 impl Quic {
     /// Finds out which host is at an address.
-    async fn look(&self, seed: &str) -> Result<(), String> {
-        let found: Vec<SocketAddr> = tokio::net::lookup_host(seed)
-            .await
-            .map_err(|error| error.to_string())?
-            .collect();
-        let mut why = "the name does not resolve to an address".to_owned();
-        for address in found {
-            let connecting = self.connect_as(&cluster_name(self.cluster()), address)?;
-            match connecting.await {
-                Ok(connection) => {
-                    let host = host_of(&connection, self.cluster());
-                    connection.close(VarInt::from_u32(0), b"");
-                    if let Some(host) = host.filter(|host| *host != self.me) {
-                        self.events().introduced(host, address);
-                    }
-                    return Ok(());
-                }
-                Err(error) => {
-                    self.doubted();
-                    why = error.to_string();
-                }
-            }
+    async fn look(&self, address: SocketAddr) -> Result<(), String> {
+        let connecting = self.connect_as(&cluster_name(self.cluster()), address)?;
+        let connection = connecting.await.map_err(|error| {
+            self.doubted();
+            error.to_string()
+        })?;
+        let host = host_of(&connection, self.cluster());
+        connection.close(VarInt::from_u32(0), b"");
+        if let Some(host) = host.filter(|host| *host != self.me) {
+            self.events().introduced(host, address);
         }
-        Err(why)
+        Ok(())
     }
 }
 

@@ -13,7 +13,7 @@ use super::known::Met;
 use super::link::{Link, Path};
 use super::message::{HEAD_BYTES, frame_most, read_head};
 use super::strangers::{Admission, Stranger};
-use super::tls::{Protocol, host_of, protocol, welcome_peer, wire_version};
+use super::tls::{Protocol, host_of, life_of, protocol, welcome_peer, wire_version};
 use super::{Quic, join, message};
 use crate::wire::from_peer;
 
@@ -82,6 +82,10 @@ fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
             "the peer presented no certificate from this cluster",
             "no certificate from this cluster: join with a token",
         ),
+        // A seed name may lead to this very process, at an address that it does not advertise.
+        Some(host) if host == quic.me() && life_of(&connection, quic.cluster()) == Some(quic.known().mine) => {
+            return None;
+        }
         Some(host) if host == quic.me() => (
             "the peer has this host's identity; its data directory may be a copy",
             "both hosts have the same identity; one data directory may be a copy",

@@ -1,21 +1,34 @@
-//! How a new host joins. The host shows a token's secret and the public half of its key, and gets a certificate for
-//! that key and the other hosts' addresses.
+//! How a new host joins. The host presents a token or proves that it knows the cluster secret, and gets a certificate
+//! for its public key and the other hosts' addresses.
+//!
+//! This file has joining by token, and the member's side of both ways. A host with the secret uses `bootstrap`.
+
+mod anonymous;
+mod bootstrap;
+mod exchange;
+mod lobby;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use granary_core::founding::{Answer, HOSTS_LIMIT};
 use granary_core::id::HostId;
-use quinn::{Connection, Endpoint};
+use quinn::{Connection, ConnectionError, Endpoint, TransportErrorCode};
 use serde::{Deserialize, Serialize};
 
+use self::exchange::{Rejection, Request, Response, Role};
 use super::Quic;
 use super::authority::AuthorityError;
 use super::identity::{Applicant, Identity, Origin};
 use super::names::cluster_name;
 use super::tls::first_contact;
 use super::token::JoinToken;
+use crate::secret::Secret;
 use crate::wire;
 
 /// How long a request to join, or its answer, may be.
@@ -24,6 +37,9 @@ const MOST: usize = 64 << 10;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Each guess of a secret takes at least this long.
 const PENALTY: Duration = Duration::from_millis(200);
+/// The start of a refusal that is temporary. Earlier releases send the same text, and the response has no other field
+/// that could say so.
+const NOT_READY: &str = "the issuing host is not ready to admit hosts";
 
 #[derive(Serialize, Deserialize)]
 struct JoinRequest {
@@ -51,7 +67,13 @@ struct Welcome {
 /// Why a host can't join a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The host that made the token doesn't answer, or isn't the one that the token names.
+    /// The host that made the token does not respond or is not ready. Another attempt may succeed.
+    #[error(
+        "cannot join through the host at {0} that issued the token: {1}; start that host, or run `granary token` on a \
+         running host to get a new one"
+    )]
+    Unavailable(SocketAddr, String),
+    /// The host at the token's address is not the one that the token names, or is incompatible.
     #[error(
         "cannot join through the host at {0} that issued the token: {1}; run `granary token` on a running host to get \
          a new one"
@@ -72,33 +94,26 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
     let unreachable = |why: String| JoinError::Unreachable(token.address, why);
+    let unavailable = |why: &str| JoinError::Unavailable(token.address, why.to_owned());
     let applicant = Applicant::new(host)?;
     let config = first_contact(token.fingerprint, token.cluster)?;
     let endpoint = Endpoint::client(any).map_err(|error| unreachable(error.to_string()))?;
     let asked = async {
         let name = cluster_name(token.cluster);
         let connecting = endpoint.connect_with(config, token.address, &name);
-        let connection = connecting
-            .map_err(|error| error.to_string())?
-            .await
-            .map_err(|error| error.to_string())?;
-        let (mut send, mut receive) = connection.open_bi().await.map_err(|error| error.to_string())?;
+        let connecting = connecting.map_err(|error| unreachable(error.to_string()))?;
+        let connection = connecting.await.map_err(|end| failure(token.address, &end))?;
         let ask = wire::encode(&JoinRequest {
             host,
             secret: token.secret,
             public_key: applicant.public_key().to_vec(),
         });
-        send.write_chunk(ask).await.map_err(|error| error.to_string())?;
-        send.finish().map_err(|error| error.to_string())?;
-        let reply = receive.read_to_end(MOST).await.map_err(|error| error.to_string())?;
+        let reply = exchange::round_trip(&connection, ask).await;
         connection.close(0u32.into(), b"");
-        Ok(reply)
+        reply.ok_or_else(|| unavailable("the connection was lost"))
     };
-    let late = Err("the request timed out".to_owned());
-    let reply = tokio::time::timeout(PATIENCE, asked)
-        .await
-        .unwrap_or(late)
-        .map_err(unreachable)?;
+    let late = Err(unavailable("the request timed out"));
+    let reply = tokio::time::timeout(PATIENCE, asked).await.unwrap_or(late)?;
     endpoint.wait_idle().await;
     match wire::decode(&reply) {
         Some(JoinResponse::Welcome(welcome)) if blake3::hash(&welcome.root) == token.fingerprint => {
@@ -118,6 +133,7 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
             identity.welcomed(token, hosts);
             Ok(identity)
         }
+        Some(JoinResponse::Refused(why)) if why.starts_with(NOT_READY) => Err(unavailable(&why)),
         Some(JoinResponse::Refused(why)) => Err(JoinError::Refused(why)),
         _ => Err(JoinError::Unreachable(
             token.address,
@@ -126,17 +142,57 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
     }
 }
 
+/// Classifies a failed handshake. A TLS or protocol error would only happen again.
+fn failure(address: SocketAddr, end: &ConnectionError) -> JoinError {
+    let is_permanent = match end {
+        ConnectionError::TransportError(_) | ConnectionError::VersionMismatch => true,
+        // A host that is stopping or overloaded refuses the connection or closes it.
+        ConnectionError::ConnectionClosed(close) => ![
+            TransportErrorCode::CONNECTION_REFUSED,
+            TransportErrorCode::APPLICATION_ERROR,
+        ]
+        .contains(&close.error_code),
+        _ => false,
+    };
+    if is_permanent {
+        JoinError::Unreachable(address, end.to_string())
+    } else {
+        JoinError::Unavailable(address, end.to_string())
+    }
+}
+
+impl Quic {
+    /// Admits hosts that prove knowledge of this secret. Call it before [`Quic::serve`].
+    pub(crate) fn accept_secret(&self, secret: Secret) {
+        self.tokens().secret.get_or_init(|| secret);
+    }
+}
+
 /// Answers a host that wants to join.
 pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
     let remote = connection.remote_address();
     let answered = async {
         let (mut send, mut receive) = connection.accept_bi().await.ok()?;
-        let ask: JoinRequest = wire::decode(&receive.read_to_end(MOST).await.ok()?)?;
-        let reply = judge(quic, remote, &ask).await;
-        if matches!(reply, JoinResponse::Refused(_)) {
-            tokio::time::sleep(PENALTY).await;
-        }
-        send.write_chunk(wire::encode(&reply)).await.ok()?;
+        let request = receive.read_to_end(MOST).await.ok()?;
+        let response = if request.starts_with(exchange::MAGIC) {
+            match by_secret(quic, &connection, &request).await {
+                Ok(response) => response,
+                Err(rejection) => {
+                    quic.refused(&remote, &rejection.to_string());
+                    rejection.close(&connection).await;
+                    return Some(());
+                }
+            }
+        } else {
+            wire::encode(&match by_token(quic, remote, &wire::decode(&request)?).await {
+                Ok(welcome) => JoinResponse::Welcome(welcome),
+                Err(why) => {
+                    tokio::time::sleep(PENALTY).await;
+                    JoinResponse::Refused(why)
+                }
+            })
+        };
+        send.write_chunk(response).await.ok()?;
         send.finish().ok()?;
         // The new host closes after it has read the answer.
         connection.closed().await;
@@ -148,60 +204,85 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
     }
 }
 
-async fn judge(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> JoinResponse {
-    let known = quic.events().hosts();
-    if ask.host == quic.me() || known.iter().any(|(host, _)| *host == ask.host) {
-        quic.refused(&remote, "the peer tried to join with the ID of a running host");
-        let why = format!(
-            "host {} is already running in the cluster, so this data directory may be a copy; join with an empty \
-             --data directory",
-            ask.host
-        );
-        return JoinResponse::Refused(why);
-    }
+async fn by_secret(quic: &Quic, connection: &Connection, request: &[u8]) -> Result<Bytes, Rejection> {
+    let secret = quic.tokens().secret.get().ok_or(Rejection::NoSecret)?;
+    let (cluster, remote) = (quic.cluster(), connection.remote_address());
+    let response = match exchange::open(connection, secret, Role::Client, request)? {
+        Request::Status { .. } => {
+            let admits = quic.authority().is_some();
+            let hosts = quic.events().hosts().into_iter().take(HOSTS_LIMIT);
+            Response::Status {
+                answer: Answer::Member { cluster, admits },
+                peers: hosts.map(|(_, address)| address).collect(),
+            }
+        }
+        Request::Join { host, public_key } => {
+            let admitted = match running_hosts(quic, remote, host) {
+                Ok(hosts) => admit(quic, remote, (host, &public_key), hosts).await,
+                Err(why) => Err(why),
+            };
+            admitted.map_or_else(Response::Refused, |welcome| Response::Admitted { cluster, welcome })
+        }
+    };
+    Ok(exchange::seal(connection, secret, Role::Server, &response))
+}
+
+async fn by_token(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> Result<Welcome, String> {
+    let hosts = running_hosts(quic, remote, ask.host)?;
     let (at, secret, host) = (quic.clone(), ask.secret, ask.host);
     // Taking a token waits for the disk. The network's thread must not: the others would miss this host's signs of
     // life.
     let taken = tokio::task::spawn_blocking(move || at.tokens().take(&secret, host)).await;
     match taken.map_err(io::Error::other).and_then(|taken| taken) {
-        Ok(Ok(())) => {}
+        // From here on the same host can use the token again.
+        Ok(Ok(())) => admit(quic, remote, (host, &ask.public_key), hosts).await,
         Ok(Err(refused)) => {
             quic.refused(&remote, &format!("join token rejected: {refused}"));
-            return JoinResponse::Refused(refused.to_string());
+            Err(refused.to_string())
         }
         Err(error) => {
             tracing::error!(%error, "cannot write cluster/tokens");
-            return JoinResponse::Refused("the issuing host cannot record the token as used; check its log".to_owned());
+            Err("the issuing host cannot record the token as used; check its log".to_owned())
         }
     }
-    // From here on the same host can use the token again.
-    if let Err(why) = quic.events().joins(ask.host, remote).await {
-        tracing::warn!(%remote, host = %ask.host, why, "not ready to admit a joining host");
-        return JoinResponse::Refused(format!(
-            "the issuing host is not ready to admit hosts ({why}): try again"
+}
+
+/// Returns the running hosts, including this one. Fails if `joining` is among them.
+fn running_hosts(quic: &Quic, remote: SocketAddr, joining: HostId) -> Result<Vec<(HostId, SocketAddr)>, String> {
+    let mut hosts = quic.events().hosts();
+    hosts.push((quic.me(), quic.advertised()));
+    if hosts.iter().any(|(host, _)| *host == joining) {
+        quic.refused(&remote, "the peer tried to join with the ID of a running host");
+        return Err(format!(
+            "host {joining} is already running in the cluster, so this data directory may be a copy; join with an \
+             empty --data directory"
         ));
     }
-    let Some(authority) = quic.authority() else {
-        return JoinResponse::Refused(
-            "the issuing host can no longer admit hosts: create a new token with `granary token`".to_owned(),
-        );
-    };
-    match authority.admit(ask.host, &ask.public_key) {
-        Ok(certificate) => {
-            tracing::info!(%remote, host = %ask.host, "admitted a joining host");
-            let mut hosts = known;
-            hosts.push((quic.me(), quic.advertised()));
-            JoinResponse::Welcome(Welcome {
-                certificate,
-                root: authority.certificate().to_vec(),
-                hosts,
-            })
-        }
-        Err(error) => {
-            tracing::warn!(%remote, host = %ask.host, %error, "a joining host presented no valid public key");
-            JoinResponse::Refused(
-                "the joining host's key cannot be signed; check that both hosts run compatible releases".to_owned(),
-            )
-        }
+    Ok(hosts)
+}
+
+/// Issues a certificate to a host that has been authenticated.
+async fn admit(
+    quic: &Quic,
+    remote: SocketAddr,
+    (host, public_key): (HostId, &[u8]),
+    hosts: Vec<(HostId, SocketAddr)>,
+) -> Result<Welcome, String> {
+    if let Err(why) = quic.events().joins(host, remote).await {
+        tracing::warn!(%remote, %host, why, "not ready to admit a joining host");
+        return Err(format!("{NOT_READY} ({why}): try again"));
     }
+    let authority = quic
+        .authority()
+        .ok_or("the issuing host can no longer admit hosts: create a new token with `granary token`")?;
+    let certificate = authority.admit(host, public_key).map_err(|error| {
+        tracing::warn!(%remote, %host, %error, "a joining host presented no valid public key");
+        "the joining host's key cannot be signed; check that both hosts run compatible releases"
+    })?;
+    tracing::info!(%remote, %host, "admitted a joining host");
+    Ok(Welcome {
+        certificate,
+        root: authority.certificate().to_vec(),
+        hosts,
+    })
 }

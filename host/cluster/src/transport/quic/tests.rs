@@ -248,7 +248,7 @@ async fn a_question_that_is_not_taken_on_was_not_sent_and_one_that_is_lost_may_h
 async fn a_seed_is_asked_who_it_is() {
     let authority = authority(1);
     let (a, b) = (side(1, &authority), side(2, &authority));
-    a.quic.dial(b.quic.advertised().to_string());
+    a.quic.dial(b.quic.advertised());
     a.heard
         .until(|heard| *heard.introduced.lock().unwrap() == [(host(2), b.quic.advertised())])
         .await;

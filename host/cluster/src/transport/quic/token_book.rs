@@ -8,12 +8,13 @@
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 
 use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
 
 use super::authority::keep_bytes;
+use crate::secret::Secret;
 
 /// Name of the file in the cluster's folder.
 const FILE: &str = "tokens";
@@ -25,6 +26,8 @@ const TOKENS_MOST: usize = 1000;
 pub(super) struct TokenBook {
     folder: PathBuf,
     entries: Mutex<Vec<Entry>>,
+    /// The cluster secret, which admits any number of hosts. It is never written to the file.
+    pub(super) secret: OnceLock<Secret>,
 }
 
 #[derive(Clone, Debug)]
@@ -64,6 +67,7 @@ impl TokenBook {
         Ok(TokenBook {
             folder: folder.to_owned(),
             entries: Mutex::new(entries),
+            secret: OnceLock::new(),
         })
     }
 

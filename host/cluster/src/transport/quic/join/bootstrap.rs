@@ -1,0 +1,110 @@
+//! Drives `granary_core::founding` for a host that has the cluster secret and no cluster, until it has one.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use granary_core::founding::{Candidacy, Founding, Obstacle, Output};
+use granary_core::id::HostId;
+
+use super::super::authority::{self, AuthorityError};
+use super::super::endpoint::BindError;
+use super::super::identity::{Applicant, Identity, Origin};
+use super::exchange::{Request, Response};
+use super::lobby::Lobby;
+use super::{PATIENCE, anonymous};
+use crate::config::ClusterConfig;
+use crate::secret::Secret;
+
+/// The file in the cluster's directory that holds this host's vote.
+const VOTE_FILE: &str = "vote";
+/// The pause between surveys during an election, which takes about four of them.
+const ELECTION_PAUSE: Duration = Duration::from_millis(150);
+/// The pause between surveys while the host waits for other hosts or for the operator.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How many unreachable addresses a log line names.
+const PROBLEMS_SHOWN: usize = 8;
+
+impl Identity {
+    /// Waits until a member admits this host, or until the host is elected to found the cluster, in which case there is
+    /// no identity yet. Also returns the addresses of the hosts that it has met. Only the vote is stored.
+    pub(crate) async fn bootstrap(
+        folder: &Path,
+        config: &ClusterConfig,
+        secret: &Secret,
+        (me, process): (HostId, u64),
+    ) -> Result<(Option<Identity>, Vec<SocketAddr>), BindError> {
+        let mut founding = Founding::new(me, process, config.size, read_vote(folder)?);
+        let addresses = (config.listen, config.advertise);
+        let lobby = Lobby::open(addresses, anonymous::configs()?, secret, founding.report());
+        let lobby = lobby.map_err(|error| BindError::Listen(config.listen, error))?;
+        config.startup.waiting("contacting the seeds", &config.seeds.join(", "));
+        let identity = run(&mut founding, &lobby, folder, config, me).await?;
+        let peers = lobby.peers();
+        lobby.close().await;
+        Ok((identity, peers))
+    }
+}
+
+async fn run(
+    founding: &mut Founding,
+    lobby: &Lobby,
+    folder: &Path,
+    config: &ClusterConfig,
+    me: HostId,
+) -> Result<Option<Identity>, AuthorityError> {
+    loop {
+        let (survey, problems) = lobby.survey(&config.seeds).await;
+        let problems: Vec<String> = problems.into_iter().take(PROBLEMS_SHOWN).collect();
+        let mut out = Vec::new();
+        founding.handle(&survey, &mut out);
+        for output in out {
+            match output {
+                Output::SaveVote(vote) => authority::keep(folder, VOTE_FILE, &vote)?,
+                Output::Publish(report) => lobby.publish(report),
+                Output::Found => return Ok(None),
+                Output::Join(address) => {
+                    let why = match join(lobby, address, Applicant::new(me)?, me).await {
+                        Ok(identity) => return Ok(Some(identity)),
+                        Err(why) => format!("{address}: {why}"),
+                    };
+                    config.startup.waiting("a member did not admit this host", &why);
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Output::Wait(obstacle) => {
+                    config.startup.waiting(&obstacle.to_string(), &problems.join("; "));
+                    let is_electing = obstacle == Obstacle::Election;
+                    tokio::time::sleep(if is_electing { ELECTION_PAUSE } else { PAUSE }).await;
+                }
+            }
+        }
+    }
+}
+
+async fn join(lobby: &Lobby, member: SocketAddr, applicant: Applicant, host: HostId) -> Result<Identity, String> {
+    let public_key = applicant.public_key().to_vec();
+    let request = Request::Join { host, public_key };
+    match lobby.client.call(member, &request, PATIENCE).await? {
+        Response::Admitted { cluster, welcome } => {
+            let admitted = applicant.admitted(cluster, Origin::Joined, welcome.root, welcome.certificate);
+            let mut identity = admitted.map_err(|_| "the certificate it issued does not match the request")?;
+            identity.hosts = welcome.hosts;
+            tracing::info!(%cluster, %member, "joined the cluster with the cluster secret");
+            Ok(identity)
+        }
+        Response::Refused(why) => Err(why),
+        Response::Status { .. } => Err("unexpected response".to_owned()),
+    }
+}
+
+fn read_vote(folder: &Path) -> Result<Option<Candidacy>, AuthorityError> {
+    match authority::read::<Option<Candidacy>>(folder, VOTE_FILE) {
+        Ok(vote) => Ok(vote.flatten()),
+        Err(AuthorityError::Damaged) => {
+            let why = "the file is damaged; this host has no data yet, so start it on an empty data directory";
+            Err(AuthorityError::File(folder.join(VOTE_FILE), io::Error::other(why)))
+        }
+        Err(error) => Err(error),
+    }
+}
