@@ -97,6 +97,7 @@ pub struct MemberCounts {
     pub held_bytes: u64,
     pub waiting_bytes: u64,
     pub dropped_frames: u64,
+    pub relay: membership::RelayCounts,
     pub journal_bytes: u64,
     pub busy: u64,
     pub others: u64,
@@ -149,6 +150,8 @@ pub struct ClusterView {
     pub requests: granary_core::routing::Counts,
     /// Grains whose host routing remembers.
     pub remembered: usize,
+    /// Links between live hosts that do not work directly.
+    pub broken_links: Vec<membership::BrokenLink>,
     /// Connections that were refused.
     pub refused: u64,
 }
@@ -396,6 +399,7 @@ impl ClusterMember {
             half_open: self.quic.half_open() as u64,
             held_bytes,
             waiting_bytes,
+            relay: self.quic.relay_counts(),
             dropped_frames: dropped + cluster_task.dropped.load(Ordering::Relaxed),
             journal_bytes: cluster_task.journal_bytes.load(Ordering::Relaxed),
             busy: cluster_task.busy.load(Ordering::Relaxed),
@@ -477,6 +481,7 @@ impl ClusterMember {
             isolated: cluster_task.isolated,
             requests: cluster_task.counts,
             remembered: cluster_task.cached,
+            broken_links: self.quic.broken_links(),
             refused: self.quic.refusals(),
         }
     }

@@ -53,7 +53,7 @@ use foca::{Foca, Member, NoCustomBroadcast, Timer};
 pub use self::event::{DropReason, Input, Output};
 use self::health::Health;
 pub use self::identity::Identity;
-pub use self::links::{BrokenLink, LinkMessage, LinkState, Links, StallDetector};
+pub use self::links::{BrokenLink, LinkMessage, LinkState, Links, RelayCounts, StallDetector};
 pub use self::lives::{Doubt, Life, Lives, NoLife};
 use self::reconnect::Reconnect;
 use self::said::Said;

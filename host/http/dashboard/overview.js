@@ -46,6 +46,10 @@ function problems(view, activity, modules) {
     if (member.low_disk) found.push(`Host ${format.host(member.host)} is low on disk space.`);
     if (member.compiling) found.push(`Host ${format.host(member.host)} is still compiling a deployed module.`);
   }
+  for (const { from, to, via } of cluster.broken_links ?? []) {
+    const relay = via ? `traffic is relayed through ${format.host(via)}` : 'no relay is available';
+    found.push(`Host ${format.host(from)} cannot reach ${format.host(to)} directly: ${relay}.`);
+  }
   const few = cluster.slots_degraded ?? 0;
   if (few > 0) found.push(`${format.count(few)} slots are under-replicated.`);
   const cut = cluster.activations_without_quorum ?? 0;

@@ -72,7 +72,7 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 )];
 
 /// Figures in `/metrics` of the cluster.
-pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 12] = [
+pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 16] = [
     (
         "granary_cluster_sent_bytes_total",
         "UDP bytes sent to other hosts.",
@@ -122,6 +122,26 @@ pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 12] = [
         "granary_cluster_other_hosts",
         "Other hosts that are reachable.",
         |counts| counts.others,
+    ),
+    (
+        "granary_cluster_relayed_peers",
+        "Other hosts that this host reaches only through a relay.",
+        |counts| counts.relay.relayed_peers,
+    ),
+    (
+        "granary_cluster_unreachable_peers",
+        "Other hosts that are alive but that this host reaches neither directly nor through a relay.",
+        |counts| counts.relay.unreachable_peers,
+    ),
+    (
+        "granary_cluster_relay_circuits",
+        "Connections that this host relays for other hosts.",
+        |counts| counts.relay.circuits,
+    ),
+    (
+        "granary_cluster_relayed_bytes_total",
+        "Bytes that this host has relayed for other hosts.",
+        |counts| counts.relay.forwarded_bytes,
     ),
     (
         "granary_cluster_configuration",

@@ -83,7 +83,22 @@ fn cluster(view: &Value) -> Vec<String> {
         Some(lacking) => format!("; {lacking} slots are under-replicated"),
     };
     lines.push(format!("configuration {}{copies}", cluster["configuration"]));
+    lines.extend(
+        cluster["broken_links"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(broken_link),
+    );
     lines
+}
+
+fn broken_link(link: &Value) -> String {
+    let relay = match link["via"].as_str() {
+        Some(via) => format!("relayed through {via}"),
+        None => "no relay is available".to_owned(),
+    };
+    format!("broken link {} -> {}: {relay}", word(link, "from"), word(link, "to"))
 }
 
 /// A host's row; a star marks the one that answers.
@@ -154,6 +169,17 @@ mod tests {
     fn a_host_s_state_includes_its_impairments() {
         let row = member(&json!({ "state": "alive", "low_disk": true, "compiling": true }), false);
         assert!(row.contains(&"alive, low disk, compiling".to_owned()), "{row:?}");
+    }
+
+    #[test]
+    fn broken_links_are_listed_with_their_relays() {
+        let links = json!([{ "from": "aa", "to": "cc", "via": "bb" }, { "from": "cc", "to": "aa", "via": null }]);
+        let lines = cluster(&json!({ "cluster": { "broken_links": links } }));
+        let says = [
+            "broken link aa -> cc: relayed through bb",
+            "broken link cc -> aa: no relay is available",
+        ];
+        assert_eq!(lines[lines.len() - 2..], says);
     }
 
     #[test]

@@ -53,6 +53,19 @@ pub struct BrokenLink {
     pub via: Option<HostId>,
 }
 
+/// Metrics of links and relaying.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RelayCounts {
+    /// Peers that this host reaches only through a relay.
+    pub relayed_peers: u64,
+    /// Live peers that this host does not reach at all.
+    pub unreachable_peers: u64,
+    /// Circuits that this host relays for others.
+    pub circuits: u64,
+    /// Bytes that this host has relayed for others.
+    pub forwarded_bytes: u64,
+}
+
 /// An open connection to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkState {

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
-use granary_core::membership::MemberStatus;
+use granary_core::membership::{BrokenLink, MemberStatus};
 use granary_core::placement::Health;
 use granary_runtime::operations::{ClusterView, HostView, MemoryStatus, Migration};
 use granary_runtime::restart::Checked;
@@ -88,6 +88,15 @@ fn cluster(view: &ClusterView) -> Value {
         "directory_questions": view.requests.asked,
         "grains_remembered": view.remembered,
         "connections_refused": view.refused,
+        "broken_links": view.broken_links.iter().map(broken_link).collect::<Vec<_>>(),
+    })
+}
+
+fn broken_link(link: &BrokenLink) -> Value {
+    json!({
+        "from": link.from.to_string(),
+        "to": link.to.to_string(),
+        "via": link.via.map(|via| via.to_string()),
     })
 }
 

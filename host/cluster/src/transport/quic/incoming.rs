@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use granary_core::id::Lsn;
-use quinn::{Connection, ConnectionError, Incoming, RecvStream, VarInt};
+use quinn::{Connection, ConnectionError, Incoming, RecvStream, TransportErrorCode, VarInt};
 
 use super::allowance::Allowance;
 use super::events::{Events, RpcOutcome};
@@ -48,6 +48,12 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
     let handshake = async { incoming.accept()?.await };
     let connection = match tokio::time::timeout(HANDSHAKE_PATIENCE, handshake).await {
         Ok(Ok(connection)) => connection,
+        // The peer gave up, as it does when it probes a one-way link or a relay was faster. Nothing was refused.
+        Ok(Err(ConnectionError::ConnectionClosed(close)))
+            if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
+        {
+            return;
+        }
         Ok(Err(error)) => {
             quic.doubted();
             return quic.refused(&remote, &error.to_string());

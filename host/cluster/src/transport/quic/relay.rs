@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_core::id::HostId;
-use granary_core::membership::{LinkMessage, Links};
+use granary_core::membership::{BrokenLink, LinkMessage, Links, RelayCounts};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Semaphore, broadcast};
 use tokio::time::timeout;
@@ -60,20 +60,6 @@ pub(super) struct Relay {
     tunnels: Arc<()>,
 }
 
-/// Metrics of links and relaying.
-#[cfg(test)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RelayCounts {
-    /// Peers that this host reaches only through a relay.
-    pub(crate) relayed_peers: u64,
-    /// Live peers that this host does not reach at all.
-    pub(crate) unreachable_peers: u64,
-    /// Circuits that this host relays for others.
-    pub(crate) circuits: u64,
-    /// Bytes that this host has relayed for others.
-    pub(crate) forwarded_bytes: u64,
-}
-
 impl Relay {
     pub(super) fn new(me: HostId) -> Relay {
         Relay {
@@ -109,12 +95,10 @@ impl Relay {
 
 impl Quic {
     /// Returns the broken links that this host knows of: its own, and those that its peers report.
-    #[cfg(test)]
-    pub(crate) fn broken_links(&self) -> Vec<granary_core::membership::BrokenLink> {
+    pub(crate) fn broken_links(&self) -> Vec<BrokenLink> {
         self.relay.links().broken()
     }
 
-    #[cfg(test)]
     pub(crate) fn relay_counts(&self) -> RelayCounts {
         let (relay, links) = (&self.relay, self.relay.links());
         RelayCounts {
