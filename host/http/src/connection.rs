@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use axum::http::Request;
 use granary_core::api::Code;
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Either};
+use hyper::body::{Body, Incoming};
 use hyper::header::HeaderValue;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -25,6 +26,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use self::activity::{ActivityTracker, Phase, TrackedStream};
 use self::arrival::Ends;
 use self::listener::{Accepted, Stream};
+use super::ReplyBody;
 use super::access::request_id;
 use super::api::Api;
 use super::arguments::body::SLOWEST;
@@ -70,7 +72,7 @@ pub(super) async fn run<H: Backend, S: Stream>(
                 activity.begin_endless();
             }
             activity.rest();
-            Ok::<_, Infallible>(response)
+            Ok::<_, Infallible>(response.map(|body| tracked_body(body, activity)))
         }
     });
     let tracked = TrackedStream::new(stream, unread, activity.clone());
@@ -124,6 +126,21 @@ pub(super) async fn run<H: Backend, S: Stream>(
                 }
             }
         }
+    }
+}
+
+/// Marks the connection as streaming until the library drops a body that is produced piece by piece, such as a query's
+/// result. Between two pieces the connection would otherwise look idle, and a restart would cut the response short.
+fn tracked_body(body: ReplyBody, activity: &ActivityTracker) -> ReplyBody {
+    match body {
+        Either::Right(body) if body.size_hint().exact().is_none() => {
+            let streaming = activity.streaming();
+            Either::Right(axum::body::Body::new(body.map_frame(move |frame| {
+                let _held = &streaming;
+                frame
+            })))
+        }
+        whole => whole,
     }
 }
 

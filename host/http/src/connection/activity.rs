@@ -41,6 +41,17 @@ struct Activity {
     is_asked: AtomicBool,
     /// Whether the reply that is being sent goes on until its client leaves.
     is_endless: AtomicBool,
+    /// Whether a response's body is still being produced.
+    is_streaming: AtomicBool,
+}
+
+/// Keeps a connection from being at rest until it is dropped.
+pub(crate) struct Streaming(Arc<Activity>);
+
+impl Drop for Streaming {
+    fn drop(&mut self) {
+        self.0.is_streaming.store(false, Ordering::Relaxed);
+    }
 }
 
 const PHASES: u64 = 4;
@@ -67,9 +78,16 @@ impl ActivityTracker {
         self.0.is_endless.load(Ordering::Relaxed)
     }
 
+    /// Notes that a response's body is being produced, for as long as the result lives.
+    pub(crate) fn streaming(&self) -> Streaming {
+        self.0.is_streaming.store(true, Ordering::Relaxed);
+        Streaming(self.0.clone())
+    }
+
     /// Whether no request is being answered and no reply is on its way.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.phase_and_turn().0 != Phase::Busy && self.stuck().is_none() && !self.is_endless()
+        let is_streaming = self.0.is_streaming.load(Ordering::Relaxed);
+        self.phase_and_turn().0 != Phase::Busy && self.stuck().is_none() && !is_streaming
     }
 
     /// Notes that a request's headers are complete.

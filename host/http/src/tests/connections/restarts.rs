@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use axum::body::Body;
+use axum::routing::get;
+use futures_util::stream::unfold;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::connection::{AtRest, Ending};
+use crate::connection::listener::Listener;
+use crate::connection::{self, AtRest, Ending};
 use crate::server::serve_api;
 use crate::tests::script::Served;
 use crate::tests::wire::{Dialer, Pipe, Wire, port};
@@ -182,5 +186,30 @@ async fn overlapping_slow_calls_all_finish_and_do_not_postpone_the_restart_for_l
     assert!((2..40).contains(&answered), "{answered}");
     for call in calls.into_iter().take(answered) {
         assert_eq!(call.await.unwrap().reply(true).await.status, 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_is_handed_over_after_a_streamed_response_but_not_in_the_middle_of_it() {
+    // Like a query's result: a line every second.
+    let lines = || async {
+        Body::from_stream(unfold(1, |number| async move {
+            sleep(Duration::from_secs(1)).await;
+            (number <= 3).then(|| (std::io::Result::Ok(format!("line {number}\n")), number + 1))
+        }))
+    };
+    let script = Served::start().await;
+    for (restart_after, is_handed_over) in [(1_500, false), (5_000, true)] {
+        let (mut listener, dialer) = port(script.address, false);
+        let mut wire = dialer.connect().await.unwrap();
+        let routes = axum::Router::new().route("/healthz", get(lines));
+        let (order, ending) = watch::channel(None);
+        let accepted = listener.accept().await.unwrap();
+        let served = tokio::spawn(connection::run(script.api.clone(), routes, accepted, ending));
+        wire.send("GET", "/healthz", "", "").await;
+        sleep(Duration::from_millis(restart_after)).await;
+        order.send_replace(Some(Ending::Restart));
+        assert_eq!(served.await.unwrap().is_some(), is_handed_over);
+        assert!(wire.until("\n0\r\n").await.contains("line 3"));
     }
 }
