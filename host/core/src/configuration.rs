@@ -17,6 +17,8 @@ pub mod event;
 mod model;
 pub mod paxos;
 #[cfg(test)]
+mod resending;
+#[cfg(test)]
 mod rivals;
 mod roster;
 pub mod settings;

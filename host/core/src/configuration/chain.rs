@@ -23,10 +23,12 @@
 
 mod learning;
 mod proposing;
+mod throttle;
 mod voting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use self::throttle::Throttle;
 use super::config::{Config, ConfigHash, ConfigNumber};
 use super::event::{ChainRecord, Input, Message, Output};
 use super::paxos::{Acceptor, Attempt};
@@ -73,6 +75,10 @@ pub struct Chain {
     served: Served,
     all_served_at: Option<Time>,
     compare_at: Option<Time>,
+    /// Hosts that were recently asked for a newer configuration.
+    fetched: Throttle,
+    /// Hosts that were recently sent this configuration.
+    told: Throttle,
     /// When there is something to do, as of the last input.
     due: Option<Time>,
     ticket: u64,
@@ -114,6 +120,8 @@ impl Chain {
             served: Served::new(),
             all_served_at: None,
             compare_at: None,
+            fetched: Throttle::default(),
+            told: Throttle::default(),
             due: None,
             ticket: 0,
             persisted: 0,
@@ -174,10 +182,8 @@ impl Chain {
                 self.due = Some(self.due.map_or(at, |due| due.min(at)));
                 return;
             }
-            Input::Behind(host) => {
-                let known = self.number();
-                self.send(host, Message::Fetch { known }, out);
-            }
+            // This input also comes once for each slot, and makes nothing due.
+            Input::Behind(host) => return self.fetch(now, host, out),
             Input::Received { from, message } => self.receive(now, from, message, out),
             Input::Persisted(ticket) => self.persisted(ticket, out),
             // Other machines' deadlines come with every commit, and a look at what is due goes through all slots.
@@ -224,10 +230,10 @@ impl Chain {
             return;
         }
         match message {
-            Message::Status { n, hash } => self.compare_with(from, n, hash, out),
+            Message::Status { n, hash } => self.compare_with(now, from, n, hash, out),
             Message::Fetch { known } => {
                 if known < self.number() {
-                    self.tell(from, out);
+                    self.tell(now, from, out);
                 }
             }
             Message::Decided(config) => {

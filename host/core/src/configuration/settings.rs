@@ -41,6 +41,8 @@ pub struct Times {
     pub settle_nanos: u64,
     /// The time between two comparisons with some other host.
     pub compare_nanos: u64,
+    /// The minimum time between two requests for a configuration to one host, and between two copies sent to it.
+    pub resend_nanos: u64,
 }
 
 impl Default for Times {
@@ -57,6 +59,7 @@ impl Default for Times {
             report_nanos: millis(100),
             settle_nanos: millis(30_000),
             compare_nanos: millis(1_000),
+            resend_nanos: millis(250),
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! **Not here:** deciding ([`super::voting`], [`super::proposing`]).
 
+use super::throttle::Throttle;
 use super::{Chain, RIVALS_MOST, Waiting};
 use crate::configuration::config::{Config, ConfigHash, ConfigNumber};
 use crate::configuration::event::{ChainRecord, Message, Output};
@@ -50,6 +51,7 @@ impl Chain {
         self.lost = 0;
         self.served.clear();
         self.rivals.clear();
+        (self.fetched, self.told) = (Throttle::default(), Throttle::default());
         self.all_served_at = config.is_settled().then_some(now);
         // Forget slots that don't concern this host any more: a slot that is served again is reported again.
         let me = self.settings.me;
@@ -68,14 +70,34 @@ impl Chain {
         self.send(with, Message::Status { n, hash }, out);
     }
 
-    pub(super) fn compare_with(&mut self, from: HostId, n: ConfigNumber, hash: ConfigHash, out: &mut Vec<Output>) {
-        let known = self.number();
-        if n > known {
-            self.send(from, Message::Fetch { known }, out);
-        } else if n < known {
-            self.tell(from, out);
-        } else if hash != self.hash {
+    pub(super) fn compare_with(
+        &mut self,
+        now: Time,
+        from: HostId,
+        n: ConfigNumber,
+        hash: ConfigHash,
+        out: &mut Vec<Output>,
+    ) {
+        self.reconcile(now, from, n, out);
+        if n == self.number() && hash != self.hash {
             self.forked(from, out);
+        }
+    }
+
+    /// `host` knows configuration `n`: whichever of the two hosts is behind gets the other's configuration.
+    pub(super) fn reconcile(&mut self, now: Time, host: HostId, n: ConfigNumber, out: &mut Vec<Output>) {
+        if n > self.number() {
+            self.fetch(now, host, out);
+        } else if n < self.number() {
+            self.tell(now, host, out);
+        }
+    }
+
+    /// Asks for a newer configuration, unless `from` was just asked.
+    pub(super) fn fetch(&mut self, now: Time, from: HostId, out: &mut Vec<Output>) {
+        if from != self.settings.me && self.fetched.admits(now, from, self.settings.times.resend_nanos) {
+            let known = self.number();
+            self.send(from, Message::Fetch { known }, out);
         }
     }
 
@@ -114,9 +136,11 @@ impl Chain {
         }
     }
 
-    /// Sends the newest configuration.
-    pub(super) fn tell(&mut self, to: HostId, out: &mut Vec<Output>) {
-        if let Some(config) = self.config.clone() {
+    /// Sends the newest configuration, unless `to` was just sent it. Hosts of older releases ask once for each slot.
+    pub(super) fn tell(&mut self, now: Time, to: HostId, out: &mut Vec<Output>) {
+        if self.told.admits(now, to, self.settings.times.resend_nanos)
+            && let Some(config) = self.config.clone()
+        {
             self.send(to, Message::Decided(config), out);
         }
     }
@@ -153,12 +177,7 @@ impl Chain {
         slots: SlotSet,
         out: &mut Vec<Output>,
     ) {
-        let known = self.number();
-        if n > known {
-            self.send(from, Message::Fetch { known }, out);
-        } else if n < known {
-            self.tell(from, out);
-        }
+        self.reconcile(now, from, n, out);
         let Some(config) = self
             .config
             .as_ref()

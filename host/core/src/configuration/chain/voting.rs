@@ -11,7 +11,7 @@ use crate::time::Time;
 
 impl Chain {
     pub(super) fn promise(&mut self, now: Time, from: HostId, of: ConfigNumber, ballot: Ballot, out: &mut Vec<Output>) {
-        if !self.votes(from, of, out) {
+        if !self.votes(now, from, of, out) {
             return;
         }
         let before = self.acceptor.promised();
@@ -36,7 +36,7 @@ impl Chain {
         config: Config,
         out: &mut Vec<Output>,
     ) {
-        if !self.votes(from, of, out) || !self.is_next(&config) {
+        if !self.votes(now, from, of, out) || !self.is_next(&config) {
             return;
         }
         if self
@@ -58,15 +58,10 @@ impl Chain {
 
     /// Whether this host votes on the successor of `of`, and `from` may propose it. When the two know different
     /// configurations, one of them learns.
-    fn votes(&mut self, from: HostId, of: ConfigNumber, out: &mut Vec<Output>) -> bool {
-        let known = self.number();
-        if of > known {
-            self.send(from, Message::Fetch { known }, out);
-        } else if of < known {
-            self.tell(from, out);
-        }
+    fn votes(&mut self, now: Time, from: HostId, of: ConfigNumber, out: &mut Vec<Output>) -> bool {
+        self.reconcile(now, from, of, out);
         let both_vote = |config: &Config| config.is_voter(self.settings.me) && config.is_voter(from);
-        of == known && self.config.as_ref().is_some_and(both_vote)
+        of == self.number() && self.config.as_ref().is_some_and(both_vote)
     }
 
     /// Answers once the vote is durable. A promise that was given before is on the disk or on its way there.
