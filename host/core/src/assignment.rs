@@ -10,9 +10,8 @@
 //! in a new zone for the slot if there is one. Hosts far below their share pull slots from hosts above theirs. Hosts
 //! above the cap push. The same is done for the primaries, since load follows them.
 //!
-//! **Zones.** With as many zones as a slot has replicas, or more, no slot has two replicas in one: a cluster can lose a
-//! zone. A host's fair share is then its share of its zone's part, so a zone of few hosts may take more a host. With
-//! fewer zones replicas are spread as far as the cap allows.
+//! **Zones.** Every slot's replicas span as many zones as exist, up to one zone for each replica. This takes precedence
+//! over balance: a host's fair share is its share of its zone's part, so the hosts of a small zone may hold more.
 //!
 //! The result is proposed, agreed, and then read from the configuration: no two hosts need to compute the same.
 //!
@@ -21,6 +20,8 @@
 
 mod primaries;
 mod table;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::configuration::config::{Config, Member, Replicas};
 use crate::id::HostId;
@@ -59,6 +60,23 @@ pub fn assign(members: &[Member], before: Option<&[Replicas]>) -> Vec<Replicas> 
         Replicas::new(&held).expect("a slot is given to each host once, and to no more than it has replicas")
     });
     slots.collect()
+}
+
+/// Whether every slot spans as many zones as [`assign`] would give it. Older releases did not ensure that with two zones.
+pub fn spans_zones(config: &Config) -> bool {
+    let members = config.members.iter();
+    let zones: BTreeMap<HostId, &str> = members.map(|member| (member.host, member.zone.as_str())).collect();
+    let possible = zones.values().collect::<BTreeSet<_>>().len().min(usize::from(config.r));
+    let spanned = |slot: Slot| {
+        let hosts = config.replicas(slot);
+        let is_new = |at: &usize| {
+            hosts[..*at]
+                .iter()
+                .all(|other| zones.get(other) != zones.get(&hosts[*at]))
+        };
+        (0..hosts.len()).filter(is_new).count()
+    };
+    possible <= 1 || Slot::all().all(|slot| spanned(slot) >= possible)
 }
 
 /// Every host's price for every slot: `hosts x SLOTS`, a host's in a row.

@@ -22,21 +22,27 @@ impl Share {
     /// Shares of `total` by weight, none above `most`: the others share the part that a heavy host can't take.
     pub(super) fn divide(members: &[Member], total: u64, most: u64) -> Vec<Share> {
         let weights: Vec<u64> = members.iter().map(|member| u64::from(member.weight.max(1))).collect();
-        Share::by_weights(&weights, total, most)
+        Share::by_weights(&weights, total, |_| most)
     }
 
-    /// Shares of `total` when no slot may have two replicas in one of `count` zones. Each zone gets a share, which its
-    /// hosts divide.
-    fn divide_by_zones(members: &[Member], zones: &[usize], count: usize, total: u64, most: u64) -> Vec<Share> {
+    /// Shares of all replicas when each slot's `r` replicas span as many of `count` zones as possible. Each zone gets a
+    /// share, which its hosts divide.
+    fn divide_by_zones(members: &[Member], zones: &[usize], count: usize, r: usize) -> Vec<Share> {
+        let slots = u64::from(SLOTS);
         let weight = |member: &Member| u64::from(member.weight.max(1));
         let in_zone = |zone: usize| (0..members.len()).filter(move |at| zones[*at] == zone);
         let of_zones: Vec<u64> = (0..count)
             .map(|zone| in_zone(zone).map(|at| weight(&members[at])).sum())
             .collect();
         let mut shares: Vec<Option<Share>> = vec![None; members.len()];
-        for (zone, share) in Share::by_weights(&of_zones, total, most).into_iter().enumerate() {
+        // A zone holds one replica of a slot for each of its hosts at most, and must leave one to every other zone.
+        let most = |zone: usize| in_zone(zone).count().min(r - count.min(r) + 1) as u64 * slots;
+        for (zone, share) in Share::by_weights(&of_zones, r as u64 * slots, most)
+            .into_iter()
+            .enumerate()
+        {
             let weights: Vec<u64> = in_zone(zone).map(|at| weight(&members[at])).collect();
-            let within = Share::by_weights(&weights, share.fair, most);
+            let within = Share::by_weights(&weights, share.fair, |_| slots);
             in_zone(zone)
                 .zip(within)
                 .for_each(|(at, share)| shares[at] = Some(share));
@@ -44,32 +50,27 @@ impl Share {
         shares.into_iter().flatten().collect()
     }
 
-    fn by_weights(all: &[u64], total: u64, most: u64) -> Vec<Share> {
+    /// Shares of `total` by the weights `all`, each capped by `most` of its index.
+    fn by_weights(all: &[u64], total: u64, most: impl Fn(usize) -> u64) -> Vec<Share> {
         let mut full = vec![false; all.len()];
         loop {
-            let open = || all.iter().zip(&full).filter(|(_, full)| !**full);
-            let weights: u64 = open().map(|(weight, _)| weight).sum();
-            let left = total.saturating_sub(most * full.iter().filter(|full| **full).count() as u64);
-            let shares: Vec<u64> = all
-                .iter()
-                .zip(&full)
-                .map(|(weight, full)| match full {
-                    true => most,
-                    false => left * weight / weights.max(1),
-                })
-                .collect();
-            let before = full.clone();
-            full.iter_mut()
-                .zip(&shares)
-                .for_each(|(full, share)| *full |= *share >= most);
-            if full == before {
-                let share = |fair: u64| Share {
-                    fair: fair.max(1),
-                    low: fair * 95 / 100,
-                    high: (fair * 105).div_ceil(100).max(1).min(most),
+            let with = |is_full: bool| (0..all.len()).filter(|at| full[*at] == is_full).collect::<Vec<_>>();
+            let weights: u64 = with(false).into_iter().map(|at| all[at]).sum();
+            let left = total.saturating_sub(with(true).into_iter().map(&most).sum());
+            let fair = |at: usize| match full[at] {
+                true => most(at),
+                false => left * all[at] / weights.max(1),
+            };
+            let next: Vec<bool> = (0..all.len()).map(|at| fair(at) >= most(at)).collect();
+            if next == full {
+                let share = |at: usize| Share {
+                    fair: fair(at).max(1),
+                    low: fair(at) * 95 / 100,
+                    high: (fair(at) * 105).div_ceil(100).max(1).min(most(at)),
                 };
-                return shares.into_iter().map(share).collect();
+                return (0..all.len()).map(share).collect();
             }
+            full = next;
         }
     }
 }
@@ -79,8 +80,6 @@ pub(super) struct Table {
     r: usize,
     prices: Vec<u64>,
     zones: Vec<usize>,
-    /// Whether there are so many zones that no slot needs two replicas in one.
-    is_apart: bool,
     shares: Vec<Share>,
     held: Vec<Vec<usize>>,
     loads: Vec<u64>,
@@ -94,16 +93,10 @@ impl Table {
             *names.entry(&member.zone).or_insert(next)
         });
         let zones: Vec<usize> = zones.collect();
-        let (total, most) = (r as u64 * u64::from(SLOTS), u64::from(SLOTS));
-        let is_apart = names.len() >= r;
         Table {
             r,
             prices,
-            is_apart,
-            shares: match is_apart {
-                true => Share::divide_by_zones(members, &zones, names.len(), total, most),
-                false => Share::divide(members, total, most),
-            },
+            shares: Share::divide_by_zones(members, &zones, names.len(), r),
             zones,
             held: vec![Vec::new(); usize::from(SLOTS)],
             loads: vec![0; members.len()],
@@ -128,12 +121,7 @@ impl Table {
                         .iter()
                         .any(|other| self.zones[*other] == self.zones[*host]);
                     let is_full = load >= share.high;
-                    let worst = if self.is_apart {
-                        (doubled, is_full)
-                    } else {
-                        (is_full, doubled)
-                    };
-                    (worst, load >= share.fair, self.price(slot, *host))
+                    (doubled, is_full, load >= share.fair, self.price(slot, *host))
                 };
                 let others = (0..self.loads.len()).filter(|host| !self.held[slot].contains(host));
                 let host = others.min_by_key(rank).expect("there are as many hosts as replicas");
@@ -143,7 +131,7 @@ impl Table {
         }
     }
 
-    /// Moves replicas out of zones that have two of a slot, when there are zones enough for all.
+    /// Moves replicas out of zones that have two of a slot, while another zone has none.
     pub(super) fn spread(&mut self) {
         for slot in 0..self.held.len() {
             while let Some((giver, taker)) = self.doubled(slot) {
@@ -158,15 +146,10 @@ impl Table {
         let in_zone = |zone: usize| held.iter().filter(|host| self.zones[**host] == zone).count();
         let level = |host: &usize| self.loads[*host] * 1000 / self.shares[*host].fair;
         let givers = held.iter().copied().filter(|host| in_zone(self.zones[*host]) > 1);
-        let giver = givers.filter(|_| self.is_apart).max_by_key(level)?;
+        let giver = givers.max_by_key(level)?;
         let takers = (0..self.loads.len()).filter(|host| in_zone(self.zones[*host]) == 0);
         let taker = takers.min_by_key(|host| (level(host), self.price(slot, *host)))?;
         Some((giver, taker))
-    }
-
-    /// How many zones a slot has to gain at least when a replica moves. With zones enough for all, none may be lost.
-    fn least_gain(&self) -> isize {
-        if self.is_apart { 0 } else { -3 }
     }
 
     /// Hosts below their lower bound take slots from hosts above their share, up to their own share.
@@ -180,29 +163,19 @@ impl Table {
                 .filter(|slot| !self.held[*slot].contains(&taker))
                 .collect();
             slots.sort_by_key(|slot| self.price(*slot, taker));
-            // First slots that come into another zone by this, then slots that keep their zones, at last slots that
-            // lose one.
-            for least_gain in [1, 0, self.least_gain()] {
-                for slot in &slots {
-                    if self.loads[taker] >= self.shares[taker].fair {
-                        break;
-                    }
-                    if !self.held[*slot].contains(&taker) {
-                        self.take(*slot, taker, least_gain);
-                    }
-                }
-                if self.loads[taker] >= self.shares[taker].low && least_gain <= 0 {
+            for slot in slots {
+                if self.loads[taker] >= self.shares[taker].fair {
                     break;
                 }
+                self.take(slot, taker);
             }
         }
     }
 
     /// Moves a slot to `taker` from the slot's host that's furthest above its share.
-    fn take(&mut self, slot: usize, taker: usize, least_gain: isize) {
-        let above = |giver: &usize| {
-            self.loads[*giver] > self.shares[*giver].fair && self.gain(slot, *giver, taker) >= least_gain
-        };
+    fn take(&mut self, slot: usize, taker: usize) {
+        let above =
+            |giver: &usize| self.loads[*giver] > self.shares[*giver].fair && self.keeps_zones(slot, *giver, taker);
         let givers = self.held[slot].iter().copied().filter(above);
         if let Some(giver) = givers.max_by_key(|giver| self.loads[*giver] * 1000 / self.shares[*giver].fair) {
             self.replace(slot, giver, taker);
@@ -219,24 +192,24 @@ impl Table {
                 .filter(|slot| self.held[*slot].contains(&giver))
                 .collect();
             slots.sort_by_key(|slot| Reverse(self.price(*slot, giver)));
-            for (least_gain, to_cap) in [(0, false), (0, true), (self.least_gain(), true)] {
+            for to_cap in [false, true] {
                 for slot in &slots {
                     if self.loads[giver] <= self.shares[giver].high {
                         break;
                     }
                     if self.held[*slot].contains(&giver) {
-                        self.give(*slot, giver, least_gain, to_cap);
+                        self.give(*slot, giver, to_cap);
                     }
                 }
             }
         }
     }
 
-    fn give(&mut self, slot: usize, giver: usize, least_gain: isize, to_cap: bool) {
+    fn give(&mut self, slot: usize, giver: usize, to_cap: bool) {
         let room = |host: &usize| {
             let share = self.shares[*host];
             let limit = if to_cap { share.high } else { share.fair };
-            self.loads[*host] < limit && !self.held[slot].contains(host) && self.gain(slot, giver, *host) >= least_gain
+            self.loads[*host] < limit && !self.held[slot].contains(host) && self.keeps_zones(slot, giver, *host)
         };
         let takers = (0..self.loads.len()).filter(room);
         if let Some(taker) = takers.min_by_key(|host| self.price(slot, *host)) {
@@ -254,11 +227,11 @@ impl Table {
         self.loads[taker] += 1;
     }
 
-    /// How many more zones a slot is in with `taker` in place of `giver`.
-    fn gain(&self, slot: usize, giver: usize, taker: usize) -> isize {
+    /// Whether a slot spans as many zones with `taker` in place of `giver`.
+    fn keeps_zones(&self, slot: usize, giver: usize, taker: usize) -> bool {
         let others = || self.held[slot].iter().filter(|host| **host != giver);
-        let adds = |host: usize| isize::from(others().all(|other| self.zones[*other] != self.zones[host]));
-        adds(taker) - adds(giver)
+        let adds = |host: usize| others().all(|other| self.zones[*other] != self.zones[host]);
+        adds(taker) || !adds(giver)
     }
 
     pub(super) fn price(&self, slot: usize, host: usize) -> u64 {

@@ -208,6 +208,36 @@ fn with_three_zones_no_slot_has_two_replicas_in_one() {
     assert!(after.iter().all(|replicas| zones_of(&all, replicas) == 3));
 }
 
+#[test]
+fn every_slot_spans_two_zones_of_unequal_size() {
+    // Hosts in zones a and b, the weight of those in b, and the fair share of a host in each zone.
+    for (a, b, weight, fair) in [
+        (3, 1, 1, [2731, 4096]),
+        (7, 2, 1, [1170, 2048]),
+        (3, 2, 1, [2458, 2458]),
+        (4, 1, 50, [2048, 4096]),
+        (2, 3, 50, [2048, 2731]),
+    ] {
+        let all: Vec<Member> = (0..a + b)
+            .map(|n| {
+                if n < a {
+                    member(n, 1, "a")
+                } else {
+                    member(n, weight, "b")
+                }
+            })
+            .collect();
+        let grown = (2..=all.len()).fold(assign(&all[..1], None), |slots, n| assign(&all[..n], Some(&slots)));
+        for slots in [assign(&all, None), grown] {
+            assert!(slots.iter().all(|replicas| zones_of(&all, replicas) == 2), "{a} + {b}");
+            for ((held, _), member) in counts(&all, &slots).into_iter().zip(&all) {
+                let fair = fair[usize::from(member.zone == "b")];
+                assert!(held <= fair * 11 / 10, "{a} + {b}: {held} in zone {}", member.zone);
+            }
+        }
+    }
+}
+
 /// The first hosts of a cluster can't be apart; when others come, replicas that are together move.
 #[test]
 fn a_zone_that_is_new_gets_what_two_hosts_of_one_zone_have() {

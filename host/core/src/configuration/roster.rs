@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use super::config::{Config, MEMBER_LIMIT, Member, REPLICAS};
 use super::event::{Presence, Share};
 use super::settings::Settings;
+use crate::assignment;
 use crate::id::HostId;
 use crate::time::Time;
 
@@ -30,6 +31,8 @@ pub(super) struct Roster {
     seen: BTreeMap<HostId, (Presence, Time)>,
     /// The configuration's members, and since when this host knows of them.
     members: BTreeMap<HostId, Time>,
+    /// Whether the configuration has slots that span too few zones.
+    needs_spreading: bool,
 }
 
 /// The next configuration's members, as the roster wishes them.
@@ -37,7 +40,7 @@ pub(super) struct Roster {
 pub(super) struct Wish {
     /// The next configuration's members, oldest first.
     pub(super) members: Vec<Member>,
-    /// Whether a host joins or a member's share changes. There's time for this until hand-overs are done.
+    /// Whether a host joins, a member's share changes or slots must span more zones. This can wait for handovers.
     pub(super) joins: bool,
     /// Whether a member leaves.
     pub(super) leaves: bool,
@@ -51,6 +54,7 @@ impl Roster {
         let hosts = config.members.iter().map(|member| member.host);
         let since = |host| self.members.get(&host).copied().unwrap_or(now);
         self.members = hosts.map(|host| (host, since(host))).collect();
+        self.needs_spreading = !assignment::spans_zones(config);
     }
 
     /// Takes in membership's view of a host. Returns whether the host is alive now and wasn't before.
@@ -106,7 +110,7 @@ impl Roster {
     pub(super) fn wish(&self, now: Time, config: &Config, settings: &Settings) -> Wish {
         let mut wish = Wish {
             members: Vec::new(),
-            joins: false,
+            joins: self.needs_spreading,
             leaves: false,
             due: None,
         };
@@ -251,6 +255,23 @@ mod tests {
             roster.seen.contains_key(&host(3 * HOSTS_MOST - 1)),
             "the last that went"
         );
+    }
+
+    #[test]
+    fn slots_that_an_older_release_left_in_one_zone_are_spread() {
+        let mut before = config(3);
+        let unaware = assignment::assign(&before.members, None).into_iter();
+        let first = before.slots[0].clone();
+        before.slots = unaware.map(|replicas| first.then(before.n, replicas, true)).collect();
+        (before.r, before.members[3].zone) = (3, "north".to_owned());
+        let mut roster = Roster::default();
+        roster.configure(Time(0), &before);
+        let wish = roster.wish(Time(0), &before, &settings());
+        assert!(wish.joins && wish.members == before.members);
+        let after = super::super::successor::successor(&before, wish.members, &BTreeMap::new()).unwrap();
+        assert!(after.slots.iter().all(|slot| slot.replicas.position(host(2)).is_some()));
+        roster.configure(Time(0), &after);
+        assert!(!roster.wish(Time(0), &after, &settings()).joins);
     }
 
     /// Else the voters would take turns in letting such a member in and taking it out.

@@ -30,7 +30,7 @@ pub(super) fn all_served(config: &Config, served: &Served) -> bool {
 /// on first.
 pub(super) fn successor(config: &Config, members: Vec<Member>, served: &Served) -> Option<Config> {
     let before: Vec<Replicas> = config.slots.iter().map(|slot| slot.replicas).collect();
-    let same = members == config.members;
+    let same = members == config.members && assignment::spans_zones(config);
     let after = if same {
         before
     } else {
