@@ -1,8 +1,8 @@
 //! Commands to the cluster task and its answers: the types between this task and the rest of the host.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex};
 
 use granary_core::cluster::Input;
 pub use granary_core::cluster::{ActivationEvent, Edited};
@@ -12,6 +12,7 @@ use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use granary_core::slot::SlotSet;
 use granary_storage::Stored;
 use tokio::sync::oneshot;
 
@@ -127,6 +128,8 @@ pub(super) struct Counts {
     pub(super) busy: AtomicU64,
     /// Activations, each counted from the request to open it until its end.
     pub(super) activations: AtomicUsize,
+    /// Slots in which some replica may lack committed states.
+    pub(super) lagging: Mutex<SlotSet>,
 }
 
 /// Status of the cluster task.

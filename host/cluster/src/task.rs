@@ -7,6 +7,8 @@
 //!
 //! **Not here:** rules (the machine), how frames travel (`transport`).
 
+mod frames;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -36,8 +38,8 @@ use super::wire;
 
 /// How many commands are taken before their messages are sent, so that messages share frames.
 const BATCH: usize = 256;
-/// Frames of more bytes go out as long ones.
-const LONG_FRAME: usize = 64 << 10;
+/// A round takes no further command after this long, so that the network thread gets to probes and other frames.
+const ROUND_NANOS: u64 = 10_000_000;
 /// A round that takes longer than this is counted: ballots that aren't renewed in time end activations.
 const BUSY_NANOS: u64 = 100_000_000;
 /// A round that takes longer than this is worth a line in the log.
@@ -116,9 +118,10 @@ impl ClusterTask {
         mut inbox: UnboundedReceiver<ClusterCommand>,
         workers: runtime::Handle,
     ) {
-        let mut commands = Vec::with_capacity(BATCH);
+        let (mut received, mut commands) = (Vec::with_capacity(BATCH), VecDeque::with_capacity(BATCH));
         let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
+            commands.extend(received.drain(..));
             let rest = {
                 let _inside = workers.enter();
                 this.lock().expect("a panic here ends the host").round(&mut commands)
@@ -129,13 +132,16 @@ impl ClusterTask {
             if alarm.is_elapsed() || due + ALARM_STEP < alarm.deadline() {
                 alarm.as_mut().reset(due);
             }
-            if !inbox.is_empty() {
+            if !inbox.is_empty() || !commands.is_empty() {
                 // The network sends what this round has said, and hears probes.
                 tokio::task::yield_now().await;
             }
+            if !commands.is_empty() {
+                continue;
+            }
             tokio::select! {
                 biased;
-                count = inbox.recv_many(&mut commands, BATCH) => if count == 0 { return },
+                count = inbox.recv_many(&mut received, BATCH) => if count == 0 { return },
                 () = &mut alarm => {}
             }
         }
@@ -148,15 +154,20 @@ impl ClusterTask {
     }
 
     /// Takes some commands and does what is due. Returns how long nothing more is; `None` when told to stop.
-    fn round(&mut self, commands: &mut Vec<ClusterCommand>) -> Option<Duration> {
+    fn round(&mut self, commands: &mut VecDeque<ClusterCommand>) -> Option<Duration> {
         let began = self.clock.time();
-        let stop = commands
-            .iter()
-            .position(|command| matches!(command, ClusterCommand::Stop));
-        commands.truncate(stop.unwrap_or(BATCH));
+        let is_stop = |command: &ClusterCommand| matches!(command, ClusterCommand::Stop);
         let storage = self.files.storage.clone();
-        storage.batch(&mut || commands.drain(..).for_each(|command| self.take(command)));
-        if stop.is_some() {
+        storage.batch(&mut || {
+            while let Some(command) = commands.pop_front_if(|command| !is_stop(command)) {
+                let now = self.clock.time();
+                self.take(now, command);
+                if now.nanos_since(began) > ROUND_NANOS {
+                    break;
+                }
+            }
+        });
+        if commands.front().is_some_and(is_stop) {
             self.flush();
             return None;
         }
@@ -203,8 +214,7 @@ impl ClusterTask {
         self.outputs = out;
     }
 
-    fn take(&mut self, command: ClusterCommand) {
-        let now = self.clock.time();
+    fn take(&mut self, now: Time, command: ClusterCommand) {
         match command {
             ClusterCommand::Frame { from, frame, _held } => self.take_frame(now, from, &frame),
             ClusterCommand::Durable => {
@@ -338,6 +348,7 @@ impl ClusterTask {
                 );
                 *self.config.lock().expect("no panic under this lock") = Some(config);
             }
+            Output::Lagging(slots) => *self.counts.lagging.lock().expect("no panic under this lock") = slots,
             Output::Unsound { from } => {
                 tracing::error!(%from, "rejected a commit from a peer: it does not match its metadata");
             }
@@ -406,12 +417,10 @@ impl ClusterTask {
 
     fn flush(&mut self) {
         while let Some((to, messages)) = self.mail.pop_first() {
-            let frame = wire::frame(&messages);
-            if frame.len() > LONG_FRAME {
-                self.transport.send_bulk(to, frame);
-            } else {
-                self.transport.send(to, frame);
-            }
+            frames::pack(messages, |frame, is_bulk| match is_bulk {
+                true => self.transport.send_bulk(to, frame),
+                false => self.transport.send(to, frame),
+            });
         }
     }
 
@@ -428,7 +437,6 @@ impl ClusterTask {
         let protocols = self.cluster.protocols();
         let replicas = protocols.replicas();
         let lives = self.cluster.lives();
-        let proposers = lives.grains().filter_map(|grain| protocols.proposers().proposer(grain));
         TaskStatus {
             config: protocols.config().cloned(),
             serving: replicas
@@ -438,7 +446,7 @@ impl ClusterTask {
             installing: replicas.iter().filter(|(_, replica)| replica.installs()).count(),
             registers: replicas.iter().map(|(_, replica)| replica.len()).sum(),
             activations: lives.len(),
-            isolated: proposers.filter(|proposer| proposer.is_isolated()).count(),
+            isolated: protocols.proposers().isolated(),
             counts: protocols.routing().counts(),
             cached: protocols.routing().cached(),
             load_reports: self.load_reports(),

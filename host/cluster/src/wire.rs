@@ -81,7 +81,7 @@ mod tests {
     use granary_core::id::{Ballot, GrainId, HostId};
     use granary_core::placement::{LoadReport, Policy};
     use granary_core::release::ReleaseNumber;
-    use granary_core::replication::messages as replication;
+    use granary_core::replication::{anti_entropy, messages as replication};
 
     use super::*;
     use granary_wire_schema::WireSchema;
@@ -172,5 +172,8 @@ mod tests {
             .with::<LoadReport>()
             .with::<Share>()
             .check("hosts");
+        WireSchema::default()
+            .with::<anti_entropy::Message>()
+            .check("anti_entropy");
     }
 }

@@ -192,7 +192,11 @@ impl Cluster {
                 self.activations.hear(grain, output, &self.persistence, effects);
             }
             Said::Route(way) => out.push(Output::Route(way)),
-            Said::Tombstones(grains) => self.activations(out, |lives, to| lives.end_tombstones(&grains, to)),
+            // An activation gives its host's replica the current state when it opens, and ends a tombstone when it closes.
+            Said::Tombstones(grains) | Said::Missed(grains) => {
+                self.activations(out, |lives, to| lives.end_tombstones(&grains, to));
+            }
+            Said::Lagging(slots) => out.push(Output::Lagging(slots)),
             Said::Configured(config) => out.push(Output::Configured(config)),
             Said::Outdated { grain, .. } => self.activations(out, |lives, to| lives.drop_it(grain, to)),
             Said::Forked { n, host, is_odd } => out.push(Output::Forked { n, host, is_odd }),

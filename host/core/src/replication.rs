@@ -8,7 +8,8 @@
 //! - [`proposer`]: an activation's side; [`proposers`] all of a host's, with the renewal of their ballots.
 //! - [`replica`]: a slot's side; [`replicas`] all of a host's. [`record`] has a replica's durable records, `register`
 //!   one grain's rules.
-//! - `handover`: a slot gets other replicas.
+//! - `handover`: a slot gets other replicas. [`anti_entropy`] and `repair`: a replica catches up on missed commits.
+//!   `transfers` is the flow control of both.
 //! - [`messages`]: messages between them. The network may lose, double, delay and re-order all of them.
 //!
 //! Gossip about who is alive decides nothing here; it only helps to choose whom to ask.
@@ -32,6 +33,7 @@
 //!    arrived.
 //! 10. *patience* (policy): nobody pre-empts a holder that seems alive.
 
+pub mod anti_entropy;
 pub mod body;
 pub mod messages;
 #[cfg(test)]
@@ -45,5 +47,7 @@ mod renewal;
 pub mod replica;
 pub mod replica_set;
 pub mod replicas;
+mod requests;
 #[cfg(test)]
 pub(crate) mod tests;
+mod transfers;

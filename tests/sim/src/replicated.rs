@@ -102,6 +102,7 @@ impl Replicated {
                     out.push(Output::Report((slot, n)));
                 }
                 replica::Output::Behind(_) => out.push(Output::Behind),
+                replica::Output::Repair(_) => {}
             }
         }
     }

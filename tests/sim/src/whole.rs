@@ -8,10 +8,11 @@
 //! Clients ask any host, requests go where routing says, activations commit. Hosts crash and lose unsynced data, are
 //! cut off in one direction or both, join, leave, lose their disks. Then all is mended. Within a bound every slot has
 //! to be served by all its replicas, and every host has to find every grain with one hop. No acknowledged commit may be
-//! missing.
+//! missing, and a replica that was away has to catch up. No host may cause a storm of messages at any time.
 //!
 //! **Not here:** membership (its own tests have a network), turns, reads.
 
+mod convergence;
 mod disk;
 mod faults;
 mod files;
@@ -22,6 +23,9 @@ mod lives;
 mod mended;
 mod requests;
 mod rules;
+mod scenarios;
+mod traffic;
+mod traps;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -40,6 +44,9 @@ pub use self::history::{Broken, History};
 use self::host::Host;
 use self::requests::ClientRequests;
 pub use self::rules::Rule;
+pub use self::scenarios::Recovery;
+pub use self::traffic::Cost;
+use self::traffic::Traffic;
 use crate::coverage::Coverage;
 use crate::dice::Dice;
 
@@ -127,11 +134,14 @@ pub struct Whole {
     /// From and to: no message gets through.
     cuts: Vec<(usize, usize)>,
     loss_permille: u64,
+    /// Messages for which this holds never arrive.
+    is_lost: fn(&PeerMessage) -> bool,
     /// The rule that is broken on purpose.
     broken_rule: Option<Rule>,
     grains: Grains,
     history: History,
     requests: ClientRequests,
+    traffic: Traffic,
     coverage: Coverage,
     broken: Option<Broken>,
 }
@@ -154,26 +164,33 @@ impl Whole {
         })
     }
 
-    fn live(seed: u64, broken_rule: Option<Rule>) -> Report {
+    fn new(seed: u64, hosts: u8, broken_rule: Option<Rule>) -> Whole {
         let mut world = Whole {
             now: Time(SECOND),
             queue: BTreeMap::new(),
             queued: 0,
             dice: Dice::new(seed),
-            hosts: (1..=FOUNDERS).map(Host::new).collect(),
+            hosts: (1..=hosts).map(Host::new).collect(),
             inputs: VecDeque::new(),
             is_giving: false,
             cuts: Vec::new(),
             loss_permille: 5,
+            is_lost: |_| false,
             broken_rule,
             grains: Grains::new(),
             history: History::default(),
             requests: ClientRequests::default(),
+            traffic: Traffic::default(),
             coverage: Coverage::default(),
             broken: None,
         };
         (0..world.hosts.len()).for_each(|at| world.start(at));
         world.push(0, Event::Glance);
+        world
+    }
+
+    fn live(seed: u64, broken_rule: Option<Rule>) -> Report {
+        let mut world = Whole::new(seed, FOUNDERS, broken_rule);
         // A cluster comes first, then clients, then faults.
         world.run_until(world.now.plus_nanos(20 * SECOND));
         (0..requests::CLIENTS).for_each(|client| world.push(0, Event::Client(client, None)));
@@ -243,9 +260,8 @@ impl Whole {
 
     fn start(&mut self, at: usize) {
         let (seed, rule) = (self.dice.roll(), self.broken_rule);
-        let rules = rule.map(Rule::of_core).unwrap_or_default();
         self.hosts[at].disk.compares_numbers = rule == Some(Rule::SameNumber);
-        if let Err(what) = self.hosts[at].start(self.now, seed, rules) {
+        if let Err(what) = self.hosts[at].start(self.now, seed, rule) {
             let host = self.hosts[at].id;
             self.hold(|_| Err(format!("a host starts with what it has: {host:?}: {what}")));
             return;
@@ -310,7 +326,11 @@ impl Whole {
             Output::Edit { token, table, bytes } => self.rewrite(at, token, table, bytes),
             Output::Edited { token, edited } => self.edited(at, token, edited),
             Output::Route(route) => self.routed(at, route),
-            Output::Configured(config) => self.hold(|world| world.history.configured(&config)),
+            Output::Configured(config) => {
+                self.traffic.event(self.now);
+                self.hold(|world| world.history.configured(&config));
+            }
+            Output::Lagging(slots) => self.hosts[at].reports_lag = !slots.is_empty(),
             Output::Unsound { from } => {
                 self.hold(|_| Err(format!("peers send what they say: {from:?} has sent something else")));
             }
@@ -338,8 +358,9 @@ impl Whole {
 
     fn send(&mut self, from: usize, to: HostId, message: PeerMessage) {
         self.coverage.count("message", kind(&message));
+        self.hold(|world| world.traffic.count(world.now, from, &message));
         let at = self.index(to);
-        if at >= self.hosts.len() || !self.passes(from, at) {
+        if at >= self.hosts.len() || (self.is_lost)(&message) || !self.passes(from, at) {
             return;
         }
         let from = self.hosts[from].id;
@@ -410,6 +431,7 @@ impl Whole {
             since: self.now,
         };
         self.hosts[viewer].seen.insert(host, now);
+        self.traffic.event(self.now);
         self.step(viewer, Input::Seen(MemberChange { was, now }));
     }
 }
@@ -421,5 +443,6 @@ fn kind(message: &PeerMessage) -> &'static str {
         PeerMessage::Directory(_) => "directory",
         PeerMessage::Load(_) => "load report",
         PeerMessage::Share(_) => "share",
+        PeerMessage::AntiEntropy(_) => "anti-entropy",
     }
 }

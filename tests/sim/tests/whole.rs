@@ -2,7 +2,7 @@
 #![allow(clippy::print_stdout, reason = "shows what was reached")]
 
 use granary_sim::coverage::Coverage;
-use granary_sim::whole::{Rule, Whole};
+use granary_sim::whole::{Broken, Rule, Whole};
 
 const SEEDS: u64 = 16;
 /// A broken rule has to be found by so many seeds, from one near to the seed that finds it now.
@@ -30,6 +30,7 @@ const FLOORS: &[(&str, &str, u64)] = &[
     ("fault", "leave", 4),
     ("fault", "loss", 20),
     ("fault", "lost disk", 2),
+    ("fault", "missed commits", 8),
     ("fault", "move", 8),
     ("fault", "none for minutes", 1),
     ("fault", "one of all", 10),
@@ -39,7 +40,8 @@ const FLOORS: &[(&str, &str, u64)] = &[
     ("fault", "slow disk", 20),
     ("file", "checkpoint", 700),
     ("file", "read", 250),
-    ("message", "chain", 80_000),
+    ("message", "anti-entropy", 20_000),
+    ("message", "chain", 10_000),
     ("message", "directory", 14_000),
     ("message", "replication", 1_000_000),
     ("record", "absence", 4_000),
@@ -76,6 +78,49 @@ fn whole_clusters_lose_nothing_and_come_together_again() {
     assert_eq!(coverage.missed(FLOORS), [""; 0], "{}", coverage.table());
 }
 
+#[test]
+fn a_join_costs_a_few_messages_for_each_slot() {
+    for seed in 0..3 {
+        let recovery = Whole::join_past_a_member(seed, None).unwrap();
+        println!("{recovery:?}");
+        assert!(
+            recovery.cost.messages <= 5 * 4096 && recovery.cost.bytes <= 1 << 20,
+            "{recovery:?}"
+        );
+    }
+}
+
+#[test]
+fn a_partition_heals_soon_and_for_a_few_messages_for_each_slot() {
+    for seed in 0..3 {
+        let recovery = Whole::heal_a_partition(seed, None).unwrap();
+        println!("{recovery:?}");
+        assert!(recovery.seconds <= 10, "{recovery:?}");
+        assert!(
+            recovery.cost.messages <= 8 * 4096 && recovery.cost.bytes <= 2 << 20,
+            "{recovery:?}"
+        );
+    }
+}
+
+#[test]
+fn steady_writes_do_not_look_like_lag() {
+    let cost = Whole::write_steadily(0).unwrap();
+    assert!(cost.messages <= 60 * 20, "{cost:?}");
+}
+
+#[test]
+fn a_storm_of_configurations_is_found() {
+    let broken = Whole::join_past_a_member(0, Some(Rule::Unthrottled)).unwrap_err();
+    assert!(broken.starts_with("no storms"), "{broken}");
+}
+
+#[test]
+fn a_replica_that_stays_behind_is_found() {
+    let broken = Whole::run(0, Some(Rule::NoRepair)).broken.unwrap();
+    assert!(broken.starts_with("replicas catch up"), "{broken}");
+}
+
 fn check_found(rule: Rule, first: u64) {
     let seeds = first..first + SEEDS_OF_A_RULE;
     let found = seeds
@@ -88,14 +133,22 @@ fn check_found(rule: Rule, first: u64) {
     );
 }
 
+/// Checks that a script fails with the rule broken, and passes otherwise.
+fn check_script_finds(rule: Rule, script: fn(u64, Option<Rule>) -> Result<(), Broken>) {
+    let found = (0..SEEDS).find_map(|seed| Some((seed, script(seed, Some(rule)).err()?)));
+    println!("{found:?}");
+    let (seed, _) = found.unwrap_or_else(|| panic!("{rule:?} is broken, and its script doesn't show it"));
+    assert_eq!(script(seed, None), Ok(()));
+}
+
 #[test]
 fn a_journal_that_is_ahead_of_the_log_is_found() {
-    check_found(Rule::JournalAhead, 4);
+    check_script_finds(Rule::JournalAhead, Whole::crash_after_a_rewrite);
 }
 
 #[test]
 fn grains_that_are_taken_out_before_the_journal_says_so_are_found() {
-    check_found(Rule::TakenOutFirst, 71);
+    check_script_finds(Rule::TakenOutFirst, Whole::crash_while_discarding);
 }
 
 #[test]
@@ -105,17 +158,17 @@ fn a_start_that_does_not_see_deletions_is_found() {
 
 #[test]
 fn answers_that_no_quorum_has_confirmed_are_found() {
-    check_found(Rule::UnaskedRead, 9);
+    check_script_finds(Rule::UnaskedRead, Whole::read_after_a_takeover);
 }
 
 #[test]
 fn a_group_of_ballots_that_is_believed_for_too_long_is_found() {
-    check_found(Rule::StaleGroup, 193);
+    check_script_finds(Rule::StaleGroup, Whole::read_after_a_takeover);
 }
 
 #[test]
 fn a_straggler_that_is_given_an_outdated_state_is_found() {
-    check_found(Rule::OldImage, 136);
+    check_script_finds(Rule::OldImage, Whole::serve_on_a_former_replica);
 }
 
 #[test]

@@ -54,17 +54,17 @@ const SLOW: Duration = Duration::from_secs(1);
 /// Orders to the journal's thread.
 enum Order {
     Write { mark: u64, record: Vec<u8> },
-    Rewrite(Vec<Vec<u8>>),
+    Rewrite(Box<dyn Iterator<Item = Vec<u8>> + Send>),
 }
 
 /// The journal of one data folder; dropping it waits for ordered records.
 pub(crate) struct Journal {
     orders: Option<mpsc::Sender<Order>>,
     thread: Option<JoinHandle<()>>,
-    /// Bytes in the file, ordered ones included.
-    bytes: u64,
+    /// Bytes of records that were ordered since the last rewriting.
+    appended: u64,
     /// Bytes in the file after the last rewriting.
-    base: u64,
+    base: Arc<AtomicU64>,
     /// Bytes of records that the thread hasn't synced yet.
     waiting: Arc<AtomicU64>,
 }
@@ -110,15 +110,17 @@ impl Journal {
             written.fetch_sub(bytes, Ordering::Relaxed);
             durable(marks);
         };
+        let base = Arc::new(AtomicU64::new(base));
+        let rewritten = base.clone();
         let thread = threads::start("cluster-journal", move || {
-            if let Err(error) = write(&folder, file, &ordered, &durable) {
+            if let Err(error) = write(&folder, file, &ordered, &rewritten, &durable) {
                 fatal(&format!("cannot write cluster/journal: {error}"));
             }
         })?;
         Ok(Journal {
             orders: Some(orders),
             thread: Some(thread),
-            bytes: base,
+            appended: 0,
             base,
             waiting,
         })
@@ -128,23 +130,22 @@ impl Journal {
     pub(crate) fn append(&mut self, mark: u64, record: &[u8]) {
         let record = record.to_vec();
         let length = (record.len() + LENGTH) as u64;
-        self.bytes += length;
+        self.appended += length;
         self.waiting.fetch_add(length, Ordering::Relaxed);
         self.order(Order::Write { mark, record });
     }
 
     /// Returns whether the records should be written anew.
     pub(crate) fn is_long(&self) -> bool {
-        self.bytes > REWRITE_LEAST && self.bytes > 4 * self.base
+        let base = self.base.load(Ordering::Relaxed);
+        base + self.appended > REWRITE_LEAST && self.appended > 3 * base
     }
 
-    /// Replaces all records that were appended so far with `records`.
-    pub(crate) fn rewrite(&mut self, records: impl Iterator<Item = Vec<u8>>) {
-        let records: Vec<Vec<u8>> = records.collect();
-        let length = records.iter().map(|record| (record.len() + LENGTH) as u64).sum();
-        (self.bytes, self.base) = (length, length);
-        self.waiting.fetch_add(length, Ordering::Relaxed);
-        self.order(Order::Rewrite(records));
+    /// Replaces all records that were appended so far with `records`. The journal's thread consumes the iterator: there
+    /// is a record for every grain, and encoding them would stall the caller.
+    pub(crate) fn rewrite(&mut self, records: impl Iterator<Item = Vec<u8>> + Send + 'static) {
+        self.appended = 0;
+        self.order(Order::Rewrite(Box::new(records)));
     }
 
     /// Counts the bytes of records that were ordered and aren't durable yet.
@@ -319,7 +320,13 @@ fn damaged(path: &Path, what: &str) -> StorageError {
 }
 
 /// Writes ordered records until the journal is dropped.
-fn write(dir: &Path, mut file: File, ordered: &mpsc::Receiver<Order>, durable: &dyn Fn(&[u64], u64)) -> io::Result<()> {
+fn write(
+    dir: &Path,
+    mut file: File,
+    ordered: &mpsc::Receiver<Order>,
+    base: &AtomicU64,
+    durable: &dyn Fn(&[u64], u64),
+) -> io::Result<()> {
     let (mut records, mut marks, mut length) = (Vec::new(), Vec::new(), 0);
     while let Ok(first) = ordered.recv() {
         let mut next = Some(first);
@@ -333,8 +340,9 @@ fn write(dir: &Path, mut file: File, ordered: &mpsc::Receiver<Order>, durable: &
                 Order::Rewrite(all) => {
                     // These records stand for all before, written or not.
                     records.clear();
-                    length += all.iter().map(|record| record.len() + LENGTH).sum::<usize>();
-                    file = replace(dir, &grouped(all.into_iter()))?;
+                    let bytes = grouped(all);
+                    base.store(bytes.len() as u64, Ordering::Relaxed);
+                    file = replace(dir, &bytes)?;
                 }
             }
             next = if length < GROUP_WANTED {

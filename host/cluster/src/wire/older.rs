@@ -9,7 +9,7 @@ use granary_core::configuration::event::{self as chain, Share};
 use granary_core::directory::DirectoryMessage;
 use granary_core::placement::LoadReport;
 use granary_core::release::ReleaseNumber;
-use granary_core::replication::messages as replication;
+use granary_core::replication::{anti_entropy, messages as replication};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +33,10 @@ pub(crate) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
 }
 
 fn predates_v6(message: &PeerMessage) -> bool {
-    use PeerMessage::{Chain, Directory, Load, Replication, Share};
+    use PeerMessage::{AntiEntropy, Chain, Directory, Load, Replication, Share};
     match message {
         Chain(_) | Replication(_) | Directory(_) | Load(_) | Share(_) => true,
+        AntiEntropy(_) => false,
     }
 }
 
@@ -58,6 +59,8 @@ enum OldPeerMessage {
     Directory(DirectoryMessage),
     Load(#[serde(with = "OldLoadReport")] LoadReport),
     Share(Share),
+    #[serde(skip)]
+    AntiEntropy(anti_entropy::Message),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -97,6 +100,17 @@ mod tests {
             }
         }
         assert_eq!(unframe(&from_peer(WireVersion::V4, old)), Some(read));
+    }
+
+    #[test]
+    fn older_hosts_are_sent_no_anti_entropy() {
+        let (n, digests) = (Default::default(), vec![1]);
+        let mut messages = one_of_each_kind();
+        messages.insert(
+            1,
+            PeerMessage::AntiEntropy(anti_entropy::Message::Digests { n, digests }),
+        );
+        assert_eq!(to_peer(WireVersion::V5, frame(&messages)), frame(&one_of_each_kind()));
     }
 
     #[test]

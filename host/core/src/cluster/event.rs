@@ -13,9 +13,9 @@ use crate::membership::MemberChange;
 use crate::message::Token;
 use crate::placement::LoadReport;
 use crate::replication::messages::{Accepted, GrainState, Message, Proposal};
-use crate::replication::record;
+use crate::replication::{anti_entropy, record};
 use crate::routing;
-use crate::slot::Slot;
+use crate::slot::{Slot, SlotSet};
 
 /// Any message from host to host. May be lost, doubled, late.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,6 +30,8 @@ pub enum PeerMessage {
     Load(LoadReport),
     /// The sender's weight and zone as a member. Repeated until the configuration has them.
     Share(Share),
+    /// About replicas that have missed commits. Since wire version 6.
+    AntiEntropy(anti_entropy::Message),
 }
 
 /// A record to write, in the order of the outputs.
@@ -183,6 +185,8 @@ pub enum Output {
     Route(routing::Output),
     /// This configuration is in force, durably.
     Configured(Arc<Config>),
+    /// These are now the slots in which some replica may lack committed states.
+    Lagging(SlotSet),
     /// A peer has sent a state or commit that doesn't match its description; the message is dropped.
     Unsound {
         /// The peer.

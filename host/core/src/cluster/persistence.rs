@@ -54,7 +54,7 @@ pub trait Files {
     /// Appends a record to the journal. Give its mark to [`Persistence::journaled`] when the record is durable.
     fn journal(&mut self, mark: u64, record: &ClusterRecord);
     /// Replaces all records of the journal by these.
-    fn rewrite(&mut self, records: &[ClusterRecord]);
+    fn rewrite(&mut self, records: Vec<ClusterRecord>);
 }
 
 /// Decides which record goes into the commit log or the journal, and in which order.
@@ -296,7 +296,7 @@ impl Persistence {
             }
             match self.held.pop_front().map(|held| held.what) {
                 Some(Order::Write(mark, record)) => files.journal(mark, &record),
-                Some(Order::Rewrite(records)) => files.rewrite(&records),
+                Some(Order::Rewrite(records)) => files.rewrite(records),
                 None => {}
             }
         }

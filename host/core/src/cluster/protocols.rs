@@ -21,6 +21,7 @@
 //! ([`activations`](super::activations)), what goes into which file ([`persistence`](super::persistence)).
 
 mod event;
+mod replicas;
 mod shares;
 #[cfg(test)]
 mod tests;
@@ -33,7 +34,6 @@ pub use self::event::{Input, Output};
 use self::shares::Shares;
 use self::write_tickets::{Owner, WriteTickets};
 use super::event::{ClusterRecord, PeerMessage};
-use super::garbage::Turn;
 use crate::configuration::chain::Chain;
 use crate::configuration::config::{ClusterId, Config, SlotReplicas};
 use crate::configuration::event as chain;
@@ -43,10 +43,10 @@ use crate::directory;
 use crate::id::{Ballot, GrainId, HostId};
 use crate::membership::{MemberChange, MemberStatus};
 use crate::placement::LoadReport;
+use crate::replication::anti_entropy::{self, AntiEntropy};
 use crate::replication::messages::{CommitHash, Message};
 use crate::replication::mutation::Rules;
 use crate::replication::proposers::Proposers;
-use crate::replication::replica::Replica;
 use crate::replication::replica_set::{Assignment, ReplicaSet};
 use crate::replication::replicas::Replicas;
 use crate::replication::{proposer, replica};
@@ -110,6 +110,7 @@ pub struct Protocols {
     shares: Shares,
     chain: Chain,
     replicas: Replicas,
+    anti_entropy: AntiEntropy,
     proposers: Proposers,
     routing: Routing,
     config: Option<Arc<Config>>,
@@ -118,6 +119,7 @@ pub struct Protocols {
     tickets: WriteTickets,
     /// This host's messages to itself.
     local: VecDeque<PeerMessage>,
+    rules: Rules,
 }
 
 impl Protocols {
@@ -135,12 +137,14 @@ impl Protocols {
                 times: settings.chain,
             }),
             replicas: Replicas::new(me, settings.replica, settings.rules),
+            anti_entropy: AntiEntropy::new(me),
             proposers: Proposers::new(me, incarnation, settings.proposer, settings.rules),
             routing: Routing::new(me, settings.routing, settings.seed),
             config: None,
             activating: BTreeMap::new(),
             tickets: WriteTickets::default(),
             local: VecDeque::new(),
+            rules: settings.rules,
         }
     }
 
@@ -213,6 +217,7 @@ impl Protocols {
         let machines = [
             self.chain.deadline(),
             self.replicas.deadline(),
+            self.anti_entropy.deadline(),
             self.proposers.deadline(),
             self.routing.deadline(),
         ];
@@ -254,6 +259,9 @@ impl Protocols {
             PeerMessage::Directory(message) => {
                 let input = directory::Input::Received { from, message };
                 self.route(now, routing::Input::Directory(input), out);
+            }
+            PeerMessage::AntiEntropy(message) => {
+                self.anti_entropy(now, anti_entropy::Input::Received { from, message }, out);
             }
             PeerMessage::Share(share) => self.hear_share(now, from, share, out),
             PeerMessage::Load(load_report) => {
@@ -297,6 +305,7 @@ impl Protocols {
             self.send(host, PeerMessage::Share(share), out);
         }
         self.chain(now, chain::Input::Seen { host, presence }, out);
+        self.anti_entropy(now, anti_entropy::Input::Seen(change), out);
         self.route(now, routing::Input::Directory(directory::Input::Seen(change)), out);
     }
 
@@ -353,6 +362,7 @@ impl Protocols {
         let mut said = Vec::new();
         self.replicas.wake(now, &mut said);
         self.apply_replicas(now, None, said, out);
+        self.anti_entropy(now, anti_entropy::Input::Wake, out);
         let (mut said, mut sends) = (Vec::new(), Vec::new());
         self.proposers.wake(now, &mut said, &mut sends);
         self.apply_proposers(now, None, said, out);
@@ -401,58 +411,8 @@ impl Protocols {
                 self.replica(now, None, slot, replica::Input::Discard(here.since), out);
             }
         }
+        self.anti_entropy(now, anti_entropy::Input::Configured(config.clone()), out);
         out.push(Output::Configured(config));
-    }
-
-    /// `from` is the sender, if the input is a message: a sender that knows more than this host is asked.
-    fn replica(&mut self, now: Time, from: Option<HostId>, slot: Slot, input: replica::Input, out: &mut Vec<Output>) {
-        let mut said = Vec::new();
-        self.replicas.handle(now, slot, input, &mut said);
-        self.apply_replicas(now, from, said, out);
-    }
-
-    fn apply_replicas(
-        &mut self,
-        now: Time,
-        from: Option<HostId>,
-        said: Vec<(Slot, replica::Output)>,
-        out: &mut Vec<Output>,
-    ) {
-        for (slot, output) in said {
-            match output {
-                replica::Output::Send { to, message } => self.send(to, PeerMessage::Replication(message), out),
-                replica::Output::Persist { ticket, record } => {
-                    self.proposers.skip(record.floor());
-                    let mark = self.tickets.issue(Owner::Replica(slot), ticket);
-                    let record = ClusterRecord::Replica(slot, record);
-                    out.push(Output::Persist { mark, record });
-                }
-                replica::Output::Load { grain } => out.push(Output::Load { grain }),
-                replica::Output::Serving(n) => self.chain(now, chain::Input::Serving { slot, n }, out),
-                replica::Output::Behind(_) => self.behind(now, from, out),
-            }
-        }
-    }
-
-    /// Has replicas drop promises that nobody needs. Tells of tombstones when this host's replica has its turn and all
-    /// others can be reached: each of them has to take part.
-    fn collect(&mut self, now: Time, turn: &Turn, out: &mut Vec<Output>) {
-        let mut tombstones = Vec::new();
-        for slot in turn.slots.clone().filter_map(Slot::new) {
-            if self.replicas.replica(slot).is_none_or(Replica::is_empty) {
-                continue;
-            }
-            self.replica(now, None, slot, replica::Input::Collect, out);
-            let hosts = self.config.as_ref().map_or(&[][..], |config| config.replicas(slot));
-            let has_turn = !hosts.is_empty() && hosts[turn.round % hosts.len()] == self.me;
-            if has_turn && !hosts.iter().any(|host| self.routing.directory().has_gone(*host)) {
-                let replica = self.replicas.replica(slot).into_iter();
-                tombstones.extend(replica.flat_map(|replica| replica.tombstones_left(now)));
-            }
-        }
-        if !tombstones.is_empty() {
-            out.push(Output::Tombstones(tombstones));
-        }
     }
 
     fn behind(&mut self, now: Time, from: Option<HostId>, out: &mut Vec<Output>) {

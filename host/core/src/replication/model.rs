@@ -41,6 +41,8 @@ struct Case {
     wakes: u8,
     /// Restarts, in all.
     restarts: u8,
+    /// Repairs by anti-entropy, in all.
+    repairs: u8,
     rules: Rules,
 }
 
@@ -75,6 +77,9 @@ struct World {
     decided: usize,
     wakes: u8,
     restarts: u8,
+    repairs: u8,
+    /// Whether a repair has copied a state.
+    repaired: bool,
     /// The longest history that was acknowledged.
     acknowledged: CommitHash,
     /// The longest history that anybody saw.
@@ -93,6 +98,7 @@ enum Action {
     Decide,
     Learn(HostId, usize),
     Restart(HostId),
+    Repair(HostId),
 }
 
 /// An input that is still to be handled within a step.
@@ -154,7 +160,19 @@ impl World {
     fn run_replica(&mut self, at: HostId, input: replica::Input, queue: &mut VecDeque<Due>) {
         let Some(own) = self.hosts.get_mut(&at) else { return };
         let mut out = Vec::new();
+        let (is_copy, before) = (
+            matches!(
+                &input,
+                replica::Input::Received {
+                    message: Message::Handover(_),
+                    ..
+                }
+            ),
+            own.replica.digest,
+        );
         own.replica.handle(Time(0), input, &mut out);
+        own.replica.send_requests(&mut out);
+        self.repaired |= is_copy && own.replica.serves().is_some() && own.replica.digest != before;
         for output in out {
             match output {
                 replica::Output::Send { to, message } => self.post(at, to, message, queue),
@@ -174,7 +192,7 @@ impl World {
                     });
                     queue.push_back(Due::Replica(at, replica::Input::Loaded { grain, state }));
                 }
-                replica::Output::Serving(_) | replica::Output::Behind(_) => {}
+                replica::Output::Serving(_) | replica::Output::Behind(_) | replica::Output::Repair(_) => {}
             }
         }
     }
@@ -339,6 +357,8 @@ impl Model for Case {
             decided: 1,
             wakes: self.wakes,
             restarts: self.restarts,
+            repairs: self.repairs,
+            repaired: false,
             acknowledged: [0; 16],
             seen: [0; 16],
             forked: false,
@@ -386,6 +406,13 @@ impl Model for Case {
         for at in world.hosts.keys() {
             actions.extend((world.known(*at) + 1..=world.decided).map(|n| Action::Learn(*at, n)));
             actions.extend((world.restarts > 0).then_some(Action::Restart(*at)));
+            let may_lag = world.hosts[at]
+                .replica
+                .register(GRAIN)
+                .1
+                .is_none_or(|last| last.hash != world.acknowledged);
+            actions
+                .extend((world.repairs > 0 && len(&world.acknowledged) > 0 && may_lag).then_some(Action::Repair(*at)));
         }
     }
 
@@ -441,6 +468,10 @@ impl Model for Case {
             Action::Decide => world.decided += 1,
             Action::Learn(at, n) => world.learn(self, at, n),
             Action::Restart(at) => world.restart(self, at),
+            Action::Repair(at) => {
+                world.repairs -= 1;
+                world.run(Due::Replica(at, replica::Input::Repair { has_grace: false }));
+            }
         }
         world.prune();
         (world != *last).then_some(world)
@@ -452,6 +483,9 @@ impl Model for Case {
             Property::always("fresh reads", |_, world: &World| !world.stale),
             // Without these a case could hold because nothing happens in it.
             Property::sometimes("a commit", |_, world: &World| len(&world.acknowledged) > 0),
+            Property::sometimes("a repair", |case: &Case, world: &World| {
+                case.repairs == 0 || world.repaired
+            }),
             Property::sometimes("a handover", |case: &Case, world: &World| {
                 let last = ConfigNumber(case.configs.len() as u64);
                 world.hosts.values().any(|own| own.replica.serves() == Some(last))

@@ -37,6 +37,10 @@ pub enum Mutation {
     StaleGroup,
     /// A straggler is given the state that this host has stored, even one from before the activation.
     OldImage,
+    /// A replica never catches up by itself.
+    NoRepair,
+    /// All slots request their listings and states at once.
+    NoWindow,
 }
 
 impl Mutation {

@@ -407,6 +407,8 @@ impl Proposer {
             if may_resend {
                 self.window.want_image(from, true);
             }
+            // An idle activation has no timer that would notice a lost image.
+            self.image_asked &= self.is_outstanding();
             if may_resend && !std::mem::replace(&mut self.image_asked, true) {
                 self.ask_for_image(from, out);
             }

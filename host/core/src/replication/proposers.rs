@@ -228,6 +228,14 @@ impl Proposers {
         self.grains.get(&(Slot::of(grain), grain)).map(|entry| &entry.proposer)
     }
 
+    /// How many activations have not heard from a quorum for too long.
+    pub fn isolated(&self) -> usize {
+        self.grains
+            .values()
+            .filter(|entry| entry.proposer.is_isolated())
+            .count()
+    }
+
     /// All grains that have a proposer.
     pub fn grains(&self) -> impl Iterator<Item = GrainId> {
         self.grains.keys().map(|(_, grain)| *grain)

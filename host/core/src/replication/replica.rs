@@ -22,23 +22,27 @@
 //! - After a restart: [`Replica::replay`] of what is durable, in order, then the assignment.
 //!
 //! **Not here:** the rules for one grain (`register.rs`), how asks are answered (`replica/asks.rs`), how a slot
-//! changes hands (`handover.rs`).
+//! changes hands (`handover.rs`), how it catches up (`repair.rs`).
 
 mod asks;
 mod groups;
 mod handover;
+mod repair;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use self::groups::Group;
 use self::handover::Install;
-use super::messages::{GrainState, Message, NackReason};
+use self::repair::Repair;
+pub use self::repair::RepairEvent;
+use super::messages::{Accepted, GrainState, Message, NackReason};
 use super::mutation::{Mutation, Rules};
 use super::record::ReplicaRecord;
 use super::register::Register;
 use super::replica_set::Assignment;
+use super::requests::Requests;
 use crate::configuration::config::ConfigNumber;
 use crate::id::{Ballot, GrainId, HostId};
 use crate::slot::Slot;
@@ -55,8 +59,6 @@ pub struct Limits {
     pub loads: usize,
     /// Grains in a page of a listing, and in one question about ballots.
     pub page: usize,
-    /// States that are pulled at a time while taking over.
-    pub pulls: usize,
     /// Nanoseconds without a sign of life after which a holder may be pre-empted.
     pub lease_nanos: u64,
     /// Nanoseconds after the end of a holder's lease until its promise is forgotten, if it has written nothing. By
@@ -64,7 +66,7 @@ pub struct Limits {
     pub unused_nanos: u64,
     /// Nanoseconds that others wait for the host to which a grain is handed.
     pub handoff_nanos: u64,
-    /// Nanoseconds after which an unanswered question of a handover is asked again.
+    /// The initial timeout for the requests of a handover or repair, in nanoseconds.
     pub retry_nanos: u64,
 }
 
@@ -75,7 +77,6 @@ impl Default for Limits {
             waiting: 16 << 10,
             loads: 1024,
             page: 512,
-            pulls: 16,
             lease_nanos: 3_000_000_000,
             unused_nanos: 60_000_000_000,
             handoff_nanos: 300_000_000,
@@ -109,6 +110,11 @@ pub enum Input {
     Discard(ConfigNumber),
     /// Drop promises of grains that nobody has written to or holds.
     Collect,
+    /// Compare the slot with its other replicas and copy what is missing here, unless that is in progress.
+    Repair {
+        /// Whether to wait for commits in flight before the slot counts as lagging.
+        has_grace: bool,
+    },
     /// [`Replica::deadline`] has passed.
     Wake,
 }
@@ -140,6 +146,8 @@ pub enum Output {
     Serving(ConfigNumber),
     /// A peer knows this configuration, and this host doesn't yet: ask for it.
     Behind(ConfigNumber),
+    /// Progress after [`Input::Repair`].
+    Repair(RepairEvent),
 }
 
 /// Why a state is read.
@@ -148,6 +156,14 @@ enum LoadFor {
     Promise(HostId, Ballot),
     Fetch(HostId, Ballot, Option<super::messages::CommitHash>),
     Pull(HostId, ConfigNumber),
+}
+
+/// A state that is being read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Load {
+    waiting: Vec<LoadFor>,
+    /// The latest commits that were superseded during the read, which may return the state after any of them.
+    superseded: VecDeque<Accepted>,
 }
 
 /// One host's replica of a slot: promises and accepts for the grains in it.
@@ -167,17 +183,21 @@ pub struct Replica {
     pub(super) discarded: Option<ConfigNumber>,
     /// Durable: the highest promise of a forgotten grain.
     pub(super) floor: Option<Ballot>,
-    /// Once the replica serves, `write` and `remove` alone change this, and keep `groups` right.
+    /// Only `write`, `remove` and `empty` change this, and keep `groups` and `digest` right.
     pub(super) grains: BTreeMap<GrainId, Register>,
     /// By host, the activations that it renews together.
     groups: BTreeMap<HostId, Group>,
+    /// The sum of the grains' digests, for anti-entropy.
+    pub(super) digest: u64,
     install: Option<Install>,
+    /// Only while the replica serves.
+    repair: Option<Box<Repair>>,
     /// The last ticket given out.
     pub(super) ticket: u64,
     persisted: u64,
     waiting: BTreeMap<u64, Vec<(HostId, Message)>>,
     waiting_count: usize,
-    loads: BTreeMap<GrainId, Vec<LoadFor>>,
+    loads: BTreeMap<GrainId, Load>,
 }
 
 impl Replica {
@@ -195,7 +215,9 @@ impl Replica {
             floor: None,
             grains: BTreeMap::new(),
             groups: BTreeMap::new(),
+            digest: 0,
             install: None,
+            repair: None,
             ticket: 0,
             persisted: 0,
             waiting: BTreeMap::new(),
@@ -210,22 +232,24 @@ impl Replica {
         let until = now.plus_nanos(self.limits.lease_nanos);
         match record {
             ReplicaRecord::Promise { grain, ballot } => {
-                let register = self.grains.entry(*grain).or_default();
+                let mut register = self.read(*grain).unwrap_or_default();
                 register.merge(Some(*ballot), None);
                 register.hear(*ballot, until);
+                self.write(*grain, register);
             }
             ReplicaRecord::Accept {
                 grain,
                 ballot,
                 proposal,
             } => {
-                let register = self.grains.entry(*grain).or_default();
+                let mut register = self.read(*grain).unwrap_or_default();
                 register.restore(*ballot, proposal);
                 register.hear(*ballot, until);
+                self.write(*grain, register);
             }
             ReplicaRecord::Forget { grain, floor } => {
                 self.floor = self.floor.max(Some(*floor));
-                self.grains.remove(grain);
+                self.remove(*grain);
             }
             ReplicaRecord::Install {
                 grain,
@@ -238,7 +262,7 @@ impl Replica {
                 if let Some(promised) = promised {
                     register.hear(*promised, until);
                 }
-                self.grains.insert(*grain, register);
+                self.write(*grain, register);
             }
             ReplicaRecord::Seal { n } => self.sealed = self.sealed.max(*n),
             ReplicaRecord::Ready { n, floor } => {
@@ -272,7 +296,7 @@ impl Replica {
     /// Takes one input and appends what is to be done, in order. No message can make it panic.
     pub fn handle(&mut self, now: Time, input: Input, out: &mut Vec<Output>) {
         match input {
-            Input::Assigned(assignment) => self.assigned(now, assignment, out),
+            Input::Assigned(assignment) => self.assigned(assignment, out),
             Input::Received { from, message } => match message {
                 Message::Ask { n, ask } => self.ask(now, from, n, ask, out),
                 Message::Handover(handover) => self.hand_over(now, from, handover, out),
@@ -288,13 +312,34 @@ impl Replica {
                 }
             }
             Input::Collect => self.collect(now, out),
-            Input::Wake => self.retry_install(now, out),
+            Input::Repair { has_grace } => self.begin_repair(has_grace),
+            Input::Wake => self.compare(now, out),
         }
     }
 
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        self.install.as_ref().and_then(Install::deadline)
+        self.repair.as_ref()?.compare_at
+    }
+
+    /// The requests of the handover or repair in progress. [`Replicas`](super::replicas::Replicas) sends them.
+    pub(super) fn requests(&mut self) -> Option<&mut Requests> {
+        let install = self.install.as_mut().map(|install| &mut install.requests);
+        install.or(self.repair.as_mut().map(|repair| &mut repair.requests))
+    }
+
+    /// Sends all requests at once, for tests of a single replica.
+    #[cfg(test)]
+    pub(super) fn send_requests(&mut self, out: &mut Vec<Output>) {
+        let slot = self.slot;
+        let Some(requests) = self.requests() else { return };
+        requests.take_change();
+        for to in requests.peers().collect::<Vec<_>>() {
+            while let Some((_, request)) = requests.next(slot, to) {
+                let message = Message::Handover(request);
+                out.push(Output::Send { to, message });
+            }
+        }
     }
 
     /// The last configuration that gave the slot other replicas, as far as this host was told since it started.
@@ -313,7 +358,7 @@ impl Replica {
     }
 
     /// The last accepted commits of all grains.
-    pub fn accepted(&self) -> impl Iterator<Item = (GrainId, super::messages::Accepted)> {
+    pub fn accepted(&self) -> impl Iterator<Item = (GrainId, Accepted)> {
         self.grains
             .iter()
             .filter_map(|(grain, register)| Some((*grain, register.accepted?)))
@@ -325,7 +370,7 @@ impl Replica {
     }
 
     /// A grain's promise and last accepted commit. For status pages, listings and checkers.
-    pub fn register(&self, grain: GrainId) -> (Option<Ballot>, Option<super::messages::Accepted>) {
+    pub fn register(&self, grain: GrainId) -> (Option<Ballot>, Option<Accepted>) {
         let register = self.grains.get(&grain);
         register.map_or((None, None), |register| (register.promised, register.accepted))
     }
@@ -359,7 +404,7 @@ impl Replica {
         self.grains.is_empty()
     }
 
-    fn assigned(&mut self, now: Time, assignment: Assignment, out: &mut Vec<Output>) {
+    fn assigned(&mut self, assignment: Assignment, out: &mut Vec<Output>) {
         let n = assignment.set.n;
         if self
             .assigned
@@ -385,7 +430,7 @@ impl Replica {
         }
         self.install = None;
         if assignment.set.holds(self.me) {
-            self.begin_install(now, assignment, out);
+            self.begin_install(assignment, out);
         } else if self.ready.is_some() || !self.grains.is_empty() {
             self.seal_for(n, out);
         }
@@ -396,6 +441,7 @@ impl Replica {
     pub(super) fn seal_for(&mut self, n: ConfigNumber, out: &mut Vec<Output>) {
         if n > self.sealed {
             self.sealed = n;
+            self.repair = None;
             self.persist(ReplicaRecord::Seal { n }, out);
         }
     }
@@ -404,6 +450,7 @@ impl Replica {
     pub(super) fn empty(&mut self) {
         self.grains.clear();
         self.groups.clear();
+        self.digest = 0;
         self.ready = None;
         self.discarded = Some(self.sealed);
     }

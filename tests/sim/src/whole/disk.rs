@@ -99,9 +99,9 @@ impl Files for Disk {
         self.journal.push(Written::Record(mark, record.clone()));
     }
 
-    fn rewrite(&mut self, records: &[ClusterRecord]) {
+    fn rewrite(&mut self, records: Vec<ClusterRecord>) {
         self.noted.push(Noted::Record("rewrite"));
-        self.journal.push(Written::Rewrite(records.to_vec()));
+        self.journal.push(Written::Rewrite(records));
     }
 }
 

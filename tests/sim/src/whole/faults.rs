@@ -168,7 +168,7 @@ impl Whole {
     }
 
     /// Activations that nobody calls leave memory.
-    fn evict(&mut self, at: usize) {
+    pub(super) fn evict(&mut self, at: usize) {
         for grain in self.idle(at) {
             if self.dice.percent(50) {
                 self.coverage.count("fault", "eviction");

@@ -8,11 +8,11 @@ use granary_core::configuration::config::ClusterId;
 use granary_core::id::{GrainId, HostId};
 use granary_core::membership::Seen;
 use granary_core::message::Token;
-use granary_core::replication::mutation::Rules;
 use granary_core::time::Time;
 
 use super::disk::{Disk, File};
 use super::lives::{Life, Read};
+use super::rules::Rule;
 use crate::dice::Dice;
 
 /// The cluster of all hosts of a run.
@@ -40,6 +40,8 @@ pub(super) struct Host {
     pub(super) missing: BTreeMap<HostId, Time>,
     pub(super) wake_at: Option<Time>,
     pub(super) is_tidying: bool,
+    /// Whether the host knows of lagging slots.
+    pub(super) reports_lag: bool,
     /// Whether the host is gone for good: its disk is lost, or it has left.
     pub(super) is_over: bool,
     /// Since when the host is gone.
@@ -62,6 +64,7 @@ impl Host {
             missing: BTreeMap::new(),
             wake_at: None,
             is_tidying: false,
+            reports_lag: false,
             is_over: false,
             over_at: Time(0),
         }
@@ -82,12 +85,15 @@ impl Host {
     }
 
     /// Makes the machine from the files; the start itself is an input.
-    pub(super) fn start(&mut self, now: Time, seed: u64, rules: Rules) -> Result<(), String> {
+    pub(super) fn start(&mut self, now: Time, seed: u64, broken_rule: Option<Rule>) -> Result<(), String> {
         self.incarnation += 1;
-        let settings = Settings {
-            rules,
+        let mut settings = Settings {
+            rules: broken_rule.map(Rule::of_core).unwrap_or_default(),
             ..Settings::new(self.id, self.incarnation, CLUSTER, seed)
         };
+        if broken_rule == Some(Rule::Unthrottled) {
+            settings.chain.resend_nanos = 0;
+        }
         let heads = self.disk.open()?;
         let mut recovery = Recovery::new(settings, self.disk.log_durable());
         for record in self.disk.records() {
@@ -110,5 +116,6 @@ impl Host {
         self.missing.clear();
         self.wake_at = None;
         self.is_tidying = false;
+        self.reports_lag = false;
     }
 }

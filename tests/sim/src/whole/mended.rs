@@ -131,10 +131,13 @@ impl Whole {
                 false => Err(format!("a quorum is enough: {grain:?} doesn't answer without {gone:?}")),
             });
         }
+        if self.broken.is_none() {
+            self.catch_up(fails, &others);
+        }
     }
 
     /// The first obstacle to all slots being served by all their replicas; empty when there is none.
-    fn unserved(&self) -> String {
+    pub(super) fn unserved(&self) -> String {
         let Some(config) = self.history.config() else {
             return "no configuration".to_owned();
         };

@@ -103,7 +103,7 @@ impl Whole {
         self.ask(at, grain, op)
     }
 
-    fn request(&mut self, at: usize, grain: GrainId, op: Op) -> u64 {
+    pub(super) fn request(&mut self, at: usize, grain: GrainId, op: Op) -> u64 {
         self.requests.next += 1;
         let request = ClientRequest {
             grain,
@@ -245,7 +245,7 @@ impl Whole {
         }
     }
 
-    fn edit(&mut self, at: usize, table: GrainId) -> u64 {
+    pub(super) fn edit(&mut self, at: usize, table: GrainId) -> u64 {
         let request = self.request(at, table, Op::Add);
         let token = self.hosts[at].token();
         let floor = self.history.table(table).len();

@@ -21,11 +21,15 @@ pub enum Rule {
     SameNumber,
     /// A host that has lost a part of its memory votes on as before.
     KeptIdentity,
+    /// A replica never catches up by itself.
+    NoRepair,
+    /// Handovers have no flow control, and the configuration is sent for every message that shows a host to be behind.
+    Unthrottled,
 }
 
 impl Rule {
     /// All rules, by their names on the command line.
-    pub const ALL: [(&str, Rule); 8] = [
+    pub const ALL: [(&str, Rule); 10] = [
         ("journal-ahead", Rule::JournalAhead),
         ("taken-out-first", Rule::TakenOutFirst),
         ("unread-deletion", Rule::UnreadDeletion),
@@ -34,9 +38,11 @@ impl Rule {
         ("old-image", Rule::OldImage),
         ("same-number", Rule::SameNumber),
         ("kept-identity", Rule::KeptIdentity),
+        ("no-repair", Rule::NoRepair),
+        ("unthrottled", Rule::Unthrottled),
     ];
 
-    /// The rule's part in core; the other rules are about files.
+    /// The rule's part in core; the other rules are about files and settings.
     pub(super) fn of_core(self) -> Rules {
         match self {
             Rule::JournalAhead => Rules::but(Mutation::JournalAhead),
@@ -45,6 +51,8 @@ impl Rule {
             Rule::UnaskedRead => Rules::but(Mutation::UnaskedRead),
             Rule::StaleGroup => Rules::but(Mutation::StaleGroup),
             Rule::OldImage => Rules::but(Mutation::OldImage),
+            Rule::NoRepair => Rules::but(Mutation::NoRepair),
+            Rule::Unthrottled => Rules::but(Mutation::NoWindow),
             Rule::SameNumber | Rule::KeptIdentity => Rules::default(),
         }
     }

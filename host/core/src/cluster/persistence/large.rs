@@ -20,7 +20,7 @@ impl Files for Counting {
         self.journaled.push(mark);
     }
 
-    fn rewrite(&mut self, _: &[ClusterRecord]) {}
+    fn rewrite(&mut self, _: Vec<ClusterRecord>) {}
 }
 
 /// Giving up a thousand slots touches only the grains in those slots, however many names the host knows. The grains are

@@ -46,8 +46,8 @@ impl Files for Disk {
         self.journal.push(Written::Record(mark, record.clone()));
     }
 
-    fn rewrite(&mut self, records: &[ClusterRecord]) {
-        self.journal.push(Written::Rewrite(records.to_vec()));
+    fn rewrite(&mut self, records: Vec<ClusterRecord>) {
+        self.journal.push(Written::Rewrite(records));
     }
 }
 

@@ -11,6 +11,7 @@ use crate::placement::LoadReport;
 use crate::replication::messages::{CommitHash, GrainState};
 use crate::replication::proposer;
 use crate::routing;
+use crate::slot::SlotSet;
 
 /// An event for the protocols.
 #[derive(Clone, Debug, PartialEq)]
@@ -95,6 +96,10 @@ pub enum Output {
     Route(routing::Output),
     /// Deletions that this host's replicas still know and nobody else ends: have all replicas forget them.
     Tombstones(Vec<GrainId>),
+    /// Inactive grains whose states this host's replica has missed and can accept only under a new ballot.
+    Missed(Vec<GrainId>),
+    /// These are now the slots in which some replica may lack committed states.
+    Lagging(SlotSet),
     /// This configuration is in force, durably.
     Configured(Arc<Config>),
     /// A higher ballot seems to have outdated an activation here.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
+use crate::cluster::garbage::Turn;
 use crate::configuration::config::Member;
 use crate::id::{GrainKey, GrainName, GrainType, Seq};
 use crate::membership::Seen;

@@ -16,6 +16,7 @@ fn case(configs: &[&[u8]], activations: &[(u8, u8, u8)]) -> Case {
         activations: activations.to_vec(),
         wakes: 0,
         restarts: 0,
+        repairs: 0,
         rules: Rules::default(),
     }
 }
@@ -31,7 +32,7 @@ fn broken(checker: &impl Checker<Case>) -> Vec<&'static str> {
 
 fn check_coverage(checker: &impl Checker<Case>) {
     let found = checker.discoveries();
-    for name in ["a commit", "a handover"] {
+    for name in ["a commit", "a handover", "a repair"] {
         assert!(found.contains_key(name), "no run has {name}");
     }
 }
@@ -109,6 +110,15 @@ fn a_slot_changes_hands_under_load() {
         restarts: 2,
         wakes: 1,
         ..case(&[&[0, 1, 2], &[0, 3, 4]], &[(0, 1, 1), (3, 1, 1)])
+    });
+}
+
+#[test]
+fn replicas_are_repaired_while_activations_compete() {
+    check_some(Case {
+        repairs: 4,
+        wakes: 1,
+        ..case(&[&[0, 1, 2]], &[(0, 2, 1), (1, 2, 1), (2, 1, 2)])
     });
 }
 

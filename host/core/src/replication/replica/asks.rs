@@ -2,15 +2,15 @@
 //!
 //! An ask changes a register (`register.rs`). This file makes the change durable, and the answer waits for that.
 
-use super::{LoadFor, Output, Replica};
+use super::{Load, LoadFor, Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::id::{Ballot, GrainId, HostId};
 use crate::replication::messages::{
-    CommitHash, GrainState, Handover, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
+    Accepted, CommitHash, GrainState, Handover, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
 };
 use crate::replication::mutation::Mutation;
 use crate::replication::record::ReplicaRecord;
-use crate::replication::register::{Holder, Step};
+use crate::replication::register::{Holder, Register, Step};
 use crate::time::Time;
 
 /// A Prepare's arguments.
@@ -63,6 +63,10 @@ impl Replica {
                 (grain, ballot, admitted.and_then(|()| self.load(grain, load, out)))
             }
             ask @ (ReplicaRequest::Confirm { .. } | ReplicaRequest::Renew { .. }) => {
+                // Only a read confirms a ballot outside of a group.
+                if matches!(ask, ReplicaRequest::Confirm { group: None, .. }) {
+                    self.hurry();
+                }
                 let answer = self.confirm_all(now, from, n, admitted, ask);
                 let message = answer.map(|answer| Message::Answer { n, answer });
                 out.extend(message.map(|message| Output::Send { to: from, message }));
@@ -82,6 +86,7 @@ impl Replica {
             }
         };
         if let Err(refusal) = answer {
+            self.hurry();
             let answer = ReplicaResponse::Nack { grain, ballot, refusal };
             out.push(Output::Send {
                 to: from,
@@ -174,9 +179,7 @@ impl Replica {
         proposal: Proposal,
         out: &mut Vec<Output>,
     ) -> Result<(), NackReason> {
-        self.check_room(grain)?;
-        let mut register = self.read(grain).unwrap_or_default();
-        let step = register.accept(self.floor, ballot, &proposal, self.rules)?;
+        let (step, mut register) = self.accept_into_register(grain, ballot, proposal, out)?;
         if step == Step::Gap {
             let answer = ReplicaResponse::NeedSnap {
                 grain,
@@ -188,16 +191,6 @@ impl Replica {
                 message: Message::Answer { n, answer },
             });
             return Ok(());
-        }
-        if step == Step::Taken {
-            register.ticket = self.persist(
-                ReplicaRecord::Accept {
-                    grain,
-                    ballot,
-                    proposal,
-                },
-                out,
-            );
         }
         register.hear(ballot, now.plus_nanos(self.limits.lease_nanos));
         self.write(grain, register);
@@ -211,6 +204,31 @@ impl Replica {
             self.send_after(register.ticket, from, Message::Answer { n, answer }, out);
         }
         Ok(())
+    }
+
+    /// Applies a proposal to a copy of the grain's register, and persists it if it is taken. The caller must then write
+    /// the register back.
+    pub(super) fn accept_into_register(
+        &mut self,
+        grain: GrainId,
+        ballot: Ballot,
+        proposal: Proposal,
+        out: &mut Vec<Output>,
+    ) -> Result<(Step, Register), NackReason> {
+        self.check_room(grain)?;
+        let mut register = self.read(grain).unwrap_or_default();
+        let step = register.accept(self.floor, ballot, &proposal, self.rules)?;
+        if step == Step::Taken {
+            register.ticket = self.persist(
+                ReplicaRecord::Accept {
+                    grain,
+                    ballot,
+                    proposal,
+                },
+                out,
+            );
+        }
+        Ok((step, register))
     }
 
     /// Forgets a deleted grain, and leaves its promise to the floor.
@@ -277,10 +295,10 @@ impl Replica {
 
     /// Has a grain's state read for somebody.
     fn load(&mut self, grain: GrainId, load: LoadFor, out: &mut Vec<Output>) -> Result<(), NackReason> {
-        if self.loads.values().map(Vec::len).sum::<usize>() >= self.limits.loads {
+        if self.loads.values().map(|load| load.waiting.len()).sum::<usize>() >= self.limits.loads {
             return Err(NackReason::Full);
         }
-        let waiting = self.loads.entry(grain).or_default();
+        let waiting = &mut self.loads.entry(grain).or_default().waiting;
         if !waiting.contains(&load) {
             waiting.push(load);
             out.push(Output::Load { grain });
@@ -301,7 +319,8 @@ impl Replica {
     }
 
     pub(super) fn loaded(&mut self, grain: GrainId, state: Option<GrainState>, out: &mut Vec<Output>) {
-        for load in self.loads.remove(&grain).unwrap_or_default() {
+        let Load { waiting, superseded } = self.loads.remove(&grain).unwrap_or_default();
+        for load in waiting {
             match (load, &state) {
                 (LoadFor::Promise(to, ballot), _) => {
                     if let Some(n) = self.serves() {
@@ -321,27 +340,39 @@ impl Replica {
                         });
                     }
                 }
-                (LoadFor::Pull(to, n), Some(state)) => self.pulled_state(to, n, grain, state, out),
+                (LoadFor::Pull(to, n), Some(state)) => {
+                    // A busy grain commits again during every read, so an earlier state has to do.
+                    let accepted = self.register(grain).1.into_iter();
+                    let mut accepted = accepted.chain(superseded.iter().rev().copied());
+                    if let Some(accepted) = accepted.find(|accepted| accepted.hash == state.hash) {
+                        self.pulled_state(to, n, grain, (accepted, state), out);
+                    }
+                }
                 // The state has gone on, or can't be read: the asker asks again.
                 (LoadFor::Fetch(..), _) | (LoadFor::Pull(..), None) => {}
             }
         }
     }
 
-    fn pulled_state(&mut self, to: HostId, n: ConfigNumber, grain: GrainId, state: &GrainState, out: &mut Vec<Output>) {
+    fn pulled_state(
+        &mut self,
+        to: HostId,
+        n: ConfigNumber,
+        grain: GrainId,
+        (accepted, state): (Accepted, &GrainState),
+        out: &mut Vec<Output>,
+    ) {
         let Some(register) = self.grains.get(&grain) else {
             return;
         };
-        if let Some(accepted) = register.accepted.filter(|last| last.hash == state.hash) {
-            let (slot, body) = (self.slot, state.body.clone());
-            let message = Message::Handover(Handover::Pulled {
-                slot,
-                n,
-                grain,
-                accepted,
-                body,
-            });
-            self.send_after(register.ticket, to, message, out);
-        }
+        let (slot, body) = (self.slot, state.body.clone());
+        let message = Message::Handover(Handover::Pulled {
+            slot,
+            n,
+            grain,
+            accepted,
+            body,
+        });
+        self.send_after(register.ticket, to, message, out);
     }
 }

@@ -11,12 +11,16 @@
 use std::ops::RangeBounds;
 
 use super::Replica;
+use super::repair::digest;
 use crate::configuration::config::ConfigNumber;
 use crate::id::{Ballot, GrainId, HostId};
 use crate::replication::messages::{NackReason, ReplicaRequest, ReplicaResponse};
 use crate::replication::mutation::Mutation;
 use crate::replication::register::{Holder, Register};
 use crate::time::Time;
+
+/// Superseded commits that are remembered for a read in progress. A read that misses more is requested again.
+const MAX_SUPERSEDED: usize = 1024;
 
 /// A group that was good as a whole, and is so still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,6 +73,8 @@ impl Replica {
                     refused,
                 })
             }
+            // A refusal would make the host name all its grains again, every second until the handover ends.
+            ReplicaRequest::Renew { .. } if admitted == Err(NackReason::Installing) => None,
             ReplicaRequest::Renew { slot, stamp, group } => Some(ReplicaResponse::Renewed {
                 slot,
                 stamp,
@@ -129,14 +135,27 @@ impl Replica {
     /// Puts a grain's register in its place. If the grain has another holder now, the former one's group isn't good any
     /// more.
     pub(super) fn write(&mut self, grain: GrainId, register: Register) {
-        let before = self.grains.insert(grain, register);
-        self.changed(before.and_then(|before| before.holder), register.holder);
+        let before = self.grains.insert(grain, register).unwrap_or_default();
+        self.changed(before.holder, register.holder);
+        let rest = self.digest.wrapping_sub(digest(grain, before.accepted));
+        self.digest = rest.wrapping_add(digest(grain, register.accepted));
+        if let Some(load) = self
+            .loads
+            .get_mut(&grain)
+            .filter(|_| before.accepted != register.accepted)
+        {
+            if load.superseded.len() >= MAX_SUPERSEDED {
+                load.superseded.pop_front();
+            }
+            load.superseded.extend(before.accepted);
+        }
     }
 
     /// Takes a grain's register away.
     pub(super) fn remove(&mut self, grain: GrainId) -> Option<Register> {
         let register = self.grains.remove(&grain)?;
         self.changed(register.holder, None);
+        self.digest = self.digest.wrapping_sub(digest(grain, register.accepted));
         Some(register)
     }
 

@@ -17,9 +17,10 @@
 //! Source: Lamport, Malkhi, Zhou, *Vertical Paxos and primary-backup replication* (2009): the old configuration is read
 //! and closed before the new one serves.
 //!
-//! **Not here:** which configuration is next (`configuration`), reading states (the driver).
+//! **Not here:** which configuration is next (`configuration`), when requests are sent (`transfers.rs`),
+//! reading states (the driver).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{Output, Replica};
 use crate::configuration::config::ConfigNumber;
@@ -30,32 +31,22 @@ use crate::replication::mutation::Mutation;
 use crate::replication::record::ReplicaRecord;
 use crate::replication::register::{Holder, Register};
 use crate::replication::replica_set::{Assignment, ReplicaSet};
+use crate::replication::requests::{Priority, Requests};
 use crate::time::Time;
 
 /// A takeover on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Install {
-    n: ConfigNumber,
-    /// The first configuration among the sources.
-    oldest: ConfigNumber,
-    /// Replica sets, and how many of each have to be heard.
+    pub(super) requests: Requests,
+    /// The other hosts of each source, and how many of them have to be heard.
     sources: Vec<(Vec<HostId>, usize)>,
-    listings: BTreeMap<HostId, Listing>,
+    /// Whether the other replicas serve this configuration already.
+    is_late: bool,
+    /// Grains of which a source knows more than this replica.
     found: BTreeMap<GrainId, Found>,
     floor: Option<Ballot>,
-    /// States that are still to come; `None` while replicas are being heard.
-    missing: Option<BTreeSet<GrainId>>,
-    /// How often an answer was waited for in vain: picks whom to ask next.
-    rounds: usize,
-    retry_at: Time,
     /// The ticket of the record that ends the takeover.
     served: Option<u64>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Listing {
-    after: Option<GrainId>,
-    done: bool,
 }
 
 /// The highest promise and commit heard of a grain.
@@ -69,18 +60,14 @@ struct Found {
 }
 
 impl Install {
-    pub(super) fn deadline(&self) -> Option<Time> {
-        self.served.is_none().then_some(self.retry_at)
-    }
-
     /// Whether everything that configuration `n` needs is here and written.
     pub(super) fn ends(&self, n: ConfigNumber) -> bool {
-        self.n == n && self.served.is_some()
+        self.requests.n == n && self.served.is_some()
     }
 
     /// **Invariant 4**, the other half: enough replicas of every source are sealed and heard.
     fn has_heard_enough(&self) -> bool {
-        let heard = |host: &&HostId| self.listings.get(host).is_some_and(|listing| listing.done);
+        let heard = |host: &&HostId| self.requests.has_listed(**host);
         self.sources
             .iter()
             .all(|(hosts, needed)| hosts.iter().filter(heard).count() >= *needed)
@@ -111,7 +98,7 @@ impl Install {
 
 impl Replica {
     /// Absent or Sealed -> Installing.
-    pub(super) fn begin_install(&mut self, now: Time, assignment: Assignment, out: &mut Vec<Output>) {
+    pub(super) fn begin_install(&mut self, assignment: Assignment, out: &mut Vec<Output>) {
         let Assignment { set, sources } = assignment;
         let oldest = sources.iter().map(|source| source.n).min().unwrap_or(set.n);
         // A late replica hears those that serve `n` already, and has no part in their commits.
@@ -128,41 +115,38 @@ impl Replica {
         self.seal_for(set.n, out);
         let from_one = self.rules.breaks(Mutation::InstallFromOne);
         let needed = |source: &ReplicaSet| if from_one || late(source) { 1 } else { source.sealing() };
-        let mut install = Install {
-            n: set.n,
-            oldest,
-            listings: sources
-                .iter()
-                .flat_map(|source| &source.hosts)
-                .map(|host| (*host, Listing::default()))
-                .collect(),
-            sources: sources
-                .iter()
-                .map(|source| (source.hosts.clone(), needed(source)))
-                .collect(),
+        // A replica that is a source counts as heard: its own registers stay, and only higher ones replace them.
+        let others = |source: &ReplicaSet| {
+            let hosts: Vec<HostId> = source.hosts.iter().copied().filter(|host| *host != self.me).collect();
+            (hosts, needed(source) - usize::from(is_source && source.holds(self.me)))
+        };
+        let is_late = sources.iter().any(late);
+        let sources: Vec<(Vec<HostId>, usize)> = sources.iter().map(others).collect();
+        let peers = sources.iter().flat_map(|(hosts, _)| hosts).copied();
+        let priority = if is_source {
+            Priority::Staying
+        } else {
+            Priority::Joining
+        };
+        self.install = Some(Install {
+            requests: Requests::new(set.n, oldest, priority, peers),
+            sources,
+            is_late,
             found: BTreeMap::new(),
             floor: None,
-            missing: None,
-            rounds: 0,
-            retry_at: now,
             served: None,
-        };
-        if !is_source {
-            install.listings.remove(&self.me);
-        } else if let Some(own) = install.listings.get_mut(&self.me) {
-            own.done = true;
-            for (grain, register) in self.read_all(..) {
-                install.hear(self.me, &head(grain, &register, now), now);
-            }
-            install.floor = self.floor;
+        });
+        self.advance_install(out);
+    }
+
+    /// Notes that a call is waiting for this replica.
+    pub(super) fn hurry(&mut self) {
+        if let Some(install) = &mut self.install {
+            install.requests.promote();
         }
-        self.install = Some(install);
-        self.retry_install(now, out);
-        self.advance_install(now, out);
     }
 
     pub(super) fn hand_over(&mut self, now: Time, from: HostId, message: Handover, out: &mut Vec<Output>) {
-        let slot = self.slot;
         match message {
             Handover::Seal { n, oldest, after, .. } => self.list(now, from, (n, oldest), after, out),
             Handover::Sealed {
@@ -173,37 +157,17 @@ impl Replica {
                 more,
                 ..
             } => {
-                let Some(install) = self
-                    .install
-                    .as_mut()
-                    .filter(|install| install.n == n && install.missing.is_none())
-                else {
-                    return;
-                };
-                let room = install.found.len() + heads.len() <= self.limits.grains;
-                let Some(listing) = install
-                    .listings
-                    .get_mut(&from)
-                    .filter(|listing| !listing.done && listing.after == after)
-                else {
-                    return;
-                };
-                // Too many grains, or an empty page that isn't the last, can't be believed.
-                if !room || (more && heads.is_empty()) {
+                let found = self.install.as_ref().map_or(0, |install| install.found.len());
+                // A listing of too many grains can't be believed.
+                let has_room = found + heads.len() <= self.limits.grains;
+                let requests = self.requests().filter(|requests| requests.n == n && has_room);
+                if !requests.is_some_and(|requests| requests.take_page(from, after, &heads, more)) {
                     return;
                 }
-                listing.after = heads.last().map(|head| head.grain).or(after);
-                listing.done = !more;
-                let (oldest, after) = (install.oldest, listing.after);
-                install.floor = install.floor.max(floor);
-                for head in &heads {
-                    install.hear(from, head, now);
+                match self.repairs(n) {
+                    true => self.repair_listed(now, from, &heads, out),
+                    false => self.listed(now, from, floor, &heads, out),
                 }
-                if more {
-                    let message = Message::Handover(Handover::Seal { slot, n, oldest, after });
-                    out.push(Output::Send { to: from, message });
-                }
-                self.advance_install(now, out);
             }
             Handover::Pull { n, grain, .. } => {
                 if self.sealed >= n || self.ready == Some(n) {
@@ -216,37 +180,45 @@ impl Replica {
                 accepted,
                 body,
                 ..
-            } => self.pulled(now, n, grain, accepted, body, out),
+            } => match self.repairs(n) {
+                true => self.repair_pulled(grain, accepted, body, out),
+                false => self.pulled(n, grain, accepted, body, out),
+            },
         }
     }
 
+    /// Takes the next page of a source's listing.
+    fn listed(&mut self, now: Time, from: HostId, floor: Option<Ballot>, heads: &[GrainHead], out: &mut Vec<Output>) {
+        let Some(install) = &mut self.install else { return };
+        install.floor = install.floor.max(floor);
+        for head in heads {
+            let is_known = |own: &Register| {
+                let knows_holder = own.holder.is_some() || head.holder.is_none();
+                own.promised >= head.promised && own.accepted >= head.accepted && knows_holder
+            };
+            if !self.grains.get(&head.grain).is_some_and(is_known) {
+                install.hear(from, head, now);
+            }
+        }
+        self.advance_install(out);
+    }
+
     /// Takes a pulled state.
-    fn pulled(
-        &mut self,
-        now: Time,
-        n: ConfigNumber,
-        grain: GrainId,
-        accepted: Accepted,
-        body: Body,
-        out: &mut Vec<Output>,
-    ) {
-        let Some(install) = self.install.as_mut().filter(|install| install.n == n) else {
+    fn pulled(&mut self, n: ConfigNumber, grain: GrainId, accepted: Accepted, body: Body, out: &mut Vec<Output>) {
+        let Some(install) = self.install.as_mut().filter(|install| install.requests.n == n) else {
             return;
         };
-        let Some(missing) = &mut install.missing else { return };
         let Some(found) = install.found.get_mut(&grain) else {
             return;
         };
         // A later state than the one found may be taken as well; an older one may not.
-        if Some(accepted) < found.accepted || !missing.remove(&grain) {
+        if Some(accepted) < found.accepted || !install.requests.take_state(grain) {
             return;
         }
         found.accepted = Some(accepted);
         let found = found.clone();
         self.take_over(grain, &found, Some(body), out);
-        let first = self.limits.pulls.saturating_sub(1);
-        self.pull(first, out);
-        self.advance_install(now, out);
+        self.advance_install(out);
     }
 
     /// Serving -> Sealed, and lists the grains here. A replica that is ready for `n` itself isn't sealed by that, it
@@ -264,7 +236,7 @@ impl Replica {
         }
         if self.ready != Some(n) {
             self.seal_for(n, out);
-            if self.install.as_ref().is_some_and(|install| install.n < n) {
+            if self.install.as_ref().is_some_and(|install| install.requests.n < n) {
                 self.install = None;
             }
             if self.assigned.as_ref().is_none_or(|known| known.set.n < n) {
@@ -294,88 +266,43 @@ impl Replica {
         self.send_after(self.ticket, to, message, out);
     }
 
-    /// Asks again for missing listings and states.
-    pub(super) fn retry_install(&mut self, now: Time, out: &mut Vec<Output>) {
-        let slot = self.slot;
-        let Some(install) = self
-            .install
-            .as_mut()
-            .filter(|install| install.served.is_none() && install.retry_at <= now)
-        else {
-            return;
-        };
-        install.retry_at = now.plus_nanos(self.limits.retry_nanos);
-        install.rounds += 1;
-        if install.missing.is_some() {
-            self.pull(0, out);
-            return;
-        }
-        for (to, listing) in install.listings.iter().filter(|(_, listing)| !listing.done) {
-            let message = Message::Handover(Handover::Seal {
-                slot,
-                n: install.n,
-                oldest: install.oldest,
-                after: listing.after,
-            });
-            out.push(Output::Send { to: *to, message });
-        }
-    }
-
     /// Goes from hearing to pulling to serving, as far as it is.
-    fn advance_install(&mut self, now: Time, out: &mut Vec<Output>) {
+    fn advance_install(&mut self, out: &mut Vec<Output>) {
         let Some(install) = self.install.as_mut().filter(|install| install.served.is_none()) else {
             return;
         };
-        if install.missing.is_none() {
+        if install.requests.is_listing() {
             if !install.has_heard_enough() {
                 return;
             }
-            let mut missing = BTreeSet::new();
+            let mut missing = BTreeMap::new();
             let mut known = Vec::new();
             for (grain, found) in &install.found {
                 let own = self.grains.get(grain).and_then(|register| register.accepted);
-                let is_here = |last: Accepted| last.deleted || own.is_some_and(|own| own.same_state(&last));
+                let is_here =
+                    |last: Accepted| last.deleted || own.is_some_and(|own| own >= last || own.same_state(&last));
                 if found.accepted.is_none_or(is_here) {
                     known.push((*grain, found.clone()));
+                } else if install.is_late {
+                    // One peer was listed, and it may fail. The other has all committed states, too.
+                    missing.insert(*grain, install.requests.peers().collect());
                 } else {
-                    missing.insert(*grain);
+                    missing.insert(*grain, found.at.clone());
                 }
             }
-            install.missing = Some(missing);
-            install.retry_at = now.plus_nanos(self.limits.retry_nanos);
+            install.requests.pull(missing);
             for (grain, found) in known {
                 self.take_over(grain, &found, None, out);
             }
-            self.pull(0, out);
         }
-        let Some(install) = self
-            .install
-            .as_mut()
-            .filter(|install| install.missing.as_ref().is_some_and(BTreeSet::is_empty))
-        else {
+        let Some(install) = self.install.as_mut().filter(|install| install.requests.is_done()) else {
             return;
         };
-        let (n, floor) = (install.n, install.floor);
+        let (n, floor) = (install.requests.n, install.floor);
         self.floor = self.floor.max(floor);
         let ticket = self.persist(ReplicaRecord::Ready { n, floor: self.floor }, out);
         if let Some(install) = &mut self.install {
             install.served = Some(ticket);
-        }
-    }
-
-    /// Asks for the first missing states, a few at a time, but not for the `asked` first ones again.
-    fn pull(&mut self, asked: usize, out: &mut Vec<Output>) {
-        let Some(install) = &self.install else { return };
-        for grain in install.missing.iter().flatten().take(self.limits.pulls).skip(asked) {
-            let at = &install.found[grain].at;
-            if let Some(to) = at.get(install.rounds % at.len().max(1)) {
-                let message = Message::Handover(Handover::Pull {
-                    slot: self.slot,
-                    n: install.n,
-                    grain: *grain,
-                });
-                out.push(Output::Send { to: *to, message });
-            }
         }
     }
 
@@ -405,10 +332,11 @@ impl Replica {
     pub(super) fn finish_install(&mut self, persisted: u64, out: &mut Vec<Output>) {
         let done = |install: &Install| install.served.is_some_and(|ticket| ticket <= persisted);
         if let Some(install) = self.install.take_if(|install| done(install)) {
-            self.ready = Some(install.n);
+            let n = install.requests.n;
+            self.ready = Some(n);
             self.discarded = None;
-            if self.sealed <= install.n {
-                out.push(Output::Serving(install.n));
+            if self.sealed <= n {
+                out.push(Output::Serving(n));
             }
         }
     }

@@ -2,8 +2,9 @@
 
 mod groups;
 mod handover;
+mod repair;
 
-use super::{Input, Limits, Output, Replica};
+use super::{Input, Limits, Output, RepairEvent, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::id::{Ballot, Seq};
 use crate::replication::body::Body;
@@ -48,6 +49,7 @@ impl World {
     fn handle(&mut self, input: Input, expect: &[&str]) {
         let mut out = Vec::new();
         self.replica.handle(self.now, input, &mut out);
+        self.replica.send_requests(&mut out);
         let mut shown = Vec::new();
         for output in out {
             shown.extend(self.show(output));
@@ -65,6 +67,8 @@ impl World {
             Output::Load { .. } => "load".into(),
             Output::Serving(n) => format!("serving {n}"),
             Output::Behind(n) => format!("behind {n}"),
+            Output::Repair(RepairEvent::Blocked(grains)) => format!("blocked {}", grains.len()),
+            Output::Repair(event) => format!("{event:?}").to_lowercase(),
         })
     }
 
@@ -121,6 +125,7 @@ impl World {
             }),
             &mut out,
         );
+        self.replica.send_requests(&mut out);
         for output in out {
             self.show(output);
         }

@@ -116,7 +116,7 @@ impl Cluster {
                     let state = self.stored(at, grain);
                     self.replica(at, replica::Input::Loaded { grain, state });
                 }
-                replica::Output::Serving(_) | replica::Output::Behind(_) => {}
+                replica::Output::Serving(_) | replica::Output::Behind(_) | replica::Output::Repair(_) => {}
             }
         }
     }

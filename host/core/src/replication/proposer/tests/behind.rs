@@ -69,3 +69,14 @@ fn a_deletion_that_a_replica_lacks_ends_when_somebody_wants_the_grain() {
     let ends = ["1 <- release", "2 <- release", "3 <- release", "released"];
     world.handle(Input::Release { to: None }, &ends);
 }
+
+/// Anti-entropy asks an idle activation for its state, and asks again if nothing comes.
+#[test]
+fn an_idle_activation_reads_its_state_again_when_the_image_was_lost() {
+    let mut world = behind();
+    world.ack(1, 1, 1, &[]);
+    world.need_snap(3, None, &["needimage"]);
+    world.now = world.now.plus_nanos(1_000_000_000);
+    world.need_snap(3, None, &["needimage"]);
+    world.handle(Input::Image(state(1, 1)), &["3 <- accept 1 #1a full"]);
+}

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::replication::messages::GrainHead;
+use crate::replication::requests::Request;
 
 impl World {
     fn seal(&mut self, from: u8, n: u64, oldest: u64, expect: &[&str]) {
@@ -18,7 +19,7 @@ impl World {
         );
     }
 
-    fn sealed(&mut self, from: u8, n: u64, heads: Vec<GrainHead>, expect: &[&str]) {
+    pub(super) fn sealed(&mut self, from: u8, n: u64, heads: Vec<GrainHead>, expect: &[&str]) {
         let (slot, n) = (Slot::of(GRAIN), ConfigNumber(n));
         let sealed = Handover::Sealed {
             slot,
@@ -32,7 +33,7 @@ impl World {
     }
 }
 
-fn head(promised: u64, last: Option<(u64, u64, u8)>) -> GrainHead {
+pub(super) fn head(promised: u64, last: Option<(u64, u64, u8)>) -> GrainHead {
     GrainHead {
         grain: GRAIN,
         promised: Some(ballot(promised)),
@@ -152,11 +153,32 @@ fn left_over_grains_do_not_come_back() {
 fn an_unanswered_handover_is_asked_again() {
     let mut world = World::absent();
     world.assign(2, &[1, 2], &[(1, &[2])]);
-    world.now = world.replica.deadline().unwrap();
+    world.replica.timed_out(host(2), Request::Listing);
     world.handle(Input::Wake, &["2 <- seal 2 from 1"]);
     world.sealed(2, 2, vec![head(1, Some((1, 1, 1)))], &["2 <- pull 2"]);
-    world.now = world.replica.deadline().unwrap();
+    world.replica.timed_out(host(2), Request::State(GRAIN));
     world.handle(Input::Wake, &["2 <- pull 2"]);
+}
+
+#[test]
+fn a_grain_that_commits_during_every_read_is_pulled_all_the_same() {
+    let mut world = World::serving();
+    world.accept(ballot(1), proposal(1, 0, 1), &[]);
+    let (slot, n, grain) = (Slot::of(GRAIN), ConfigNumber(1), GRAIN);
+    world.hand(3, Handover::Pull { slot, n, grain }, &["load"]);
+    world.accept(ballot(1), proposal(2, 1, 2), &[]);
+    world.accept(ballot(1), proposal(3, 2, 3), &[]);
+    world.sync(&["1 <- acked #1", "1 <- acked #2", "1 <- acked #3"]);
+    let state = Some(state(2, 2));
+    world.handle(Input::Loaded { grain, state }, &["3 <- pulled #2b@1"]);
+}
+
+#[test]
+fn a_replica_that_is_installing_does_not_ask_for_the_ballots_of_a_group() {
+    let mut world = World::absent();
+    world.assign(2, &[1, 2], &[(1, &[2])]);
+    let (slot, stamp, group) = (Slot::of(GRAIN), 1, 1);
+    world.ask(2, 2, ReplicaRequest::Renew { slot, stamp, group }, &[]);
 }
 
 #[test]

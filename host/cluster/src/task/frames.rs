@@ -1,0 +1,121 @@
+//! Packs the messages for one peer into frames of bounded size.
+
+use bytes::Bytes;
+use granary_core::cluster::PeerMessage;
+use granary_core::replication::messages::{Handover, Message};
+
+use crate::wire;
+
+/// More bytes than this for one peer go out as bulk frames, so that they do not delay later short ones.
+const BULK_BYTES: usize = 64 << 10;
+/// Messages share a frame up to this size; a longer message has its own. The receiver handles a frame in one step, and
+/// the transport drops a frame that is too long.
+const FRAME_BYTES: usize = 256 << 10;
+
+/// Encodes messages, and gives each frame to `send` along with whether it is a bulk frame.
+pub(super) fn pack(mut messages: Vec<PeerMessage>, mut send: impl FnMut(Bytes, bool)) {
+    if messages.iter().map(encoded_len).sum::<usize>() <= BULK_BYTES {
+        return send(wire::frame(&messages), false);
+    }
+    // Commits must not queue behind the states of a handover. Each group stays on one connection, and so in order.
+    let transfers: Vec<PeerMessage> = messages.extract_if(.., |message| is_transfer(message)).collect();
+    for group in [messages, transfers] {
+        let lens: Vec<usize> = group.iter().map(encoded_len).collect();
+        let is_bulk = lens.iter().sum::<usize>() > BULK_BYTES;
+        let (mut start, mut bytes) = (0, 0);
+        for (at, len) in lens.iter().enumerate() {
+            bytes += len;
+            if lens.get(at + 1).is_none_or(|next| bytes + next > FRAME_BYTES) {
+                send(wire::frame(&group[start..=at]), is_bulk);
+                (start, bytes) = (at + 1, 0);
+            }
+        }
+    }
+}
+
+fn is_transfer(message: &PeerMessage) -> bool {
+    matches!(
+        message,
+        PeerMessage::Replication(Message::Handover(Handover::Sealed { .. } | Handover::Pulled { .. }))
+    )
+}
+
+fn encoded_len(message: &PeerMessage) -> usize {
+    // This fails only for a sequence of unknown length, which no message has.
+    postcard::experimental::serialized_size(message).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use granary_core::configuration::config::ConfigNumber;
+    use granary_core::configuration::event as chain;
+    use granary_core::id::{Ballot, GrainId, Seq};
+    use granary_core::replication::messages::Accepted;
+    use granary_core::slot::Slot;
+
+    use super::*;
+
+    fn short(number: u64) -> PeerMessage {
+        PeerMessage::Chain(chain::Message::Fetch {
+            known: ConfigNumber(number),
+        })
+    }
+
+    fn state(bytes: usize) -> PeerMessage {
+        PeerMessage::Replication(Message::Handover(Handover::Pulled {
+            slot: Slot::default(),
+            n: ConfigNumber(1),
+            grain: GrainId([1; 16]),
+            accepted: Accepted {
+                ballot: Ballot::LEAST,
+                seq: Seq(1),
+                hash: [2; 16],
+                deleted: false,
+            },
+            body: vec![0; bytes].into(),
+        }))
+    }
+
+    fn packed(messages: Vec<PeerMessage>) -> Vec<(Vec<PeerMessage>, bool)> {
+        let mut frames = Vec::new();
+        pack(messages, |frame, is_bulk| {
+            let messages = wire::unframe(&frame).unwrap();
+            assert!(frame.len() <= FRAME_BYTES + 3 || messages.len() == 1, "{}", frame.len());
+            frames.push((messages, is_bulk));
+        });
+        frames
+    }
+
+    #[test]
+    fn short_messages_share_one_frame() {
+        let messages = vec![short(1), state(100), short(2)];
+        assert_eq!(packed(messages.clone()), [(messages, false)]);
+    }
+
+    #[test]
+    fn many_messages_are_split_and_keep_their_order() {
+        let messages: Vec<PeerMessage> = (0..200_000).map(short).collect();
+        let frames = packed(messages.clone());
+        assert_eq!(frames.len(), 4);
+        assert!(frames.into_iter().flat_map(|(messages, _)| messages).eq(messages));
+    }
+
+    #[test]
+    fn states_do_not_delay_other_messages_and_a_long_one_is_alone() {
+        let frames = packed(vec![
+            state(10),
+            short(1),
+            state(1 << 20),
+            state(20),
+            state(30),
+            short(2),
+        ]);
+        let expected = [
+            (vec![short(1), short(2)], false),
+            (vec![state(10)], true),
+            (vec![state(1 << 20)], true),
+            (vec![state(20), state(30)], true),
+        ];
+        assert_eq!(frames, expected);
+    }
+}
