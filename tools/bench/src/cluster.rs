@@ -155,7 +155,7 @@ fn is_settled(host: &Server, count: usize) -> Outcome<bool> {
     Ok(are_in == count && view["cluster"]["slots_arriving"] == 0)
 }
 
-fn total(hosts: &[Server], metric: &str) -> Outcome<f64> {
+pub(crate) fn total(hosts: &[Server], metric: &str) -> Outcome<f64> {
     hosts.iter().map(|host| host.metric(metric)).sum()
 }
 

@@ -14,6 +14,7 @@ mod curve;
 mod footprint;
 mod gate;
 mod host;
+mod join;
 mod load;
 mod memory;
 mod open;
@@ -42,6 +43,7 @@ const DETAILS: &[Detail] = &[
     ("gate", gate::measure),
     ("cluster", cluster::measure),
     ("hops", cluster::measure_hops),
+    ("join", join::measure),
     ("profile", profile::measure),
     ("curve", curve::measure),
     ("restart", restart::measure),
