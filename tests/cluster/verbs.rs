@@ -1,7 +1,7 @@
 //! An operator takes a cluster through its life by the command line alone.
 
 use granary_tests::cli::granary;
-use granary_tests::{Cluster, Host, wait};
+use granary_tests::{Cluster, Host, Request, wait};
 use serde_json::Value;
 
 #[test]
@@ -90,6 +90,7 @@ fn assert_all_are_shown(cluster: &Cluster, ids: &[String]) {
 #[test]
 fn a_dead_host_shows_in_the_status_and_so_do_the_copies_that_are_missing() {
     let mut cluster = Cluster::start(3);
+    cluster.deploy("counter");
     let dead = cluster.id(2);
     cluster.hosts[2].kill();
     wait::until("the others notice", || {
@@ -103,12 +104,26 @@ fn a_dead_host_shows_in_the_status_and_so_do_the_copies_that_are_missing() {
         "{}",
         status.stdout
     );
+    for key in 0..8 {
+        let reply = cluster.hosts[0].client().call(&format!("counter/k{key}/add"), "[7]");
+        assert_eq!(reply.integer(), 7);
+    }
     cluster.hosts[2].start_again();
     cluster.settle();
-    let status = granary(&cluster.hosts[0], &["status"]);
-    assert!(
-        status.ok().contains("; all slots are fully replicated"),
-        "{}",
-        status.stdout
-    );
+    wait::until("the host has caught up", || {
+        let status = granary(&cluster.hosts[2], &["status"]);
+        status.ok().contains("; all slots are fully replicated").then_some(())
+    });
+    for key in 0..8 {
+        let get = Request::new("GET", format!("/v1/grains/counter/k{key}/get")).header("granary-read", "stale");
+        assert_eq!(
+            cluster.hosts[2].client().send(&get).integer(),
+            7,
+            "its own replica of k{key}"
+        );
+    }
+    wait::until("the others say so, too", || {
+        let status = granary(&cluster.hosts[0], &["status"]);
+        status.ok().contains("; all slots are fully replicated").then_some(())
+    });
 }

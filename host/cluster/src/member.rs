@@ -22,7 +22,7 @@ use granary_core::configuration::event::Share;
 use granary_core::id::HostId;
 use granary_core::membership::{self, MemberStatus};
 use granary_core::placement::LoadReport;
-use granary_core::slot::SLOTS;
+use granary_core::slot::{SLOTS, Slot, SlotSet};
 use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -137,8 +137,8 @@ pub struct ClusterView {
     pub serving: usize,
     /// Slots that this host is taking over.
     pub installing: usize,
-    /// Slots of the whole cluster that lack a copy: a host that should have one seems to be gone, or may not have it
-    /// yet.
+    /// Slots of the whole cluster that lack a copy: a host that should have one seems to be gone, may not have it
+    /// yet, or may have missed commits.
     pub degraded: usize,
     /// Grains of which this host has a copy.
     pub copies: usize,
@@ -411,7 +411,14 @@ impl ClusterMember {
 
     /// Counts the slots that lack a copy, as far as this host knows.
     fn degraded(&self, config: &Config, seen: &membership::MembershipView) -> usize {
-        degraded(config, |host| host == self.me || seen.is_active(host))
+        let lagging = self
+            .handle
+            .counts()
+            .lagging
+            .lock()
+            .expect("no panic under this lock")
+            .clone();
+        degraded(config, &lagging, |host| host == self.me || seen.is_active(host))
     }
 
     /// Returns the cluster as this host sees it, unless the cluster task is silent.
@@ -509,19 +516,21 @@ fn slots_of(config: &Config, host: HostId) -> usize {
 }
 
 /// Counts the slots that lack a copy.
-fn degraded(config: &Config, is_there: impl Fn(HostId) -> bool) -> usize {
+fn degraded(config: &Config, lagging: &SlotSet, is_there: impl Fn(HostId) -> bool) -> usize {
     let there: BTreeSet<HostId> = config
         .members
         .iter()
         .map(|member| member.host)
         .filter(|host| is_there(*host))
         .collect();
-    let lacks = |slot: &&SlotReplicas| {
+    let lacks = |slot: &SlotReplicas| {
         // A new cluster's slots have no earlier copies to take over.
         let is_arriving = !slot.sources.is_empty() && !slot.is_settled();
         is_arriving || !slot.replicas.hosts().iter().all(|host| there.contains(host))
     };
-    config.slots.iter().filter(lacks).count()
+    Slot::all()
+        .filter(|slot| lagging.contains(*slot) || lacks(config.slot(*slot)))
+        .count()
 }
 
 impl fmt::Debug for ClusterMember {

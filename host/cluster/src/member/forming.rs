@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use granary_core::configuration::config::Config;
 
+use granary_core::slot::SlotSet;
+
 use super::{ClusterMember, READY_PATIENCE, degraded};
 
 const POLL: Duration = Duration::from_millis(20);
@@ -33,7 +35,7 @@ impl ClusterMember {
         let (members, size) = (config.members.len(), size as usize);
         let lacks_authority = config.is_voter(self.me) && self.quic.authority().is_none();
         // With more members than expected, this host replaces another one or enlarges an established cluster.
-        let lacks_replicas = members < size || (members == size && degraded(config, |_| true) > 0);
+        let lacks_replicas = members < size || (members == size && degraded(config, &SlotSet::new(), |_| true) > 0);
         config.member(self.me).is_some() && (lacks_authority || lacks_replicas)
     }
 }
