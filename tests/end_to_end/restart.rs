@@ -2,6 +2,7 @@
 
 mod binaries;
 
+use std::net::TcpStream;
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -278,5 +279,22 @@ fn a_signal_restarts_and_a_kill_at_any_step_loses_nothing_acknowledged() {
         std::thread::sleep(Duration::from_millis(round * 53 % 400));
         host.kill();
         host.start_again();
+    }
+}
+
+#[test]
+fn hundreds_of_new_connections_wait_out_a_pause_in_the_listen_backlog() {
+    let host = Host::start();
+    for is_inherited in [false, true] {
+        if is_inherited {
+            restart(&host);
+        }
+        signal(host.pid(), "STOP");
+        // Beyond the backlog a handshake cannot complete while the host is stopped, however long it is given.
+        let connect = |_| TcpStream::connect_timeout(&host.address(), Duration::from_secs(10));
+        let connections: std::io::Result<Vec<TcpStream>> = (0..400).map(connect).collect();
+        signal(host.pid(), "CONT");
+        assert!(connections.is_ok(), "inherited: {is_inherited}, {connections:?}");
+        host.client().fetch("/healthz").expect(200);
     }
 }

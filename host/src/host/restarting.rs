@@ -260,6 +260,14 @@ fn take_over(
 
 /// Listens where the program before did, or on a new port.
 pub(super) async fn port(config: &HostConfig, before: Option<&Handover>) -> io::Result<TcpListener> {
+    let port = inherit_or_bind(config, before).await?;
+    // New connections wait in the backlog during a restart or a burst, and the default holds only 128. Listening again
+    // also resizes that of an inherited socket. The kernel caps the value at `net.core.somaxconn`.
+    rustix::net::listen(&port, i32::MAX)?;
+    Ok(port)
+}
+
+async fn inherit_or_bind(config: &HostConfig, before: Option<&Handover>) -> io::Result<TcpListener> {
     if let Some(before) = before {
         let port = std::net::TcpListener::from(before.port()?);
         if Addresses::satisfies(port.local_addr()?, config.listen) {
