@@ -25,7 +25,7 @@ use crate::heads::sled::{SledHeads, probe_syncs};
 pub(crate) fn enter(dir: &Path) -> Result<(), StorageError> {
     let told = |error: io::Error| {
         let what = format!(
-            "cannot write to the data directory {}: {error}. --data must be owned by the user who runs the host and \
+            "cannot write to the data directory {}: {error}. --data must be writable for the user who runs the host and \
              be on a writable file system",
             dir.display()
         );
