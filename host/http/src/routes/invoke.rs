@@ -41,7 +41,7 @@ where
 {
     // A caller that may not even read isn't told which methods there are.
     caller.may(Act::Read(&grain.kind))?;
-    let timeout = headers::timeout(&parts.headers, &api.config)?;
+    let timeout = headers::timeout(&parts.headers, &api.config)?.saturating_sub(admitted.waited());
     let found = deployed_within(&api.backend, &grain.kind, parts, timeout).await;
     let (deployment, timeout) = found.map_err(|error| error.for_request(parts))?;
     let invalid = |error: HttpError| match api.backend.history(&grain.kind).len() {

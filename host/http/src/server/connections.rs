@@ -139,6 +139,11 @@ impl<H: Backend, S: Stream> Connections<H, S> {
             } else {
                 write_at_once(accepted.stream, &refusal.into_bytes(request_id::fresh(), &api.host)).await;
             }
+            // Further connections wait in the listen backlog meanwhile.
+            let delay = api.admission_control.connection_refusal_delay();
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
         }
     }
 }

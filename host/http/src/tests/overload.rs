@@ -29,7 +29,11 @@ async fn a_burst_is_queued_and_not_refused() {
     let served = Served::start().await;
     let responses = burst(&served, 500, "wait", "").await;
     assert!(responses.iter().all(|(got, _)| got.status == 200));
-    assert_eq!(served.calls().len(), 500);
+    // Time in the queue counts against the deadline.
+    let mut timeouts: Vec<Duration> = served.calls().iter().map(|call| call.timeout).collect();
+    timeouts.sort();
+    assert_eq!((timeouts.len(), timeouts[499]), (500, Duration::from_secs(10)));
+    assert!(timeouts[0] < timeouts[499]);
 }
 
 #[tokio::test(start_paused = true)]

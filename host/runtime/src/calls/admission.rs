@@ -3,6 +3,8 @@
 //!
 //! Calls made by turns bypass the queue: the calling turn was already admitted, and its work would be lost.
 
+mod forwarding;
+
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,23 +13,30 @@ use std::time::Duration;
 use granary_core::admission::{Admission, Pacer, Settings, Source, Ticket, Verdict};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
+use granary_core::message::{Envelope, Work};
 use granary_core::time::Time;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use self::forwarding::ForwardLimit;
 use super::scheduling_delay;
+
+/// Connections are refused this much faster than calls, because health checks queue behind them in the listen backlog.
+const CONNECTION_REFUSAL_FACTOR: u64 = 4;
 
 /// Queues, starts and refuses calls from outside.
 #[derive(Debug)]
 pub struct AdmissionControl {
     epoch: Instant,
     state: Mutex<State>,
+    pub(super) forwarding: ForwardLimit,
 }
 
 #[derive(Debug)]
 struct State {
     admission: Admission,
     pacer: Pacer,
+    connection_pacer: Pacer,
     waiters: HashMap<Ticket, oneshot::Sender<Verdict>>,
     is_probing: bool,
 }
@@ -52,9 +61,11 @@ impl AdmissionControl {
             state: Mutex::new(State {
                 admission: Admission::new(settings),
                 pacer: Pacer::new(settings.refusals_per_second),
+                connection_pacer: Pacer::new(CONNECTION_REFUSAL_FACTOR * settings.refusals_per_second),
                 waiters: HashMap::new(),
                 is_probing: false,
             }),
+            forwarding: ForwardLimit::default(),
         }
     }
 
@@ -87,6 +98,15 @@ impl AdmissionControl {
     pub fn refusal_delay(&self) -> Duration {
         let now = self.now();
         Duration::from_nanos(self.lock().pacer.refused(now))
+    }
+
+    /// Returns how long to stop accepting after a connection was refused. Zero unless calls are waiting for the CPU time.
+    pub fn connection_refusal_delay(&self) -> Duration {
+        let (now, mut state) = (self.now(), self.lock());
+        if !state.admission.has_waiting() {
+            return Duration::ZERO;
+        }
+        Duration::from_nanos(state.connection_pacer.refused(now))
     }
 
     fn arrive(self: &Arc<Self>, source: Source, grain: &GrainName, timeout: Duration) -> AdmittedCall<'_> {
@@ -185,6 +205,11 @@ impl Drop for AdmittedCall<'_> {
     }
 }
 
+/// Whether a client waits for the request, rather than a turn or a host. Only such requests are queued and limited.
+pub(super) fn is_from_outside(envelope: &Envelope) -> bool {
+    envelope.chain.is_empty() && matches!(envelope.work, Work::Call { .. })
+}
+
 fn hash(grain: &GrainName) -> u64 {
     let mut hasher = DefaultHasher::new();
     (grain.kind.as_str(), grain.key.as_str()).hash(&mut hasher);
@@ -225,6 +250,16 @@ mod tests {
         let _running = control.admit(Source::Client, &grain, TIMEOUT).await.unwrap();
         let refused = control.admit(Source::Client, &grain, Duration::from_millis(1)).await;
         assert_eq!(refused.err().unwrap().code, Code::Overloaded);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_connections_are_paced_only_while_calls_wait() {
+        let (control, grain) = (one_slot(), grain());
+        let longest = || (0..1_000).map(|_| control.connection_refusal_delay()).max();
+        let _running = control.arrive(Source::Client, &grain, TIMEOUT);
+        assert_eq!(longest(), Some(Duration::ZERO));
+        let _waiting = control.arrive(Source::Client, &grain, TIMEOUT);
+        assert_eq!(longest(), Some(Duration::from_millis(150)));
     }
 
     #[tokio::test(start_paused = true)]

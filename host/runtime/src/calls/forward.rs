@@ -13,8 +13,10 @@ use granary_core::id::{Ballot, GrainType, HostId};
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
 use granary_core::placement::Policy;
 use granary_core::routing::{ForwardState, RouteError};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Calls;
+use super::admission::is_from_outside;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
 use crate::activation::adapt_to_host;
 
@@ -94,6 +96,10 @@ impl Calls {
                 Attempt::Replied(self.serve_here(cluster, envelope, sender).await)
             }
             Route::There(to, forward_state) => {
+                let _permit = match self.permit_to_forward(to, envelope).await {
+                    Ok(permit) => permit,
+                    Err(failure) => return Attempt::Unsent(failure),
+                };
                 self.count(envelope, sender, to);
                 let sent = self.send_there(cluster, envelope, sender, (to, forward_state)).await;
                 *silent = sent.is_err().then_some(to);
@@ -185,6 +191,22 @@ impl Calls {
     pub(crate) fn placement(&self, kind: &GrainType) -> Policy {
         let revisions = self.parts().modules.revisions(kind);
         revisions.map_or(Policy::default(), |revisions| revisions.current().contract.placement)
+    }
+
+    /// Waits until a client's call may be sent to `to`. Other requests need no permit.
+    async fn permit_to_forward(
+        &self,
+        to: HostId,
+        envelope: &Envelope,
+    ) -> Result<Option<OwnedSemaphorePermit>, CallFailure> {
+        if !is_from_outside(envelope) {
+            return Ok(None);
+        }
+        let left = || self.time_left(envelope.deadline);
+        let permit = self.admission_control.forwarding.acquire(to, left).await;
+        permit
+            .map(Some)
+            .inspect_err(|_| self.parts().metrics.surplus_refused.inc())
     }
 
     async fn send_there(

@@ -5,9 +5,10 @@ use granary_cluster::{Handle, decode, encode};
 use granary_core::admission::Source;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
-use granary_core::message::{Envelope, Reply, Work};
+use granary_core::message::Reply;
 
 use super::Calls;
+use super::admission::is_from_outside;
 use super::deadlock::HOPS_MOST;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply};
 
@@ -63,9 +64,4 @@ impl Calls {
         }
         reply
     }
-}
-
-/// Whether a caller outside of all grains waits for the request, rather than a turn or a host.
-fn is_from_outside(envelope: &Envelope) -> bool {
-    envelope.chain.is_empty() && matches!(envelope.work, Work::Call { .. })
 }
