@@ -370,7 +370,11 @@ impl Routing {
 
     fn direct(&mut self, now: Time, input: directory::Input, out: &mut Vec<Output>) {
         match &input {
-            directory::Input::Seen(change) if change.is_death() => self.cache.clear_host(change.now.host),
+            directory::Input::Seen(change) if change.is_death() => {
+                self.cache.clear_host(change.now.host);
+                // A handover overrides a grant, so it would keep sending requests to the dead host.
+                self.handed.retain(|_, (to, _)| to.host != change.now.host);
+            }
             directory::Input::Deactivated { grain, .. } => {
                 self.activating.remove(grain);
             }
