@@ -13,8 +13,9 @@ const SECOND: u64 = 1_000_000_000;
 const BURST_NANOS: u64 = SECOND / 10;
 /// The shortest period over which the rate of answered calls is measured.
 const WINDOW_NANOS: u64 = SECOND / 10;
-/// The longest delay. It equals the `retry-after` of a refusal, so no connection is refused more often than that asks.
-const MAX_DELAY_NANOS: u64 = SECOND;
+/// The longest delay. Once it is reached, every connection can be refused once in this time, so it must be long enough
+/// that the default limit of 10,000 connections cannot keep a slow host busy.
+const MAX_DELAY_NANOS: u64 = 5 * SECOND;
 
 /// Decides how long each refusal is delayed.
 #[derive(Clone, Debug)]
@@ -69,7 +70,7 @@ mod tests {
     #[test]
     fn refusals_beyond_a_burst_are_spaced_up_to_the_longest_delay() {
         let mut pacer = Pacer::new(1_000);
-        let delays: Vec<u64> = (0..5_000).map(|_| pacer.refused(Time(0))).collect();
+        let delays: Vec<u64> = (0..10_000).map(|_| pacer.refused(Time(0))).collect();
         assert_eq!(delays[99..][..3], [0, MS, 2 * MS]);
         assert_eq!(delays.last(), Some(&MAX_DELAY_NANOS));
         assert_eq!(pacer.refused(Time(MAX_DELAY_NANOS + MS)), 0);

@@ -50,6 +50,16 @@ fn refusals_do_not_crowd_out_work_under_a_tight_target() {
 }
 
 #[test]
+fn thousands_of_refused_connections_do_not_crowd_out_a_slow_hosts_work() {
+    let clients = Clients {
+        cost: MS,
+        ..Clients::closed(10_000)
+    };
+    let [seen] = run(Some(10 * MS), 20, [clients]);
+    assert!(seen.refused > 0 && seen.goodput >= 85, "{seen:?}");
+}
+
+#[test]
 fn a_latency_target_bounds_the_latency_of_answered_calls() {
     let [seen] = run(Some(10 * MS), 4, [Clients::open(150)]);
     assert!(seen.refused > 0 && seen.slowest < 30 * MS, "{seen:?}");
