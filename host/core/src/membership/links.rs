@@ -191,17 +191,18 @@ impl Links {
 pub struct StallDetector {
     /// The counters at the last sample that saw a new acknowledgement.
     sent: u64,
-    acknowledgements: u64,
+    progress: u64,
     silent_samples: u8,
 }
 
 impl StallDetector {
-    /// Takes the numbers of transmissions and of acknowledgements so far. Returns whether the connection is stalled.
-    pub fn sample(&mut self, sent: u64, acknowledgements: u64) -> bool {
-        if acknowledgements != self.acknowledgements {
+    /// Takes the number of transmissions so far, and any value that changes with each new acknowledgement. Returns
+    /// whether the connection is stalled.
+    pub fn sample(&mut self, sent: u64, progress: u64) -> bool {
+        if progress != self.progress {
             *self = StallDetector {
                 sent,
-                acknowledgements,
+                progress,
                 silent_samples: 0,
             };
         } else if sent > self.sent {

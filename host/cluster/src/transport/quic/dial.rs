@@ -64,7 +64,10 @@ impl Dialler {
         let mut detector = StallDetector::default();
         let mut check = || {
             let stats = link.connection.stats();
-            let is_stalled = detector.sample(stats.frame_tx.stream + stats.frame_tx.datagram, stats.frame_rx.acks);
+            // The RTT estimate changes with each new acknowledgement. The count of ACK frames would not do: a peer
+            // that receives nothing repeats its last one in every packet.
+            let progress = stats.path.rtt.as_nanos() as u64;
+            let is_stalled = detector.sample(stats.frame_tx.stream + stats.frame_tx.datagram, progress);
             self.publish(link, is_stalled);
             is_stalled
         };

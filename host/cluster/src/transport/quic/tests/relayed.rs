@@ -129,6 +129,17 @@ async fn a_link_that_turns_one_way_is_relayed_and_the_lost_response_is_unknown()
     assert!(matches!(call.await.unwrap(), Err(CallError::Unknown(_))));
 }
 
+/// Packets from c keep the connection from timing out, and repeat old acknowledgements.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_that_only_receives_is_relayed() {
+    let hosts = Triangle::relayed().await;
+    hosts.a_to_c.cut(false, false);
+    hosts.until_shown(&hosts.a, &[]).await;
+    hosts.a_to_c.cut(true, false);
+    hosts.until_shown(&hosts.a, &[broken(Some(B))]).await;
+    assert!(asked(&hosts.a, C).await.is_ok());
+}
+
 /// A relay that stops gracefully says that it has answered everything it accepted. That says nothing about the target.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_rpc_has_an_unknown_outcome_when_its_relay_stops() {
