@@ -157,3 +157,32 @@ fn a_long_reply_comes_whole_by_either_host() {
     assert!(first.expect(200).body.len() >= 1_000_000);
     assert!(first.body == second.body);
 }
+
+#[test]
+fn a_one_way_link_is_relayed_and_shown_until_it_heals() {
+    let cluster = Cluster::start_apart(3);
+    cluster.deploy("counter");
+    let add = || cluster.hosts[0].client().call("counter/far/add", "[1]");
+    add().expect(200);
+    cluster.migrate(0, "counter/far", 2);
+    let [a, b, c] = [0, 1, 2].map(|at| cluster.id(at));
+    let shown = |at: usize| cluster.hosts[at].view()["cluster"]["broken_links"].take();
+    let mut broken = [(&a, &c), (&c, &a)];
+    broken.sort();
+    let broken = json!(broken.map(|(from, to)| json!({ "from": from, "to": to, "via": b })));
+
+    let network = cluster.network.as_ref().unwrap();
+    network.cut(2, 0);
+    for at in 0..3 {
+        wait::until_equal("every host shows the link", broken.clone(), || shown(at));
+    }
+    assert_eq!(add().expect(200).integer(), 2);
+    assert_eq!(cluster.hosts[0].metric("granary_cluster_relayed_peers"), Some(1.0));
+    assert!(cluster.hosts[1].metric("granary_cluster_relayed_bytes_total") > Some(0.0));
+
+    network.heal();
+    for at in 0..3 {
+        wait::until_equal("the direct link is used again", json!([]), || shown(at));
+    }
+    assert_eq!(add().expect(200).integer(), 3);
+}

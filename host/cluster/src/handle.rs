@@ -250,8 +250,12 @@ impl Handle {
         grain: GrainId,
         policy: Policy,
         from: Option<HostId>,
-        forward_state: ForwardState,
+        mut forward_state: ForwardState,
     ) -> Route {
+        // If only the direct link broke, the grain is still there. Telling the directory otherwise would send calls
+        // to a host that cannot take the grain, until its grant expires.
+        let is_relayed = |host: &mut HostId| self.transport().is_ok_and(|transport| transport.is_relayed(*host));
+        forward_state.tried.take_if(is_relayed);
         let is_new = from.is_none() && forward_state == ForwardState::default();
         if is_new && let Some(route) = self.forward_cached(grain) {
             return route;

@@ -29,6 +29,11 @@ pub(crate) trait Transport: Send + Sync {
 
     /// Asks another host, and waits for the answer.
     fn call(&self, to: HostId, request: Bytes, patience: Duration) -> RpcFuture;
+
+    /// Returns whether `host` responds through a relay.
+    fn is_relayed(&self, _host: HostId) -> bool {
+        false
+    }
 }
 
 /// Asks another host a question that may be answered twice. A question that fails early goes out once more.

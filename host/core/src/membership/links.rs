@@ -128,6 +128,12 @@ impl Links {
         state.is_some_and(|state| state.via.is_none() && state.supports_relay && !state.is_stalled)
     }
 
+    /// Whether `peer` responds through a relay.
+    pub fn is_relayed(&self, peer: HostId) -> bool {
+        let state = self.open.get(&peer);
+        state.is_some_and(|state| state.via.is_some() && !state.is_stalled)
+    }
+
     /// Returns the peers to ask for a relay to `target`.
     pub fn candidates(&mut self, target: HostId) -> Vec<HostId> {
         let peers = self.open.keys().copied();
@@ -251,6 +257,7 @@ mod tests {
             links.connected(host(n), state);
         }
         assert_eq!(links.candidates(host(2)), [host(1)]);
+        assert_eq!([2, 3].map(|n| links.is_relayed(host(n))), [false, true]);
         links.closed(host(1));
         assert_eq!(links.candidates(host(2)), []);
     }

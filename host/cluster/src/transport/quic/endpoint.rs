@@ -441,6 +441,10 @@ impl Transport for Quic {
         }
     }
 
+    fn is_relayed(&self, host: HostId) -> bool {
+        self.relay.links().is_relayed(host)
+    }
+
     fn learn(&self, host: HostId, address: SocketAddr) {
         self.peers().learn(host, address);
     }
