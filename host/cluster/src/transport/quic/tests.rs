@@ -367,7 +367,7 @@ async fn a_host_that_is_not_who_it_should_be_gets_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_of_this_host_is_refused() {
     let authority = authority(1);
-    let (a, copy) = (side(1, &authority), side(1, &authority));
+    let (a, copy) = (side(1, &authority), started(1, &authority, 2, 0));
     copy.quic.learn(host(1), a.quic.advertised());
     assert!(asked(&copy, host(1)).await.is_err());
     refused(&a, 1).await;
