@@ -144,7 +144,7 @@ fn identical_hosts_form_one_cluster_and_a_wiped_founder_rejoins_it_at_new_addres
 
     let moved = Deployment::new();
     let wiped = moved.waiting(&cluster.hosts[0], 0);
-    wiped.has_logged("only 1 of the 3 hosts");
+    wiped.has_logged("needs 3 hosts (1 found)");
     wiped.client().fetch("/healthz").expect(200);
     let readiness = wiped.client().fetch("/readyz").expect(503).text();
     assert!(readiness.starts_with("waiting for the cluster"), "{readiness}");
@@ -171,7 +171,7 @@ fn two_wiped_hosts_wait_for_the_only_survivor_instead_of_founding_a_cluster() {
         moved.waiting(&cluster.hosts[at], at)
     });
     for host in &wiped {
-        host.has_logged("only 2 of the 3 hosts");
+        host.has_logged("needs 3 hosts (2 found)");
     }
     moved.configure(&mut cluster.hosts[2], 2);
     cluster.hosts[2].start_again();

@@ -22,6 +22,7 @@ use granary_core::configuration::event::Share;
 use granary_core::id::HostId;
 use granary_core::membership::{self, MemberStatus};
 use granary_core::placement::LoadReport;
+use granary_core::readiness::slots_without_quorum;
 use granary_core::slot::{SLOTS, Slot, SlotSet};
 use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
@@ -140,6 +141,8 @@ pub struct ClusterView {
     /// Slots of the whole cluster that lack a copy: a host that should have one seems to be gone, may not have it
     /// yet, or may have missed commits.
     pub degraded: usize,
+    /// Slots of the whole cluster for which this host sees no quorum of replicas.
+    pub without_quorum: usize,
     /// Grains of which this host has a copy.
     pub copies: usize,
     /// Activations on this host.
@@ -483,6 +486,9 @@ impl ClusterMember {
             serving: cluster_task.serving,
             installing: cluster_task.installing,
             degraded: config.map_or(0, |config| self.degraded(config, seen)),
+            without_quorum: config.map_or(0, |config| {
+                slots_without_quorum(config, |host| host == self.me || seen.is_active(host))
+            }),
             copies: cluster_task.registers,
             activations: cluster_task.activations,
             isolated: cluster_task.isolated,

@@ -286,7 +286,7 @@ impl fmt::Display for Obstacle {
             ),
             Obstacle::TooFew { found, size } => write!(
                 f,
-                "no member is reachable, and only {found} of the {size} hosts needed for a new cluster are present"
+                "no member is reachable, and a new cluster needs {size} hosts ({found} found)"
             ),
             Obstacle::SilentSeed => {
                 f.write_str("a seed does not respond and may be a member of an existing cluster; see the log")

@@ -39,19 +39,24 @@ impl NotReady {
 /// Checks host `me`, given its current configuration and the peers that membership considers alive or only suspected.
 pub fn check(me: HostId, config: Option<&Config>, peers: &BTreeSet<HostId>) -> Result<(), NotReady> {
     let config = config.ok_or(NotReady::NoConfiguration)?;
-    let is_reachable = |host: &HostId| *host == me || peers.contains(host);
-    // Probes are frequent and unauthenticated, so a healthy cluster answers them without looking at the slots.
-    if config.members.iter().all(|member| is_reachable(&member.host)) {
-        return Ok(());
-    }
-    let has_quorum = |slot: &&SlotReplicas| {
-        let reachable = slot.replicas.hosts().iter().filter(|host| is_reachable(host));
-        reachable.count() >= slot.replicas.quorum()
-    };
-    match 2 * config.slots.iter().filter(has_quorum).count() >= config.slots.len() {
+    let unavailable = slots_without_quorum(config, |host| host == me || peers.contains(&host));
+    match 2 * unavailable <= config.slots.len() {
         true => Ok(()),
         false => Err(NotReady::NoQuorum),
     }
+}
+
+/// Counts the slots whose grains cannot be served, because too few of their replicas are reachable.
+pub fn slots_without_quorum(config: &Config, is_reachable: impl Fn(HostId) -> bool) -> usize {
+    // Probes are frequent and unauthenticated, so a healthy cluster answers them without looking at the slots.
+    if config.members.iter().all(|member| is_reachable(member.host)) {
+        return 0;
+    }
+    let lacks_quorum = |slot: &&SlotReplicas| {
+        let reachable = slot.replicas.hosts().iter().filter(|host| is_reachable(**host));
+        reachable.count() < slot.replicas.quorum()
+    };
+    config.slots.iter().filter(lacks_quorum).count()
 }
 
 #[cfg(test)]
@@ -106,6 +111,16 @@ mod tests {
         let config = cluster(5);
         assert!(is_ready(&config, 1, &[2, 3]));
         assert!(!is_ready(&config, 4, &[5]));
+    }
+
+    #[test]
+    fn only_slots_with_two_missing_replicas_lack_a_quorum() {
+        let config = cluster(5);
+        assert_eq!(slots_without_quorum(&config, |of| of != host(5)), 0);
+        let on_both = |slot: &&SlotReplicas| [4, 5].iter().all(|n| slot.replicas.hosts().contains(&host(*n)));
+        let expected = config.slots.iter().filter(on_both).count();
+        assert!(expected > 0);
+        assert_eq!(slots_without_quorum(&config, |of| of < host(4)), expected);
     }
 
     #[test]

@@ -52,6 +52,8 @@ function problems(view, activity, modules) {
   }
   const few = cluster.slots_degraded ?? 0;
   if (few > 0) found.push(`${format.count(few)} slots are under-replicated.`);
+  const lost = cluster.slots_without_quorum ?? 0;
+  if (lost > 0) found.push(`${format.count(lost)} slots have no quorum, so their grains are unavailable.`);
   const cut = cluster.activations_without_quorum ?? 0;
   if (cut > 0) found.push(`${format.count(cut)} grains on this host cannot reach a quorum of their replicas: check for a network partition.`);
   const alive = activity.silent.filter((silent) => view.members.some(({ host, state }) => host === silent && state === 'alive'));

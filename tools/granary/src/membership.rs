@@ -38,7 +38,7 @@ pub(crate) struct Membership {
     /// Join a cluster with a token from `granary token`
     #[arg(long, env = "GRANARY_JOIN", value_name = "TOKEN", hide_env_values = true)]
     join: Option<String>,
-    /// Name or address at which to look for other hosts; the port defaults to this host's cluster port
+    /// Names or addresses at which to look for other hosts, separated by commas; the port defaults to this host's cluster port
     #[arg(long, env = "GRANARY_SEED", value_name = "ADDR", value_delimiter = ',')]
     seed: Vec<String>,
     /// File with a secret shared by all hosts. A new host uses it to join the cluster at --seed without a token

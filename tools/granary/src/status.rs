@@ -54,11 +54,10 @@ fn host(view: &Value) -> Vec<String> {
             size("budget_bytes"),
             memory["grains_in_memory"]
         ),
-        format!(
-            "pages   tracked by {}: {}",
-            word(view, "dirty_tracking"),
-            word(view, "dirty_tracking_reason")
-        ),
+        match view["dirty_tracking_reason"].as_str() {
+            Some(reason) => format!("pages   tracked by {}: {reason}", word(view, "dirty_tracking")),
+            None => format!("pages   tracked by {}", word(view, "dirty_tracking")),
+        },
     ]
 }
 
@@ -83,6 +82,9 @@ fn cluster(view: &Value) -> Vec<String> {
         Some(lacking) => format!("; {lacking} slots are under-replicated"),
     };
     lines.push(format!("configuration {}{copies}", cluster["configuration"]));
+    if let Some(count @ 1..) = cluster["slots_without_quorum"].as_u64() {
+        lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
+    }
     lines.extend(
         cluster["broken_links"]
             .as_array()
@@ -169,6 +171,16 @@ mod tests {
     fn a_host_s_state_includes_its_impairments() {
         let row = member(&json!({ "state": "alive", "low_disk": true, "compiling": true }), false);
         assert!(row.contains(&"alive, low disk, compiling".to_owned()), "{row:?}");
+    }
+
+    #[test]
+    fn slots_without_a_quorum_get_a_line() {
+        let lines = |count: u64| cluster(&json!({ "cluster": { "slots_without_quorum": count } }));
+        assert_eq!(
+            lines(9).last().unwrap(),
+            "slots without a quorum: 9; their grains are unavailable"
+        );
+        assert_eq!(lines(0).len() + 1, lines(9).len());
     }
 
     #[test]

@@ -79,6 +79,7 @@ fn cluster(view: &ClusterView) -> Value {
         "slots_served": view.serving,
         "slots_arriving": view.installing,
         "slots_degraded": view.degraded,
+        "slots_without_quorum": view.without_quorum,
         "copies": view.copies,
         "activations": view.activations,
         "activations_without_quorum": view.isolated,
