@@ -23,6 +23,7 @@
 mod event;
 mod preparing;
 mod reads;
+mod sending;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -33,11 +34,10 @@ pub use self::event::{Input, Limits, Output};
 use self::preparing::Preparing;
 use self::reads::Read;
 use self::window::Window;
-use super::body::Body;
 use super::messages::{
-    Accepted, CommitHash, GrainState, Message, NackReason, Payload, Proposal, ReplicaRequest, ReplicaResponse,
+    Accepted, CommitHash, GrainState, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
 };
-use super::mutation::{Mutation, Rules};
+use super::mutation::Rules;
 use super::replica_set::ReplicaSet;
 use crate::configuration::config::ConfigNumber;
 use crate::id::{Ballot, GrainId, HostId, Seq};
@@ -148,7 +148,7 @@ impl Proposer {
                     self.propose(now, proposal, out);
                 }
             }
-            Input::Image(state) => self.image(&state, out),
+            Input::Image(state) => self.image(now, &state, out),
             Input::Read { ticket, sees } => self.read(now, ticket, sees, out),
             Input::Release { to } => match self.phase {
                 Phase::Active => {
@@ -284,11 +284,7 @@ impl Proposer {
                 self.yield_to(holder, left_ms, out);
             }
             ReplicaResponse::Acked { ballot, seq, hash, .. } if is_current && ballot == self.ballot => {
-                if let Some(stamp) = self.window.ack(from, seq, hash) {
-                    let last = self.confirmed.entry(from).or_default();
-                    *last = stamp.max(*last);
-                }
-                self.advance(now, out);
+                self.acked(now, from, seq, hash, out);
             }
             ReplicaResponse::NeedSnap { ballot, accepted, .. } if is_current && ballot == self.ballot => {
                 self.need_snap(now, from, accepted, out);
@@ -360,8 +356,8 @@ impl Proposer {
             self.attempts = 0;
             self.put_off(now);
         }
-        for to in &self.set.hosts {
-            self.send_accept(*to, proposal.clone(), out);
+        for at in 0..self.set.hosts.len() {
+            self.send_accept(now, self.set.hosts[at], proposal.clone(), out);
         }
         self.window.push(proposal, stamp);
     }
@@ -369,7 +365,7 @@ impl Proposer {
     /// Goes on after an acknowledgement or a confirmation.
     fn advance(&mut self, now: Time, out: &mut Vec<Output>) {
         if matches!(self.phase, Phase::WritingBack { .. }) {
-            self.wrote_back(out);
+            self.wrote_back(now, out);
         }
         if !self.is_active() {
             return;
@@ -390,65 +386,6 @@ impl Proposer {
         self.extend_lease(now, out);
         self.release_reads(now, out);
         self.drain(out);
-    }
-
-    fn need_snap(&mut self, now: Time, from: HostId, have: Option<Accepted>, out: &mut Vec<Output>) {
-        if let Phase::WritingBack { state: Some(state), .. } = &self.phase {
-            self.send_accept(from, full(state), out);
-        } else if let Some(first) = self.window.bridges(have) {
-            // Each commit that is sent past a gap gets this same answer: the gap is filled once.
-            if self.window.may_resend(from, first, now, &self.limits) {
-                self.send_from(from, first, out);
-            }
-        } else if let Some(state) = self.window.known_state() {
-            self.send_accept(from, full(&state), out);
-        } else if self.is_active() || matches!(self.phase, Phase::WritingBack { .. }) {
-            let may_resend = self.window.may_resend(from, Seq(0), now, &self.limits);
-            if may_resend {
-                self.window.want_image(from, true);
-            }
-            // An idle activation has no timer that would notice a lost image.
-            self.image_asked &= self.is_outstanding();
-            if may_resend && !std::mem::replace(&mut self.image_asked, true) {
-                self.ask_for_image(from, out);
-            }
-        }
-    }
-
-    /// Has the whole state read for a straggler: here, or, if this host lacks it, by the replica that is farthest.
-    fn ask_for_image(&mut self, straggler: HostId, out: &mut Vec<Output>) {
-        let is_here = self.have == Some(self.window.base().hash)
-            || self.is_up_to_base(self.me)
-            || self.rules.breaks(Mutation::OldImage);
-        let others = self.set.hosts.iter().copied().filter(|host| *host != straggler);
-        let farthest = others.max_by_key(|host| self.window.progress(*host).acked);
-        match farthest.filter(|host| !is_here && self.is_up_to_base(*host)) {
-            Some(to) => {
-                let (grain, ballot, hash) = (self.grain, self.ballot, None);
-                self.send(to, ReplicaRequest::Fetch { grain, ballot, hash }, out);
-            }
-            None => out.push(Output::NeedImage),
-        }
-    }
-
-    /// Whether a replica has acknowledged the state that the kept commits lie over.
-    fn is_up_to_base(&self, replica: HostId) -> bool {
-        self.window.progress(replica).acked >= Some(self.window.base().seq)
-    }
-
-    fn image(&mut self, state: &GrainState, out: &mut Vec<Output>) {
-        self.image_asked = false;
-        let is_old = state.seq < self.window.base().seq && self.rules.breaks(Mutation::OldImage);
-        if !self.window.contains(state) && !is_old {
-            return;
-        }
-        for to in self.set.hosts.clone() {
-            if self.window.progress(to).wants_image {
-                self.window.want_image(to, false);
-                self.send_accept(to, full(state), out);
-                self.send_from(to, state.seq.next(), out);
-            }
-        }
     }
 
     /// A tombstone goes to all replicas before it may be forgotten, not only to a quorum.
@@ -521,25 +458,6 @@ impl Proposer {
         }
     }
 
-    /// Sends the same Accepts again to replicas that haven't answered them.
-    fn resend(&mut self, now: Time, out: &mut Vec<Output>) {
-        let last = self.window.last().seq;
-        for to in self.set.hosts.clone() {
-            match self.window.progress(to).acked {
-                Some(acked) if acked >= last => {}
-                Some(acked) => self.send_from(to, acked.next(), out),
-                None => self.send_from(to, self.committed.next().min(last), out),
-            }
-        }
-        if matches!(self.phase, Phase::Draining(_)) {
-            self.write_tombstone(now, out);
-        }
-        if !self.reads.is_empty() {
-            self.ask_confirm(now, out);
-        }
-        self.put_off(now);
-    }
-
     /// Whether an answer is waited for, so that the deadline asks again.
     fn is_outstanding(&self) -> bool {
         match self.phase {
@@ -562,34 +480,5 @@ impl Proposer {
             to,
             message: Message::Ask { n, ask },
         });
-    }
-
-    fn send_accept(&self, to: HostId, proposal: Proposal, out: &mut Vec<Output>) {
-        let (grain, ballot) = (self.grain, self.ballot);
-        self.send(
-            to,
-            ReplicaRequest::Accept {
-                grain,
-                ballot,
-                proposal,
-            },
-            out,
-        );
-    }
-
-    fn send_from(&self, to: HostId, seq: Seq, out: &mut Vec<Output>) {
-        for proposal in self.window.from(seq, self.limits.resent_commits) {
-            self.send_accept(to, proposal.clone(), out);
-        }
-    }
-}
-
-fn full(state: &GrainState) -> Proposal {
-    Proposal {
-        seq: state.seq,
-        prev_hash: [0; 16],
-        hash: state.hash,
-        deletes: state.deleted,
-        payload: Payload::Full(state.body.clone()),
     }
 }

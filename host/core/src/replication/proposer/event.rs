@@ -18,6 +18,8 @@ pub struct Limits {
     pub reads: usize,
     /// Nanoseconds after which an unanswered message is sent again; doubles up to 16 times that.
     pub retry_nanos: u64,
+    /// The time allowed for each byte of a large payload before it counts as lost.
+    pub transfer_nanos_per_byte: u64,
     /// How often a message is sent again to a replica that nobody waits for.
     pub retries: u32,
     /// Nanoseconds without a quorum after which no turn may start.
@@ -34,6 +36,8 @@ impl Default for Limits {
             resent_commits: 64,
             reads: 4096,
             retry_nanos: 100_000_000,
+            // About 16 MB/s.
+            transfer_nanos_per_byte: 64,
             retries: 8,
             lease_nanos: 3_000_000_000,
             renewal_nanos: 1_000_000_000,

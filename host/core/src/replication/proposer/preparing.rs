@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::sending::full;
 use super::window::Window;
-use super::{Output, Phase, Proposer, full};
+use super::{Output, Phase, Proposer};
 use crate::id::{Ballot, HostId, Seq};
 use crate::replication::messages::{Accepted, CommitHash, GrainState, NackReason, Payload, Proposal, ReplicaRequest};
 use crate::replication::mutation::Mutation;
@@ -142,7 +143,7 @@ impl Proposer {
             preparing.state = Some(state);
             self.take_choice(now, out);
         } else {
-            self.image(&state, out);
+            self.image(now, &state, out);
         }
     }
 
@@ -185,7 +186,7 @@ impl Proposer {
                 self.phase = Phase::WritingBack { head, state };
                 self.write_back(now, out);
             }
-            _ => self.activate(head, state, out),
+            _ => self.activate(now, head, state, out),
         }
     }
 
@@ -199,19 +200,16 @@ impl Proposer {
             deletes: base.deleted,
             payload: Payload::Same,
         };
-        for to in self
-            .set
-            .hosts
-            .iter()
-            .filter(|host| self.window.progress(**host).acked.is_none())
-        {
-            self.send_accept(*to, proposal.clone(), out);
+        for to in self.set.hosts.clone() {
+            if self.window.progress(to).acked.is_none() {
+                self.send_accept(now, to, proposal.clone(), out);
+            }
         }
         self.put_off(now);
     }
 
     /// WritingBack -> Active, once a quorum has the commit.
-    pub(super) fn wrote_back(&mut self, out: &mut Vec<Output>) {
+    pub(super) fn wrote_back(&mut self, now: Time, out: &mut Vec<Output>) {
         let held = self.window.held_by(&self.set.hosts, self.set.quorum());
         if held < Some(self.window.base().seq) {
             return;
@@ -221,12 +219,12 @@ impl Proposer {
                 ballot: self.ballot,
                 ..head
             };
-            self.activate(Some(head), state, out);
+            self.activate(now, Some(head), state, out);
         }
     }
 
     /// **Invariant 6**: only after `q` identical promises or a write-back to `q`.
-    fn activate(&mut self, head: Option<Accepted>, state: Option<GrainState>, out: &mut Vec<Output>) {
+    fn activate(&mut self, now: Time, head: Option<Accepted>, state: Option<GrainState>, out: &mut Vec<Output>) {
         self.phase = Phase::Active;
         self.attempts = 0;
         self.lease_from = self.quorum_stamp().unwrap_or(0).max(self.lease_from);
@@ -237,7 +235,7 @@ impl Proposer {
             .as_ref()
             .filter(|_| is_behind && !self.rules.breaks(Mutation::NoWriteBack))
         {
-            self.send_accept(self.me, full(state), out);
+            self.send_accept(now, self.me, full(state), out);
         }
         out.push(Output::Active {
             ballot: self.ballot,

@@ -1,6 +1,7 @@
 //! Tests of a grain's proposer.
 
 mod behind;
+mod large;
 mod reads;
 mod unknown;
 

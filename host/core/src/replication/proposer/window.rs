@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::Limits;
 use crate::id::{HostId, Seq};
+use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
 use crate::time::Time;
 
@@ -27,6 +28,10 @@ pub(super) struct Progress {
     pub(super) wants_image: bool,
     /// Up to which commit the replica was last sent missing ones, and when.
     resent: Option<(Seq, Time)>,
+    /// The last large payload sent to the replica, and when it should have arrived.
+    transfer: Option<(Seq, Time)>,
+    /// Whether the replica refused later commits because that payload had not arrived.
+    is_overtaken: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -86,6 +91,7 @@ impl Window {
         if progress.acked >= Some(seq) {
             progress.wants_image = false;
         }
+        progress.transfer.take_if(|(large, _)| *large <= seq);
         self.entry(seq).map(|entry| entry.stamp)
     }
 
@@ -144,6 +150,39 @@ impl Window {
         !is_under_way
     }
 
+    /// Notes that a payload was sent to a replica. Only large ones take long enough to matter.
+    pub(super) fn note_sent(&mut self, host: HostId, proposal: &Proposal, now: Time, limits: &Limits) {
+        let nanos = (len(proposal) as u64).saturating_mul(limits.transfer_nanos_per_byte);
+        // A replica that refuses commits may have a real gap, and further ones must not postpone its repair.
+        if nanos > limits.retry_nanos / 4 && !self.progress(host).is_overtaken {
+            let transfer = &mut self.replicas.entry(host).or_default().transfer;
+            let (seq, start) = transfer.map_or((proposal.seq, now), |(seq, due)| (seq.max(proposal.seq), due.max(now)));
+            // Payloads queue on one link. The cap keeps a fast link's steady stream from postponing retries without end.
+            let latest = now.plus_nanos(nanos.max(limits.lease_nanos));
+            *transfer = Some((seq, start.plus_nanos(nanos).min(latest)));
+        }
+    }
+
+    /// Whether a large payload may still be on its way to a replica.
+    pub(super) fn is_receiving(&self, host: HostId, now: Time) -> bool {
+        self.progress(host).transfer.is_some_and(|(_, due)| now < due)
+    }
+
+    /// Notes whether a replica refused a commit while a large payload was on its way.
+    pub(super) fn set_overtaken(&mut self, host: HostId, is_overtaken: bool) {
+        self.replicas.entry(host).or_default().is_overtaken = is_overtaken;
+    }
+
+    /// Returns the first commit to send again, once, after the payload that it overtook has been acknowledged.
+    pub(super) fn take_overtaken(&mut self, host: HostId) -> Option<Seq> {
+        let progress = self
+            .replicas
+            .get_mut(&host)
+            .filter(|progress| progress.transfer.is_none())?;
+        let acked = progress.acked?;
+        std::mem::take(&mut progress.is_overtaken).then(|| acked.next())
+    }
+
     /// At most `most` commits from `seq` on.
     pub(super) fn from(&self, seq: Seq, most: usize) -> impl Iterator<Item = &Proposal> {
         let skipped = seq.0.saturating_sub(self.base.seq.0 + 1) as usize;
@@ -171,7 +210,7 @@ impl Window {
     /// The whole state, when it takes nothing to know it: the grain is deleted.
     pub(super) fn known_state(&self) -> Option<GrainState> {
         let Point { seq, hash, deleted } = self.last();
-        let body = super::Body::default();
+        let body = Body::default();
         deleted.then_some(GrainState {
             seq,
             hash,
