@@ -233,7 +233,7 @@ impl Activations {
             }
             Said::Active { ballot, head, state } => self.active(grain, Opened { ballot, head, state }, here, to),
             Said::Committed(seq) => self.committed(grain, seq, to),
-            Said::BelowFloor => self.tell(grain, ActivationEvent::BelowFloor, to),
+            Said::Rejected => self.tell(grain, ActivationEvent::Rejected, to),
             Said::Isolated => self.tell(grain, ActivationEvent::Isolated, to),
             Said::Reachable => self.tell(grain, ActivationEvent::Reachable, to),
             // Handled before they come here.

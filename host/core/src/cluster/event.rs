@@ -233,7 +233,7 @@ pub enum ActivationEvent {
     /// A quorum is heard again.
     Reachable,
     /// One of the replicas accepts nothing from this activation. Close it: the next one has all replicas again.
-    BelowFloor,
+    Rejected,
     /// Another activation has taken over, or this one has been let go: drop everything.
     Over,
 }

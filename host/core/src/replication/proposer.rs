@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Cold -> Preparing -> (WritingBack) -> Active -> Draining -> Released
-//!   any of them -> Fenced, on any higher promise
+//!   any of them -> Fenced, once higher promises keep it from a quorum
 //! ```
 //!
 //! A proposer asks the slot's replicas for promises, and learns the grain's last state from them. From then on it has
@@ -79,8 +79,10 @@ pub struct Proposer {
     asked: u64,
     /// The last stamp that each replica has answered.
     confirmed: BTreeMap<HostId, u64>,
-    /// Replicas that don't know this ballot, and have forgotten grains with higher ones.
-    unknown_to: BTreeSet<HostId>,
+    /// Replicas that accept nothing under this ballot: they promised a higher one, or forgot grains with higher ones.
+    rejected_by: BTreeSet<HostId>,
+    /// A higher ballot that a replica has promised.
+    rival: Option<Ballot>,
     /// The last stamp that a quorum has answered, in this configuration or an earlier one.
     lease_from: u64,
     isolated: bool,
@@ -116,7 +118,8 @@ impl Proposer {
             stamp: 0,
             asked: 0,
             confirmed: BTreeMap::new(),
-            unknown_to: BTreeSet::new(),
+            rejected_by: BTreeSet::new(),
+            rival: None,
             lease_from: 0,
             isolated: false,
             image_asked: false,
@@ -254,7 +257,7 @@ impl Proposer {
         self.window.forget_replicas();
         // Answers from two configurations make no quorum of either.
         self.confirmed.clear();
-        self.unknown_to.clear();
+        self.rejected_by.clear();
         self.attempts = 0;
         match self.phase {
             Phase::Preparing(_) => self.prepare_elsewhere(now, out),
@@ -317,24 +320,33 @@ impl Proposer {
     fn refused(&mut self, now: Time, from: HostId, is_current: bool, refusal: NackReason, out: &mut Vec<Output>) {
         let is_preparing = !self.is_active() && !self.is_writing_back();
         match refusal {
-            NackReason::Promised(by) if by > self.ballot && !is_preparing => self.fenced(by, out),
-            NackReason::BelowFloor(by) if is_current && !is_preparing => self.unknown(from, by, out),
+            NackReason::Promised(by) if by > self.ballot && !is_preparing => {
+                if self.is_writing_back() || self.isolated {
+                    self.fenced(by, out);
+                } else if is_current {
+                    // One promise may belong to a contender that got no quorum. Ending at once would leave the commits
+                    // in flight in doubt, although the other replicas still accept them.
+                    self.rival = self.rival.max(Some(by));
+                    self.rejected(from, by, out);
+                }
+            }
+            NackReason::BelowFloor(by) if is_current && !is_preparing => self.rejected(from, by, out),
             NackReason::Sealed(n) if n > self.set.n => out.push(Output::Behind(n)),
             // After other refusals the replica is asked again in time.
             _ => self.refused_preparing(now, refusal),
         }
     }
 
-    /// Notes that a replica doesn't know this ballot. One alone may never have promised it, and accepts nothing from
-    /// this activation: the next activation has all replicas again. When no quorum is left without such replicas, one
-    /// of them has promised the ballot and forgotten it. So a later activation has deleted the grain.
-    fn unknown(&mut self, to: HostId, by: Ballot, out: &mut Vec<Output>) {
-        let is_news = self.unknown_to.insert(to);
+    /// Notes that a replica accepts nothing from this activation. While the others form a quorum, the activation ends
+    /// gracefully, and the next one has all replicas again. Otherwise a later activation has taken over the grain, or
+    /// has deleted it and all replicas have forgotten that.
+    fn rejected(&mut self, from: HostId, by: Ballot, out: &mut Vec<Output>) {
+        let is_news = self.rejected_by.insert(from);
         self.seen = self.seen.max(by.counter);
-        if self.unknown_to.len() > self.set.hosts.len() - self.set.quorum() {
+        if self.rejected_by.len() > self.set.hosts.len() - self.set.quorum() {
             self.fenced(by, out);
         } else if is_news {
-            out.push(Output::BelowFloor);
+            out.push(Output::Rejected);
         }
     }
 
@@ -435,6 +447,10 @@ impl Proposer {
 
     fn wake(&mut self, now: Time, out: &mut Vec<Output>) {
         if self.is_active() && !self.isolated && now >= self.lease_end() {
+            // The rival may have its quorum after all, with a replica that this host cannot reach.
+            if let Some(by) = self.rival {
+                return self.fenced(by, out);
+            }
             self.isolated = true;
             out.push(Output::Isolated);
         }

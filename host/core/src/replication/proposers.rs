@@ -362,9 +362,9 @@ mod tests {
     }
 
     /// One replica has promised a contender that gave up, and the others don't know of it. Without memory of that
-    /// promise, each activation would be fenced by it in turn.
+    /// promise, each activation would be rejected by it in turn.
     #[test]
-    fn the_next_activation_asks_above_what_fenced_the_last_one() {
+    fn the_next_activation_asks_above_what_ended_the_last_one() {
         let (mut proposers, ballot) = active();
         let mut out = Vec::new();
         let refusal = NackReason::Promised(ballot_of(290, 2));
@@ -374,7 +374,8 @@ mod tests {
             refusal,
         };
         proposers.receive(Time(0), host(1), ConfigNumber(1), nack, &mut out);
-        assert!(proposers.proposer(GRAIN).is_none(), "fenced");
+        proposers.handle(Time(0), GRAIN, Input::Release { to: None }, &mut out);
+        assert!(proposers.proposer(GRAIN).is_none(), "released");
         proposers.handle(Time(0), GRAIN, activate(), &mut out);
         assert_eq!(proposers.proposer(GRAIN).unwrap().ballot().counter, 291);
     }

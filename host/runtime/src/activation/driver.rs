@@ -562,7 +562,7 @@ impl ActivationListener for Driver {
                 tracing::debug!(grain = %self.name(), "activation ended");
                 drop(self.step(self.lock(), Input::Oust));
             }
-            ActivationEvent::BelowFloor => self.depart(None),
+            ActivationEvent::Rejected => self.depart(None),
             ActivationEvent::Isolated | ActivationEvent::Reachable => {}
         }
     }

@@ -196,8 +196,8 @@ impl Replicated {
                 let state = activation.had.as_ref().unwrap_or(&activation.state).state();
                 self.proposer(now, grain, Input::Image(state), out);
             }
-            ProposerOutput::BelowFloor => {
-                reached("below a floor", out);
+            ProposerOutput::Rejected => {
+                reached("rejected", out);
                 self.leave(now, grain, None, out);
             }
             ProposerOutput::Isolated => {

@@ -228,8 +228,8 @@ impl Whole {
                 self.coverage.count("activation", "reachable");
                 life.is_isolated = false;
             }
-            ActivationEvent::BelowFloor => {
-                self.coverage.count("activation", "below a floor");
+            ActivationEvent::Rejected => {
+                self.coverage.count("activation", "rejected");
                 self.close(at, grain, None);
             }
             ActivationEvent::Over => {

@@ -121,9 +121,9 @@ pub enum Output {
     ReadReady(u64),
     /// The read can't be served: the activation has ended, or too many wait.
     ReadRefused(u64),
-    /// A replica accepts nothing from this activation, since it has forgotten grains with higher ballots. Let go, so
-    /// that the next activation has all replicas. Said once for each such replica.
-    BelowFloor,
+    /// A replica accepts nothing from this activation, since it knows of a higher ballot. Let go, so that the next
+    /// activation has all replicas. Said once for each such replica.
+    Rejected,
     /// No quorum was heard for too long: start no turn.
     Isolated,
     /// A quorum is heard again.

@@ -3,6 +3,7 @@
 mod behind;
 mod large;
 mod reads;
+mod rivals;
 mod unknown;
 
 use super::{Input, Limits, Output, Proposer};
@@ -445,7 +446,7 @@ fn a_straggler_gets_what_lies_between_or_the_whole_state() {
 }
 
 #[test]
-fn a_higher_promise_fences_an_activation_and_nothing_leaves_any_more() {
+fn higher_promises_fence_an_activation_and_nothing_leaves_any_more() {
     let mut world = World::active();
     world.propose(1, 0, 1);
     world.handle(
@@ -455,11 +456,9 @@ fn a_higher_promise_fences_an_activation_and_nothing_leaves_any_more() {
         },
         &["1 <- confirm", "2 <- confirm", "3 <- confirm"],
     );
-    world.nack(
-        2,
-        NackReason::Promised(ballot_of(2, 2)),
-        &["readrefused(5)", "fenced by 2.2"],
-    );
+    let promised = NackReason::Promised(ballot_of(2, 2));
+    world.nack(2, promised, &["rejected"]);
+    world.nack(3, promised, &["readrefused(5)", "fenced by 2.2"]);
     world.ack(1, 1, 1, &[]);
     world.ack(3, 1, 1, &[]);
     assert!(world.proposer.is_over() && world.proposer.deadline().is_none());

@@ -63,7 +63,7 @@ impl Replicas {
             ActivationEvent::Isolated => status.is_isolated = true,
             ActivationEvent::Reachable => status.is_isolated = false,
             ActivationEvent::Over => status.is_over = true,
-            ActivationEvent::BelowFloor => {}
+            ActivationEvent::Rejected => {}
         });
     }
 
