@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
 
-use granary_core::cluster::Input;
+use granary_core::cluster::{self as machine, Input};
 pub use granary_core::cluster::{ActivationEvent, Edited};
 use granary_core::configuration::config::Config;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
@@ -69,6 +69,11 @@ pub(super) enum ClusterCommand {
         from: HostId,
         frame: bytes::Bytes,
         /// The frame's share of what may wait, given back when the frame is taken.
+        held: Held,
+    },
+    /// The messages of a large frame.
+    Decoded {
+        inputs: Vec<Input>,
         _held: Held,
     },
     Durable,
@@ -83,7 +88,7 @@ pub(super) enum ClusterCommand {
     Open {
         name: GrainName,
         listener: Arc<dyn ActivationListener>,
-        reply: oneshot::Sender<Result<Opened, OpenError>>,
+        reply: oneshot::Sender<Result<machine::Opened, OpenError>>,
     },
     Reload {
         grain: GrainId,

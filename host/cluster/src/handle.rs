@@ -13,7 +13,7 @@ use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::cluster::recovery::Recovery;
-use granary_core::cluster::{ClusterRecord, Input, Settings};
+use granary_core::cluster::{self as machine, ClusterRecord, Input, Settings};
 use granary_core::configuration::config::{ClusterId, Config, Member};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::membership::MemberChange;
@@ -29,12 +29,13 @@ use tokio::task::JoinHandle;
 
 use super::commands::{ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, TaskStatus};
 use super::config::ClusterConfig;
+use super::persistence::copies::stored_of;
 use super::persistence::files;
 use super::persistence::files::Files;
 use super::persistence::journal;
 use super::persistence::journal::Journal;
 use super::persistence::reader::Reader;
-use super::task::ClusterTask;
+use super::task::{ClusterTask, Codec};
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
 
@@ -120,12 +121,13 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
     storage.each(&mut |name, head| recovery.stored(&name, files::accepted(&head)))?;
     let founds = founds.filter(|_| !recovery.is_member());
     let reader = Reader::start(storage.clone(), handle.commands.clone())?;
+    let codec = Codec::start(&transport, handle.commands.clone())?;
     let mut files = Files { storage, journal };
     let cluster = recovery.finish(now, founds.is_some(), &mut files);
     let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
     handle.transport.get_or_init(|| transport.clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
-    let mut cluster_task = ClusterTask::new(cluster, (files, reader), transport, clock, agreed, counts);
+    let mut cluster_task = ClusterTask::new(cluster, (files, reader, codec), transport, clock, agreed, counts);
     cluster_task.step(now, Input::Start { founds });
     let driver = Arc::new(Mutex::new(cluster_task));
     handle.driver.get_or_init(|| Arc::downgrade(&driver));
@@ -169,8 +171,7 @@ impl Handle {
         let counts = &self.counts;
         let is_behind = counts.journal_bytes.load(Ordering::Relaxed) > JOURNAL_BYTES_MOST;
         if counts.frames.fetch_add(1, Ordering::Relaxed) < FRAMES_MOST && !is_behind {
-            let _held = held;
-            self.send(ClusterCommand::Frame { from, frame, _held });
+            self.send(ClusterCommand::Frame { from, frame, held });
         } else {
             counts.frames.fetch_sub(1, Ordering::Relaxed);
             counts.dropped.fetch_add(1, Ordering::Relaxed);
@@ -214,9 +215,15 @@ impl Handle {
     /// Opens an activation of the grain on this host.
     pub async fn open(&self, name: &GrainName, listener: Arc<dyn ActivationListener>) -> Result<Opened, OpenError> {
         let (reply, answer) = oneshot::channel();
-        let name = name.clone();
+        let (grain, name) = (name.id(), name.clone());
         self.send(ClusterCommand::Open { name, listener, reply });
-        answer.await.unwrap_or(Err(OpenError::Over))
+        let machine::Opened { ballot, head, state } = answer.await.unwrap_or(Err(OpenError::Over))?;
+        // Decoded by the caller, because a large state would stall the network thread.
+        let Ok(state) = state.as_ref().map(stored_of).transpose() else {
+            self.close(grain, None);
+            return Err(OpenError::Unreadable);
+        };
+        Ok(Opened { ballot, head, state })
     }
 
     /// Proposes a commit of an activation here.

@@ -7,6 +7,7 @@
 //!
 //! **Not here:** rules (the machine), how frames travel (`transport`).
 
+mod codec;
 mod frames;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -14,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::cluster::{self as machine, ActivationEvent, Cluster, Edited, Input, Output, PeerMessage};
@@ -28,13 +30,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+pub(super) use self::codec::Codec;
+use self::codec::{Job, LARGE_BYTES};
 use super::commands::Counts;
-use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Opened, Route, TaskStatus};
-use super::persistence::copies::stored_of;
+use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Route, TaskStatus};
 use super::persistence::files::Files;
 use super::persistence::reader::Reader;
 use super::transport::Transport;
-use super::wire;
+use super::transport::quic::Held;
 
 /// How many commands are taken before their messages are sent, so that messages share frames.
 const BATCH: usize = 256;
@@ -54,7 +57,7 @@ struct ActivationEntry {
     grain: GrainId,
     listener: Arc<dyn ActivationListener>,
     /// Gets the answer when the activation is opened or refused.
-    reply: Option<oneshot::Sender<Result<Opened, OpenError>>>,
+    reply: Option<oneshot::Sender<Result<machine::Opened, OpenError>>>,
 }
 
 /// An edit of a table, until it's made.
@@ -68,6 +71,7 @@ pub(super) struct ClusterTask {
     cluster: Cluster,
     files: Files,
     reader: Reader,
+    codec: Codec,
     transport: Arc<dyn Transport>,
     clock: Clock,
     /// The newest configuration, for other threads.
@@ -88,7 +92,7 @@ pub(super) struct ClusterTask {
 impl ClusterTask {
     pub(super) fn new(
         cluster: Cluster,
-        (files, reader): (Files, Reader),
+        (files, reader, codec): (Files, Reader, Codec),
         transport: Arc<dyn Transport>,
         clock: Clock,
         config: Arc<Mutex<Option<Arc<Config>>>>,
@@ -98,6 +102,7 @@ impl ClusterTask {
             cluster,
             files,
             reader,
+            codec,
             transport,
             clock,
             config,
@@ -216,7 +221,8 @@ impl ClusterTask {
 
     fn take(&mut self, now: Time, command: ClusterCommand) {
         match command {
-            ClusterCommand::Frame { from, frame, _held } => self.take_frame(now, from, &frame),
+            ClusterCommand::Frame { from, frame, held } => self.take_frame(now, from, frame, held),
+            ClusterCommand::Decoded { inputs, _held } => inputs.into_iter().for_each(|input| self.step(now, input)),
             ClusterCommand::Durable => {
                 let upto = self.files.storage.durable();
                 self.step(now, Input::LogDurable(upto));
@@ -231,13 +237,19 @@ impl ClusterTask {
         }
     }
 
-    fn take_frame(&mut self, now: Time, from: HostId, frame: &[u8]) {
+    fn take_frame(&mut self, now: Time, from: HostId, frame: Bytes, held: Held) {
         self.counts.frames.fetch_sub(1, Ordering::Relaxed);
-        let Some(messages) = wire::unframe(frame) else {
-            return tracing::warn!(%from, bytes = frame.len(), "cannot decode a frame; the peer may run a different release");
-        };
-        for message in messages {
+        if frame.len() > LARGE_BYTES {
+            return self.offload(Job::Receive { from, frame, held });
+        }
+        for message in frames::unpack(from, &frame) {
             self.step(now, Input::Received { from, message });
+        }
+    }
+
+    fn offload(&self, job: Job) {
+        if !self.codec.submit(job) {
+            self.counts.dropped.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -280,6 +292,7 @@ impl ClusterTask {
                 let _ = reply.send(());
             }
             ClusterCommand::Frame { .. }
+            | ClusterCommand::Decoded { .. }
             | ClusterCommand::Durable
             | ClusterCommand::Tell(_)
             | ClusterCommand::Loaded { .. }
@@ -297,7 +310,7 @@ impl ClusterTask {
         now: Time,
         name: GrainName,
         listener: Arc<dyn ActivationListener>,
-        reply: oneshot::Sender<Result<Opened, OpenError>>,
+        reply: oneshot::Sender<Result<machine::Opened, OpenError>>,
     ) {
         let token = self.token();
         let (grain, reply) = (name.id(), Some(reply));
@@ -379,15 +392,9 @@ impl ClusterTask {
                 return None;
             }
         };
-        let machine::Opened { ballot, head, state } = opened;
-        let opened = match state.map(|state| stored_of(&state)).transpose() {
-            Err(_) => Err(OpenError::Unreadable),
-            Ok(state) => Ok(Opened { ballot, head, state }),
-        };
-        let is_lost = opened.is_err();
         // An asker that has gone wants no activation.
-        let is_unwanted = reply.send(opened).is_err();
-        (is_lost || is_unwanted).then_some(Input::Close { grain, to: None })
+        let is_unwanted = reply.send(Ok(opened)).is_err();
+        is_unwanted.then_some(Input::Close { grain, to: None })
     }
 
     fn tell(&mut self, token: Token, event: ActivationEvent) {
@@ -417,10 +424,13 @@ impl ClusterTask {
 
     fn flush(&mut self) {
         while let Some((to, messages)) = self.mail.pop_first() {
-            frames::pack(messages, |frame, is_bulk| match is_bulk {
+            let large = frames::pack(messages, |frame, is_bulk| match is_bulk {
                 true => self.transport.send_bulk(to, frame),
                 false => self.transport.send(to, frame),
             });
+            for message in large {
+                self.offload(Job::Send { to, message });
+            }
         }
     }
 

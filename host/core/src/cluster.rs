@@ -32,7 +32,7 @@ use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
 use self::protocols::{Output as Said, Protocols};
-use self::soundness::is_sound;
+use self::soundness::Checked;
 use crate::id::{GrainId, HostId};
 use crate::message::Token;
 use crate::replication::messages::{CommitHash, GrainState};
@@ -76,10 +76,8 @@ impl Cluster {
     pub fn handle(&mut self, now: Time, input: Input, files: &mut dyn Files, out: &mut Vec<Output>) {
         match input {
             Input::Start { founds } => self.inputs.push_back(protocols::Input::Start { founds }),
-            Input::Received { from, message } => match is_sound(&message) {
-                true => self.inputs.push_back(protocols::Input::Received { from, message }),
-                false => out.push(Output::Unsound { from }),
-            },
+            Input::Received { from, message } => self.received(from, Checked::new(message), out),
+            Input::Checked { from, message } => self.received(from, message, out),
             Input::LogDurable(upto) => {
                 let marks = self.persistence.log_durable(upto, files);
                 self.inputs.extend(marks.into_iter().map(protocols::Input::Persisted));
@@ -156,6 +154,13 @@ impl Cluster {
     /// The activations, to be inspected.
     pub fn lives(&self) -> &Activations {
         &self.activations
+    }
+
+    fn received(&mut self, from: HostId, message: Checked, out: &mut Vec<Output>) {
+        match message.into_sound() {
+            Some(message) => self.inputs.push_back(protocols::Input::Received { from, message }),
+            None => out.push(Output::Unsound { from }),
+        }
     }
 
     fn activations(&mut self, out: &mut Vec<Output>, act: impl FnOnce(&mut Activations, &mut Effects<'_>)) {

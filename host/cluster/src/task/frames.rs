@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use granary_core::cluster::PeerMessage;
+use granary_core::id::HostId;
 use granary_core::replication::messages::{Handover, Message};
 
+use super::codec::LARGE_BYTES;
 use crate::wire;
 
 /// More bytes than this for one peer go out as bulk frames, so that they do not delay later short ones.
@@ -12,11 +14,15 @@ const BULK_BYTES: usize = 64 << 10;
 /// the transport drops a frame that is too long.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// Encodes messages, and gives each frame to `send` along with whether it is a bulk frame.
-pub(super) fn pack(mut messages: Vec<PeerMessage>, mut send: impl FnMut(Bytes, bool)) {
+/// Encodes messages, and gives each frame to `send` along with whether it is a bulk frame. Returns the messages that
+/// are too large to encode on this thread.
+pub(super) fn pack(mut messages: Vec<PeerMessage>, mut send: impl FnMut(Bytes, bool)) -> Vec<PeerMessage> {
     if messages.iter().map(encoded_len).sum::<usize>() <= BULK_BYTES {
-        return send(wire::frame(&messages), false);
+        send(wire::frame(&messages), false);
+        return Vec::new();
     }
+    let large = messages.extract_if(.., |message| encoded_len(message) > LARGE_BYTES);
+    let large = large.collect();
     // Commits must not queue behind the states of a handover. Each group stays on one connection, and so in order.
     let transfers: Vec<PeerMessage> = messages.extract_if(.., |message| is_transfer(message)).collect();
     for group in [messages, transfers] {
@@ -31,6 +37,16 @@ pub(super) fn pack(mut messages: Vec<PeerMessage>, mut send: impl FnMut(Bytes, b
             }
         }
     }
+    large
+}
+
+/// Decodes a frame. One that cannot be read is logged and has no messages.
+pub(super) fn unpack(from: HostId, frame: &[u8]) -> impl Iterator<Item = PeerMessage> + use<> {
+    let messages = wire::unframe(frame);
+    if messages.is_none() {
+        tracing::warn!(%from, bytes = frame.len(), "cannot decode a frame; the peer may run a different release");
+    }
+    messages.into_iter().flatten()
 }
 
 fn is_transfer(message: &PeerMessage) -> bool {
@@ -78,12 +94,20 @@ mod tests {
 
     fn packed(messages: Vec<PeerMessage>) -> Vec<(Vec<PeerMessage>, bool)> {
         let mut frames = Vec::new();
-        pack(messages, |frame, is_bulk| {
+        let large = pack(messages, |frame, is_bulk| {
             let messages = wire::unframe(&frame).unwrap();
             assert!(frame.len() <= FRAME_BYTES + 3 || messages.len() == 1, "{}", frame.len());
             frames.push((messages, is_bulk));
         });
+        assert_eq!(large, []);
         frames
+    }
+
+    #[test]
+    fn a_large_message_is_left_to_the_caller() {
+        let mut frames = Vec::new();
+        let large = pack(vec![state(LARGE_BYTES), short(1)], |frame, _| frames.push(frame));
+        assert_eq!((large, frames), (vec![state(LARGE_BYTES)], vec![wire::frame(&[short(1)])]));
     }
 
     #[test]
@@ -105,7 +129,7 @@ mod tests {
         let frames = packed(vec![
             state(10),
             short(1),
-            state(1 << 20),
+            state(1 << 19),
             state(20),
             state(30),
             short(2),
@@ -113,7 +137,7 @@ mod tests {
         let expected = [
             (vec![short(1), short(2)], false),
             (vec![state(10)], true),
-            (vec![state(1 << 20)], true),
+            (vec![state(1 << 19)], true),
             (vec![state(20), state(30)], true),
         ];
         assert_eq!(frames, expected);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::soundness::Checked;
 use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
@@ -57,6 +58,13 @@ pub enum Input {
         from: HostId,
         /// The peer's message.
         message: PeerMessage,
+    },
+    /// Like [`Input::Received`], for a message that the driver has already checked.
+    Checked {
+        /// The peer, as its certificate says.
+        from: HostId,
+        /// The peer's message.
+        message: Checked,
     },
     /// The log is durable up to this place.
     LogDurable(Lsn),

@@ -8,6 +8,22 @@ use crate::id::{Ballot, GrainId};
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Handover, Message, Payload, ReplicaRequest, ReplicaResponse};
 
+/// A message whose soundness is known. A driver can check a large message on another thread than the machine's.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Checked(Option<PeerMessage>);
+
+impl Checked {
+    /// Decodes and hashes the message's payload.
+    pub fn new(message: PeerMessage) -> Checked {
+        Checked(is_sound(&message).then_some(message))
+    }
+
+    /// The message, unless it is unsound.
+    pub(super) fn into_sound(self) -> Option<PeerMessage> {
+        self.0
+    }
+}
+
 /// Whether all states and commits in a message match their descriptions, and so can be stored.
 pub fn is_sound(message: &PeerMessage) -> bool {
     let PeerMessage::Replication(message) = message else {
