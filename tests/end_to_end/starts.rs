@@ -107,4 +107,6 @@ fn a_file_size_limit_lowers_the_number_of_resident_grains_or_is_named() {
         no_grain_fits.contains("RLIMIT_FSIZE") && no_grain_fits.contains("--memory-limit"),
         "{no_grain_fits}"
     );
+    let no_log_fits = said(with_file_size_limit(1 << 20, &[]));
+    assert!(no_log_fits.contains("File too large"), "{no_log_fits}");
 }

@@ -104,6 +104,7 @@ pub struct MemberCounts {
     pub others: u64,
     pub configuration: u64,
     pub degraded: u64,
+    pub without_quorum: u64,
 }
 
 /// One host of the cluster, as this host sees it.
@@ -408,8 +409,13 @@ impl ClusterMember {
             busy: cluster_task.busy.load(Ordering::Relaxed),
             others: members.members().filter(|member| member.status.is_active()).count() as u64,
             configuration: config.as_ref().map_or(0, |config| config.n.0),
-            degraded: config.map_or(0, |config| self.degraded(&config, &members)) as u64,
+            degraded: config.as_ref().map_or(0, |config| self.degraded(config, &members)) as u64,
+            without_quorum: config.map_or(0, |config| self.without_quorum(&config, &members)) as u64,
         }
+    }
+
+    fn without_quorum(&self, config: &Config, seen: &membership::MembershipView) -> usize {
+        slots_without_quorum(config, |host| host == self.me || seen.is_active(host))
     }
 
     /// Counts the slots that lack a copy, as far as this host knows.
@@ -486,9 +492,7 @@ impl ClusterMember {
             serving: cluster_task.serving,
             installing: cluster_task.installing,
             degraded: config.map_or(0, |config| self.degraded(config, seen)),
-            without_quorum: config.map_or(0, |config| {
-                slots_without_quorum(config, |host| host == self.me || seen.is_active(host))
-            }),
+            without_quorum: config.map_or(0, |config| self.without_quorum(config, seen)),
             copies: cluster_task.registers,
             activations: cluster_task.activations,
             isolated: cluster_task.isolated,

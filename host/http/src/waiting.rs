@@ -11,21 +11,19 @@ use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Request, Response, StatusCode, header};
-use bytes::Bytes;
+use axum::http::{HeaderValue, Request, StatusCode, header};
 use granary_core::api::Code;
-use granary_core::id::RequestId;
-use http_body_util::Full;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use serde_json::json;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::access::OwnerSocket;
+use crate::access::{OwnerSocket, request_id};
+use crate::error::HttpError;
+use crate::{Response, full};
 
 /// Open connections; more wait in the listen backlog. Stops idle clients from taking all descriptors.
 const CONNECTIONS_LIMIT: usize = 256;
@@ -86,7 +84,7 @@ impl WaitingServer {
 }
 
 async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, why: String) {
-    let service = service_fn(move |request| std::future::ready(Ok::<_, Infallible>(respond(&request, &why))));
+    let service = service_fn(move |request| std::future::ready(Ok::<_, Infallible>(respond(request, &why))));
     let mut protocol = http1::Builder::new();
     protocol
         .keep_alive(false)
@@ -97,38 +95,25 @@ async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, why: String) {
     let _ = tokio::time::timeout(TIMEOUT, protocol.serve_connection(TokioIo::new(stream), service)).await;
 }
 
-fn respond<B>(request: &Request<B>, why: &str) -> Response<Full<Bytes>> {
-    let (text, unavailable) = ("text/plain; charset=utf-8", StatusCode::SERVICE_UNAVAILABLE);
-    let (status, kind, body) = match request.uri().path() {
-        "/healthz" => (StatusCode::OK, text, "ok\n".to_owned()),
-        "/readyz" => (unavailable, text, format!("{why}\n")),
-        _ => (unavailable, "application/problem+json", problem(request, why)),
+fn respond<B>(request: Request<B>, why: &str) -> Response {
+    let (request, _) = request.into_parts();
+    let (status, text) = match request.uri.path() {
+        "/healthz" => (StatusCode::OK, "ok\n".to_owned()),
+        "/readyz" => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        _ => {
+            let error = HttpError::new(Code::NoQuorum, why).for_request(&request);
+            return error.into_response(request_id::of(None));
+        }
     };
-    let mut response = Response::new(Full::from(body));
+    let mut response = Response::new(full(text));
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-    if status == unavailable {
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("text/plain; charset=utf-8"),
+    );
+    if status != StatusCode::OK {
         headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     }
     response
-}
-
-fn problem<B>(request: &Request<B>, why: &str) -> String {
-    let (code, mut id) = (Code::NoQuorum, [0; 16]);
-    // The ID only correlates reports, so zeros will do if there is no randomness.
-    let _ = getrandom::fill(&mut id);
-    // An earlier attempt with the same key may have committed on another host.
-    let is_keyed = request.headers().contains_key("idempotency-key");
-    let problem = json!({
-        "type": format!("urn:granary:problem:{code}"),
-        "title": "No quorum of replicas",
-        "status": code.status(),
-        "code": code.as_str(),
-        "detail": why,
-        "request_id": RequestId(id).to_string(),
-        "committed": if is_keyed { "unknown" } else { "no" },
-        "retryable": true,
-    });
-    problem.to_string()
 }

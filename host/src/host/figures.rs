@@ -72,7 +72,7 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 )];
 
 /// Figures in `/metrics` of the cluster.
-pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 16] = [
+pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 17] = [
     (
         "granary_cluster_sent_bytes_total",
         "UDP bytes sent to other hosts.",
@@ -150,7 +150,12 @@ pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 16] = [
     ),
     (
         "granary_cluster_degraded_slots",
-        "Slots with fewer replicas than required.",
+        "Slots with a replica that is missing or may have missed commits.",
         |counts| counts.degraded,
+    ),
+    (
+        "granary_cluster_slots_without_quorum",
+        "Slots for which this host sees no quorum of replicas.",
+        |counts| counts.without_quorum,
     ),
 ];

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR2};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGUSR2, SIGXFSZ};
 use vmm_sys_util::signal::{block_signal, unblock_signal};
 
 const HANDLED: [c_int; 4] = [SIGTERM, SIGINT, SIGHUP, SIGUSR2];
@@ -75,6 +75,8 @@ impl ExecGuard {
             };
             signal_hook::flag::register(signal, flag)?;
         }
+        // With a handler, a write beyond the file size limit fails with an error instead of killing the process.
+        signal_hook::flag::register(SIGXFSZ, Arc::default())?;
         Ok(ExecGuard { is_stopped })
     }
 

@@ -38,7 +38,10 @@ pub(crate) struct Codec {
 }
 
 impl Codec {
-    pub(crate) fn start(transport: &Arc<dyn Transport>, commands: UnboundedSender<ClusterCommand>) -> io::Result<Codec> {
+    pub(crate) fn start(
+        transport: &Arc<dyn Transport>,
+        commands: UnboundedSender<ClusterCommand>,
+    ) -> io::Result<Codec> {
         let (jobs, queue) = sync_channel(QUEUE_LIMIT);
         // A stopped host must release its port without waiting for this thread.
         let transport = Arc::downgrade(transport);

@@ -107,7 +107,10 @@ mod tests {
     fn a_large_message_is_left_to_the_caller() {
         let mut frames = Vec::new();
         let large = pack(vec![state(LARGE_BYTES), short(1)], |frame, _| frames.push(frame));
-        assert_eq!((large, frames), (vec![state(LARGE_BYTES)], vec![wire::frame(&[short(1)])]));
+        assert_eq!(
+            (large, frames),
+            (vec![state(LARGE_BYTES)], vec![wire::frame(&[short(1)])])
+        );
     }
 
     #[test]
