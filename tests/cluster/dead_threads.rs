@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use granary_tests::{Cluster, Host, Request, wait};
 
 /// The host's own threads; [`TASKS`] are tasks that stand for one.
-const THREADS: [&str; 10] = [
+const THREADS: [&str; 11] = [
     "checkpointer",
+    "cluster-codec",
     "cluster-journal",
     "cluster-reads",
     "disk-room",
