@@ -26,6 +26,7 @@ mod logs;
 mod migrating;
 mod overload;
 mod queries;
+mod query_model;
 mod readiness;
 mod repairs;
 mod repeaters;

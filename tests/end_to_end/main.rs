@@ -25,6 +25,7 @@ mod own_log;
 mod pipes;
 mod private;
 mod queries;
+mod query_results;
 mod repeats;
 mod residency;
 mod restart;

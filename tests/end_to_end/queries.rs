@@ -52,10 +52,10 @@ fn a_stored_grain_answers_like_one_in_memory_and_stays_out_of_it() {
     let mut client = host.client();
     client.call("probe/a/get", "").expect(200);
     assert_eq!(ask(&mut client, "get", ""), [json!(7), json!(7)]);
-    // No read leads to others: a query over many grains would be a multiple of itself.
-    let refused = ask(&mut client, "ask", r#"["probe", "c", "get"]"#);
-    let codes: Vec<&Value> = refused.iter().map(|outcome| &outcome["code"]).collect();
-    assert_eq!(codes, ["forbidden", "forbidden"], "{refused:?}");
+    // A method that calls other grains gets their replies, as it does in a call.
+    let args = r#"["probe", "c", "get"]"#;
+    let called = client.call("probe/a/ask", args).value();
+    assert_eq!(ask(&mut client, "ask", args), [called.clone(), called]);
     let is_resident =
         |client: &mut Client, key| client.fetch(&format!("/v1/grains/probe/{key}")).value()["resident"].clone();
     assert_eq!(

@@ -22,6 +22,7 @@ pub mod network;
 pub mod occupied;
 pub mod port;
 pub mod procfs;
+pub mod query;
 pub mod releases;
 pub mod seed;
 pub mod soak;

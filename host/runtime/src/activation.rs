@@ -35,7 +35,7 @@ pub use driver::GrainActivity;
 pub use driver::{Driver, Recorded};
 pub use handed_over::HandedOver;
 pub use jobs::WriteStall;
-pub(crate) use jobs::copy_read::{CopyRead, read_copy, saved_copy};
+pub(crate) use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]

@@ -9,7 +9,7 @@
 //! On a host alone every grain is here, and `forward` isn't used. While a call waits on another host, `deadlock`
 //! looks for circles of calls that no host sees whole. Grains that `migrating` names are on their way to another
 //! host: their calls wait a moment. A caller that takes an old answer gets one from this host's copy (`stale`), and a
-//! query reads its grains as this host has them (`unconfirmed`). `graph` counts which grains call each other.
+//! query reads its grains where they are in memory (`in_place`). `graph` counts which grains call each other.
 //! `read_cache` answers reads whose method allows old replies. `admission` refuses calls from outside when more come
 //! than the host can do. `call_times` and `waits` are for those who look on.
 //!
@@ -21,6 +21,7 @@ mod deadlock;
 mod envelope;
 mod forward;
 mod graph;
+mod in_place;
 mod local;
 mod migrating;
 mod peer_rpc;
@@ -28,7 +29,6 @@ mod read_cache;
 mod request;
 mod scheduling_delay;
 mod stale;
-mod unconfirmed;
 mod waits;
 
 use std::collections::BTreeMap;

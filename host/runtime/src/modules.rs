@@ -7,6 +7,7 @@ mod agreed;
 #[cfg(test)]
 mod agreed_tests;
 mod compat;
+mod departures;
 mod failed_upgrades;
 mod following;
 mod pending;

@@ -41,7 +41,9 @@ use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
-pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};
+#[doc(hidden)]
+pub use self::query::fuzz_condition;
+pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,

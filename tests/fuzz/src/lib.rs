@@ -15,6 +15,7 @@ pub type Target = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("commit", commit::commit),
+    ("condition", fuzzing::fuzz_condition),
     ("floats", fuzzing::fuzz_floats),
     ("head", fuzzing::head_value),
     ("http", fuzzing::http_arguments),

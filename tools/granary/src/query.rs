@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 
 use clap::Args;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -38,12 +38,15 @@ pub(crate) struct Query {
     /// Query only keys with this prefix
     #[arg(long)]
     prefix: Option<String>,
-    /// Maximum number of rows in a list
+    /// Maximum number of rows
     #[arg(long)]
     limit: Option<usize>,
     /// Deadline for the query
     #[arg(long, default_value = "10s")]
     deadline: String,
+    /// Exit with status 1 unless every grain answered and no rows were cut off
+    #[arg(long)]
+    require_complete: bool,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -54,24 +57,42 @@ pub(crate) struct Query {
 #[derive(Deserialize)]
 struct Line<'a> {
     key: Option<String>,
-    #[serde(borrow)]
+    #[serde(borrow, default, deserialize_with = "present")]
     value: Option<&'a RawValue>,
-    group: Option<Value>,
-    from: Option<Value>,
-    to: Option<Value>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    group: Option<&'a RawValue>,
+    #[serde(borrow)]
+    from: Option<&'a RawValue>,
+    #[serde(borrow)]
+    to: Option<&'a RawValue>,
     count: Option<u64>,
     completeness: Option<Value>,
+}
+
+/// Keeps a `null`, which is a value and a group's name like any other.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+    Deserialize::deserialize(deserializer).map(Some)
 }
 
 impl Query {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let arguments = body(&self.arguments).map_err(Failure::Usage)?;
         let format = self.format;
+        let mut is_complete = false;
         ask(&Client::new(&self.target), &self.url(), arguments, |text, line| {
+            if let Some(completeness) = &line.completeness {
+                is_complete = completeness["per_cent"] == 100.0 && completeness["cut"].is_null();
+            }
             if format.is_json() || line.completeness.is_none() {
                 format.print(text, || shown(&line));
             }
-        })
+        })?;
+        if self.require_complete && !is_complete {
+            return Err(Failure::Refused(
+                "the result is partial, and --require-complete was given".into(),
+            ));
+        }
+        Ok(())
     }
 
     fn url(&self) -> String {
@@ -108,7 +129,9 @@ pub(crate) fn keys(
     condition: &str,
     format: Format,
 ) -> Result<(), Failure> {
-    let ends = condition.find(['/', '<', '>', '=', '!']).unwrap_or(condition.len());
+    let ends = condition
+        .find([' ', '/', '<', '>', '=', '!'])
+        .unwrap_or(condition.len());
     let (method, condition) = condition.split_at(ends);
     if method.is_empty() || condition.is_empty() {
         let example = "expected a method and a condition on its result, for example 'summary/level>=3'";
@@ -148,11 +171,11 @@ fn ask(client: &Client, url: &str, arguments: Vec<u8>, mut take: impl FnMut(&str
 
 /// A line for people: columns, with tabs between them.
 fn shown(line: &Line<'_>) -> String {
-    let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let word = |value: &RawValue| serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
     let value = line.value.map(|value| value.get().to_owned());
-    let bounds = line.from.as_ref().zip(line.to.as_ref());
+    let bounds = line.from.zip(line.to);
     let bounds = bounds.map(|(from, to)| format!("{from} to {to}\t{}", line.count.unwrap_or(0)));
-    let columns = [line.key.clone(), line.group.as_ref().map(word), value, bounds];
+    let columns = [line.key.clone(), line.group.map(word), value, bounds];
     columns.into_iter().flatten().collect::<Vec<_>>().join("\t")
 }
 
@@ -162,13 +185,13 @@ fn missing(completeness: &Value) -> Vec<String> {
     let grains = &completeness["grains"];
     let count = |name: &str| grains[name].as_u64();
     match (completeness["per_cent"].as_f64(), count("expected"), count("answered")) {
-        _ if completeness["cut"] == "limit" => {}
+        _ if completeness["cut"] == "limit" => said.push("the result was cut off at --limit".to_owned()),
         (Some(share), Some(expected), Some(answered)) if share < 100.0 => {
             said.push(format!("{answered} of {expected} grains responded ({share} %)"));
         }
         (None, _, Some(answered)) => {
             said.push(format!(
-                "{answered} grains responded; the total was not known by the deadline"
+                "{answered} grains responded; the hosts could not list all grains, and values may be stale"
             ));
         }
         _ => {}
@@ -179,6 +202,10 @@ fn missing(completeness: &Value) -> Vec<String> {
     }
     for host in completeness["hosts"]["silent"].as_array().into_iter().flatten() {
         said.push(format!("host {} did not respond", host.as_str().unwrap_or_default()));
+    }
+    for warning in completeness["warnings"].as_array().into_iter().flatten() {
+        let word = |name: &str| warning[name].as_str().unwrap_or_default();
+        said.push(format!("--{}: {}", word("option"), word("detail")));
     }
     said
 }
@@ -193,6 +220,7 @@ mod tests {
         let columns = |text: &str| shown(&serde_json::from_str(text).unwrap());
         assert_eq!(columns(r#"{"key":"a","value":{"n":1.50}}"#), "a\t{\"n\":1.50}");
         assert_eq!(columns(r#"{"group":"red","value":5,"count":2}"#), "red\t5");
+        assert_eq!(columns(r#"{"group":null,"value":null,"count":0}"#), "null\tnull");
         assert_eq!(columns(r#"{"value":5,"count":2}"#), "5");
         assert_eq!(columns(r#"{"from":1,"to":2,"count":7}"#), "1 to 2\t7");
     }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::plan::Presence;
 use super::{Listed, PAGE};
 use crate::id::{GrainKey, HostId};
 use crate::time::Time;
@@ -16,6 +17,8 @@ enum State {
     Ready,
     /// The host was asked for more at this time.
     Asked(Time),
+    /// The host has failed to answer, and is asked again at this time.
+    Paused(Time),
     /// The host has listed all.
     Through,
     /// The host doesn't answer.
@@ -35,8 +38,8 @@ struct HostList {
 #[derive(Debug)]
 pub(super) struct Listing {
     hosts: BTreeMap<HostId, HostList>,
-    /// Grains that another host may still name, each with those that have named it, and whether they have it in memory.
-    grains: BTreeMap<GrainKey, Vec<(HostId, bool)>>,
+    /// Grains that another host may still name, each with those that have named it, and what they have of it.
+    grains: BTreeMap<GrainKey, Vec<(HostId, Presence)>>,
 }
 
 impl Listing {
@@ -66,11 +69,11 @@ impl Listing {
         } else {
             State::Through
         };
-        for Listed { key, is_resident } in grains {
+        for Listed { key, presence } in grains {
             if list.upto.as_ref().is_none_or(|upto| key > *upto) {
                 list.upto = Some(key.clone());
                 list.ahead += 1;
-                self.grains.entry(key).or_default().push((host, is_resident));
+                self.grains.entry(key).or_default().push((host, presence));
             }
         }
     }
@@ -82,8 +85,15 @@ impl Listing {
         }
     }
 
+    /// Asks a host again later.
+    pub(super) fn pause(&mut self, host: HostId, until: Time) {
+        if let Some(list) = self.hosts.get_mut(&host).filter(|list| list.is_open()) {
+            list.state = State::Paused(until);
+        }
+    }
+
     /// Returns grains that no other host can name any more, in order.
-    pub(super) fn merge(&mut self) -> BTreeMap<GrainKey, Vec<(HostId, bool)>> {
+    pub(super) fn merge(&mut self) -> BTreeMap<GrainKey, Vec<(HostId, Presence)>> {
         let open = self.hosts.values().filter(|list| list.is_open());
         let complete = match open.map(|list| list.upto.as_ref()).min() {
             None => std::mem::take(&mut self.grains),
@@ -108,7 +118,11 @@ impl Listing {
     /// Returns hosts to ask for more, each with the key behind which its next page begins.
     pub(super) fn ask(&mut self, now: Time) -> Vec<(HostId, Option<GrainKey>)> {
         let ready = self.hosts.iter_mut();
-        let ready = ready.filter(|(_, list)| list.state == State::Ready && list.ahead < PAGE);
+        let ready = ready.filter(|(_, list)| match list.state {
+            State::Ready => list.ahead < PAGE,
+            State::Paused(until) => until <= now,
+            _ => false,
+        });
         let ask = |(host, list): (&HostId, &mut HostList)| {
             list.state = State::Asked(now);
             (*host, list.upto.clone())
@@ -121,24 +135,22 @@ impl Listing {
         self.grains.is_empty() && !self.hosts.values().any(HostList::is_open)
     }
 
-    /// Hosts that have listed all that they have.
-    pub(super) fn listed(&self) -> BTreeSet<HostId> {
-        let through = self.hosts.iter().filter(|(_, list)| list.state == State::Through);
-        through.map(|(host, _)| *host).collect()
+    /// Hosts that haven't been given up. Each has listed what it has of every merged grain.
+    pub(super) fn answering(&self) -> BTreeSet<HostId> {
+        let answering = self.hosts.iter().filter(|(_, list)| list.state != State::Silent);
+        answering.map(|(host, _)| *host).collect()
     }
 
-    /// Hosts that were asked before `time` and haven't answered.
-    pub(super) fn asked_before(&self, time: Time) -> BTreeSet<HostId> {
-        let late = self.questions().filter(|(_, asked)| *asked < time);
-        late.map(|(host, _)| host).collect()
+    /// Hosts that will be asked again, and when.
+    pub(super) fn paused(&self) -> impl Iterator<Item = (HostId, Time)> {
+        self.hosts.iter().filter_map(|(host, list)| match list.state {
+            State::Paused(until) => Some((*host, until)),
+            _ => None,
+        })
     }
 
-    /// The time of the oldest open question.
-    pub(super) fn first_asked(&self) -> Option<Time> {
-        self.questions().map(|(_, asked)| asked).min()
-    }
-
-    fn questions(&self) -> impl Iterator<Item = (HostId, Time)> {
+    /// Hosts with an open request, and since when.
+    pub(super) fn requests(&self) -> impl Iterator<Item = (HostId, Time)> {
         self.hosts.iter().filter_map(|(host, list)| match list.state {
             State::Asked(asked) => Some((*host, asked)),
             _ => None,
@@ -149,6 +161,6 @@ impl Listing {
 impl HostList {
     /// Whether the host may name further grains.
     fn is_open(&self) -> bool {
-        matches!(self.state, State::Ready | State::Asked(_))
+        matches!(self.state, State::Ready | State::Asked(_) | State::Paused(_))
     }
 }

@@ -15,7 +15,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_core::query::{Completeness, Cut};
 use granary_runtime::description::MethodKind;
-use granary_runtime::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row};
+use granary_runtime::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row, Warning};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -136,8 +136,8 @@ impl Answering {
         let mut lines = String::new();
         match result {
             QueryResult::Rows(rows) => rows.iter().for_each(|row| write(row, &mut lines)),
-            QueryResult::End(completeness, failures) => {
-                lines = json!({ "completeness": shown(&completeness, &failures) }).to_string();
+            QueryResult::End(completeness, failures, warnings) => {
+                lines = json!({ "completeness": shown(&completeness, &failures, &warnings) }).to_string();
                 lines.push('\n');
             }
         }
@@ -161,7 +161,8 @@ fn write(row: &Row, lines: &mut String) {
     };
 }
 
-fn shown(completeness: &Completeness, failures: &[GrainFailure]) -> Value {
+fn shown(completeness: &Completeness, failures: &[GrainFailure], warnings: &[Warning]) -> Value {
+    let warning = |it: &Warning| json!({ "code": it.code, "option": it.option, "path": it.path, "detail": it.detail });
     let failure =
         |failure: &GrainFailure| json!({ "key": failure.key, "code": failure.code, "detail": failure.detail });
     let silent: Vec<String> = completeness.silent.iter().map(HostId::to_string).collect();
@@ -183,6 +184,7 @@ fn shown(completeness: &Completeness, failures: &[GrainFailure]) -> Value {
         }),
         "oldest_ms": completeness.oldest_nanos.div_ceil(1_000_000),
         "failures": failures.iter().map(failure).collect::<Vec<Value>>(),
+        "warnings": warnings.iter().map(warning).collect::<Vec<Value>>(),
     })
 }
 

@@ -17,7 +17,7 @@ async fn a_query_s_answer_is_lines_and_the_last_says_how_complete_it_is() {
     let lines = text.lines().filter(|line| line.starts_with('{'));
     let lines: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
     let completeness = json!({
-        "per_cent": 33.33, "cut": null, "oldest_ms": 1,
+        "per_cent": 33.33, "cut": null, "oldest_ms": 1, "warnings": [],
         "grains": {"expected": 3, "answered": 1, "failed": 1},
         "hosts": {"expected": 2, "answered": 1, "silent": ["ab".repeat(16)]},
         "failures": [{"key": "b", "code": "trap", "detail": "it trapped"}],

@@ -418,7 +418,6 @@ impl Backend for Script {
             failed: 1,
             hosts: 2,
             silent: [HostId([0xab; 16])].into(),
-            is_sure: true,
             cut: None,
             oldest_nanos: 1,
         };
@@ -427,7 +426,10 @@ impl Backend for Script {
             code: "trap".into(),
             detail: "it trapped".into(),
         };
-        let parts = vec![QueryResult::Rows(rows), QueryResult::End(completeness, vec![failure])];
+        let parts = vec![
+            QueryResult::Rows(rows),
+            QueryResult::End(completeness, vec![failure], Vec::new()),
+        ];
         Ok(QueryResults::Script(parts.into_iter()))
     }
 

@@ -73,10 +73,10 @@ impl Catalog {
         }
     }
 
-    /// `volatile` grains of a type that are in memory: storage may know none of them.
-    pub(crate) fn volatile_keys(&self, kind: &GrainType) -> Vec<GrainKey> {
+    /// Grains of a type in memory that reply before they commit: storage may know none of them.
+    pub(crate) fn uncommitted_keys(&self, kind: &GrainType) -> Vec<GrainKey> {
         let all = (0..self.shard_count()).flat_map(|shard| self.shard_activations(shard));
-        let of_kind = all.filter(|driver| driver.name().kind == *kind && driver.is_volatile());
+        let of_kind = all.filter(|driver| driver.name().kind == *kind && driver.replies_early());
         of_kind.map(|driver| driver.name().key.clone()).collect()
     }
 

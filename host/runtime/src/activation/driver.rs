@@ -244,10 +244,10 @@ impl Driver {
         state.commit_context.is_some() && state.machine.exists()
     }
 
-    /// Whether the grain has state that needn't be anywhere but in memory.
-    pub(crate) fn is_volatile(&self) -> bool {
+    /// Whether the grain has state that needn't be anywhere but in memory yet.
+    pub(crate) fn replies_early(&self) -> bool {
         let state = self.lock();
-        state.machine.exists() && state.machine.durability() == Durability::Volatile
+        state.machine.exists() && state.machine.durability() != Durability::Committed
     }
 
     /// Whether the activation has its replicas' promise, as far as it knows, or is about to get it.

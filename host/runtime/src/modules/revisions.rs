@@ -16,6 +16,7 @@ use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_core::message::Work;
 use granary_storage::ModuleRecord;
 
+use super::departures::Departures;
 use super::failed_upgrades::FailedUpgrades;
 use super::{Deployment, RevisionSummary};
 use crate::description::MethodKind;
@@ -37,6 +38,7 @@ pub struct TypeRevisions {
     records: Mutex<Vec<ModuleRecord>>,
     older: tokio::sync::Mutex<Older>,
     failed_upgrades: FailedUpgrades,
+    departures: Departures,
 }
 
 /// A caller's method in the current revision.
@@ -79,7 +81,10 @@ impl Target {
 impl TypeRevisions {
     /// A type with these revisions, oldest first.
     pub(super) fn new(current: Arc<Deployment>, records: Vec<ModuleRecord>) -> TypeRevisions {
+        let departures = Departures::default();
+        departures.note_durability(current.contract.durability);
         TypeRevisions {
+            departures,
             kind: current.kind.clone(),
             revision: AtomicU32::new(current.revision.0),
             version: AtomicU64::default(),
@@ -143,6 +148,11 @@ impl TypeRevisions {
         &self.failed_upgrades
     }
 
+    /// Grains that have left memory here before their last commit had a quorum.
+    pub(crate) fn departures(&self) -> &Departures {
+        &self.departures
+    }
+
     /// A method of the current revision.
     pub(crate) fn method(&self, name: &str) -> Result<Target, CallFailure> {
         let current = self.current();
@@ -169,6 +179,7 @@ impl TypeRevisions {
     /// Makes another revision current, with its record if new.
     pub(super) fn advance(&self, deployment: Arc<Deployment>, record: Option<ModuleRecord>) {
         self.records().extend(record);
+        self.departures.note_durability(deployment.contract.durability);
         let revision = deployment.revision;
         let last = {
             let mut current = self.write();

@@ -72,7 +72,10 @@ impl Operations {
                 self.cluster()?.note_health(self.parts().clock.time(), host, health);
                 ViewResponse::HealthNoted
             }
-            ViewRequest::ListForQuery { .. } | ViewRequest::Read(_) => self.answer_query(ask).await?,
+            ViewRequest::ListForQuery { .. }
+            | ViewRequest::Read(_)
+            | ViewRequest::ListHeads { .. }
+            | ViewRequest::ReadPlanned(..) => self.answer_query(ask).await?,
         };
         Some(encode(&told))
     }

@@ -38,19 +38,21 @@ impl Operations {
     ) -> Result<KeyPage, CallFailure> {
         let parts = self.parts();
         let revisions = parts.modules.revisions(kind)?;
+        // Memory first: a grain that leaves it meanwhile is then found in storage.
+        let in_memory = match revisions.departures().weakest() {
+            Durability::Volatile | Durability::Relaxed => self.catalog().uncommitted_keys(kind),
+            Durability::Committed => Vec::new(),
+        };
         let (of, within, from) = (kind.clone(), prefix.to_owned(), after.cloned());
         let list = move |storage: &dyn Storage| storage.list(&of, &within, from.as_ref(), limit);
         let listing = parts.read(list).await.map_err(|error| unreadable(&error))?;
         // Storage's page has nothing of the keys behind its last one.
         let last = listing.keys.last().filter(|_| listing.more).cloned();
         let mut keys: BTreeSet<GrainKey> = listing.keys.into_iter().collect();
-        if revisions.current().contract.durability == Durability::Volatile {
-            let in_memory = self.catalog().volatile_keys(kind).into_iter();
-            keys.extend(in_memory.filter(|key| {
-                let is_behind = after.is_none_or(|after| key > after);
-                is_behind && key.as_str().starts_with(prefix) && last.as_ref().is_none_or(|last| key <= last)
-            }));
-        }
+        keys.extend(in_memory.into_iter().filter(|key| {
+            let is_behind = after.is_none_or(|after| key > after);
+            is_behind && key.as_str().starts_with(prefix) && last.as_ref().is_none_or(|last| key <= last)
+        }));
         let is_more = last.is_some() || keys.len() > limit;
         let keys: Vec<GrainKey> = keys.into_iter().take(limit).collect();
         let next = keys.last().filter(|_| is_more).cloned();

@@ -3,30 +3,43 @@
 //! Core's [`query`](granary_core::query) decides who lists and who reads; this file carries that out. A query goes on
 //! only while somebody waits for its next part, and ends when it's dropped.
 //!
-//! **Not here:** how one grain is read (`calls::unconfirmed`).
+//! **Not here:** how one grain is read (`batch`, `call`), and what becomes of its value (`folder`).
 
 mod batch;
+mod call;
 mod combine;
 mod condition;
+mod decimal;
+mod findings;
+mod folder;
 mod histogram;
+mod meaning;
 mod number;
+mod page;
 mod path;
 mod reduction;
+mod shape;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
-use granary_core::query::{self, BATCH_TIME, BatchId, Completeness, Input, Listed, Output, PAGE, Question};
+use granary_core::query::plan::{Presence, Way};
+use granary_core::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Listed, Output, Question};
+use granary_core::time::Time;
 use tokio::task::JoinSet;
 
 pub use self::batch::GrainFailure;
-pub(super) use self::batch::{Batch, BatchResult};
+use self::batch::result_schema;
+pub(super) use self::batch::{Batch, BatchResult, PlannedResult};
 use self::combine::Combiner;
-pub use self::condition::Condition;
-pub use self::number::Number;
+pub use self::condition::{Condition, fuzz_condition};
+use self::findings::Findings;
+pub use self::findings::Warning;
+use self::folder::Folder;
+pub(super) use self::page::Page;
 pub use self::path::Path;
 use self::reduction::Partial;
 #[cfg(test)]
@@ -35,7 +48,7 @@ pub use self::reduction::{Fold, Reduction, Row};
 use super::Operations;
 use super::peers::ask_within;
 use super::wire::{ViewRequest, ViewResponse};
-use crate::modules::Target;
+use crate::modules::{Deployment, Target};
 
 /// Failures that a result tells of; the others are counted.
 const FAILURES: usize = 5;
@@ -43,6 +56,8 @@ const FAILURES: usize = 5;
 const COMBINED_BYTES: usize = 1 << 20;
 /// How long that method may take.
 const COMBINING_TIME: Duration = Duration::from_secs(1);
+/// The part of a query's time, in per cent, by which its calls end earlier, so that the result can name their grains.
+const CALL_MARGIN: u64 = 2;
 
 /// A query as its caller meant it.
 #[derive(Clone, Debug)]
@@ -59,7 +74,7 @@ pub struct QueryOrder {
     pub args: Vec<u8>,
     /// How long the caller waits.
     pub timeout: Duration,
-    /// The most grains that a list has.
+    /// The most lines that the result has.
     pub limit: Option<usize>,
     /// What is made of the values.
     pub reduction: Reduction,
@@ -70,8 +85,8 @@ pub struct QueryOrder {
 pub enum QueryResult {
     /// Some lines; more parts follow.
     Rows(Vec<Row>),
-    /// The end: how complete the result is, and some of the grains that could not answer.
-    End(Completeness, Vec<GrainFailure>),
+    /// The end: how complete the result is, some of the grains that could not answer, and likely mistakes.
+    End(Completeness, Vec<GrainFailure>, Vec<Warning>),
 }
 
 /// A query that goes on.
@@ -80,14 +95,21 @@ pub struct Query {
     operations: Arc<Operations>,
     order: QueryOrder,
     target: Target,
+    /// The revision that was current when the query began, for its schemas.
+    deployment: Arc<Deployment>,
     machine: query::Query,
     /// Questions to hosts, and their answers.
     asking: JoinSet<Answer>,
     /// The answer that has just come, until the machine has said whether its values count.
-    arrived: Option<BatchResult>,
+    arrived: Option<PlannedResult>,
     partial: Partial,
-    /// How many more lines a list may have.
+    findings: Findings,
+    /// Hosts that have answered as those of earlier releases do.
+    older: BTreeSet<HostId>,
+    /// How many more lines the result may have.
     left: usize,
+    /// Whether lines beyond the limit were left out.
+    is_truncated: bool,
     failures: Vec<GrainFailure>,
     /// Parts that are ready.
     ready: VecDeque<QueryResult>,
@@ -99,7 +121,8 @@ pub struct Query {
 /// A host's answer.
 enum Answer {
     Input(Input),
-    Read(BatchId, Box<BatchResult>),
+    Read(BatchId, Box<PlannedResult>),
+    Called(GrainKey, Result<Option<Vec<u8>>, CallFailure>),
 }
 
 impl Operations {
@@ -120,16 +143,23 @@ impl Operations {
             kind: order.kind.clone(),
             nanos: order.timeout.as_nanos() as u64,
         };
-        let config = self.cluster().and_then(|cluster| cluster.config());
+        // A member without a configuration is not alone: its own grains are not all.
+        let joining = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet: retry later");
+        let config = self.cluster().map(|cluster| cluster.config().ok_or_else(joining));
+        let config = config.transpose()?;
         let (now, me) = (self.parts().clock.time(), self.parts().storage.host());
         Ok(Query {
             operations: self.clone(),
             target,
+            deployment: revisions.current(),
             machine: query::Query::new(now, me, config, question),
             asking: JoinSet::new(),
             arrived: None,
             partial: Partial::new(&order.reduction.fold),
+            findings: Findings::new(&order.reduction),
+            older: BTreeSet::new(),
             left: order.limit.unwrap_or(usize::MAX),
+            is_truncated: false,
             failures: Vec::new(),
             ready: VecDeque::new(),
             has_begun: false,
@@ -144,33 +174,36 @@ impl Operations {
         let operations = self.clone();
         let answer = async move {
             match asked {
-                ViewRequest::ListForQuery { kind, prefix, after } => {
-                    let (grains, more) = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
-                    Some(ViewResponse::ListedForQuery(grains, more))
+                ViewRequest::ListHeads { kind, prefix, after } => {
+                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
+                    Some(ViewResponse::Heads(page))
                 }
-                ViewRequest::Read(batch) => Some(ViewResponse::Read(operations.read_batch(&batch).await?)),
+                ViewRequest::ReadPlanned(batch, ways) => {
+                    Some(ViewResponse::ReadPlanned(operations.read_batch(&batch, &ways).await?))
+                }
+                ViewRequest::ListForQuery { kind, prefix, after } => {
+                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
+                    let grains = page.grains.into_iter().map(|(key, has)| (key, has.is_resident));
+                    Some(ViewResponse::ListedForQuery(grains.collect(), page.more))
+                }
+                ViewRequest::Read(batch) => Some(ViewResponse::Read(operations.call_batch(&batch).await?)),
                 _ => None,
             }
         };
         self.background.run(answer).await?
     }
 
-    async fn list_for_query(
-        &self,
-        kind: &str,
-        prefix: &str,
-        after: Option<&str>,
-    ) -> Option<(Vec<(String, bool)>, bool)> {
-        let kind = GrainType::new(kind).ok()?;
-        let after = after.map(GrainKey::new).transpose().ok()?;
-        self.parts().modules.find(&kind).await.ok()?;
-        let page = self.list_here(&kind, prefix, after.as_ref(), PAGE).await.ok()?;
-        let is_resident = |key: &GrainKey| {
-            let id = GrainName::new(kind.clone(), key.clone()).id();
-            self.catalog().find(id).is_some_and(|driver| driver.has_state())
-        };
-        let grains = page.keys.iter().map(|key| (key.as_str().to_owned(), is_resident(key)));
-        Some((grains.collect(), page.next.is_some()))
+    /// Sends a query's request to a host, which may be this one.
+    async fn ask_for_query(
+        self: &Arc<Self>,
+        host: HostId,
+        asked: ViewRequest,
+        timeout: Duration,
+    ) -> Option<ViewResponse> {
+        match host == self.parts().storage.host() {
+            true => self.answer_query(asked).await,
+            false => ask_within(self.cluster()?, host, &asked, timeout).await,
+        }
     }
 }
 
@@ -188,7 +221,11 @@ impl Query {
                     self.arrived = Some(*result);
                     Input::Read(batch, tally)
                 }
+                Answer::Called(key, outcome) => Input::Called(self.take_call(&key, outcome)?),
             };
+            if let Input::Listed { host, lister: None, .. } = &input {
+                self.older.insert(*host);
+            }
             self.step(input)?;
             self.arrived = None;
             if self.partial.list_bytes() >= COMBINED_BYTES {
@@ -214,14 +251,32 @@ impl Query {
         self.operations.combine(&by, &mut self.partial).await
     }
 
-    fn end(&mut self, completeness: Completeness) {
+    fn folder(&self) -> Folder<'_> {
+        Folder::new(
+            &self.order.reduction,
+            result_schema(&self.deployment, &self.order.method),
+        )
+    }
+
+    fn end(&mut self, mut completeness: Completeness) {
         let rows = std::mem::replace(&mut self.partial, Partial::new(&Fold::List));
-        let rows = rows.finish(&self.order.reduction);
+        self.send(rows.finish(&self.folder()));
+        if self.is_truncated {
+            completeness.cut.get_or_insert(Cut::Limit);
+        }
+        let failures = std::mem::take(&mut self.failures);
+        let warnings = self.findings.warnings(&self.order.reduction);
+        self.ready.push_back(QueryResult::End(completeness, failures, warnings));
+    }
+
+    /// Makes lines ready, as far as the limit allows.
+    fn send(&mut self, mut rows: Vec<Row>) {
+        self.is_truncated |= rows.len() > self.left;
+        rows.truncate(self.left);
+        self.left -= rows.len();
         if !rows.is_empty() {
             self.ready.push_back(QueryResult::Rows(rows));
         }
-        let failures = std::mem::take(&mut self.failures);
-        self.ready.push_back(QueryResult::End(completeness, failures));
     }
 
     /// Waits for an answer, as long as the machine wants to.
@@ -248,58 +303,78 @@ impl Query {
             match output {
                 Output::List(host, after) => self.list(host, after),
                 Output::Read(batch, host, keys) => self.read(batch, host, &keys),
-                Output::Take(_) => self.take()?,
+                Output::Call(key) => self.call(key),
+                Output::Take(_) => {
+                    if let Some(result) = self.arrived.take() {
+                        self.take(result)?;
+                    }
+                }
                 Output::Done(completeness) => {
                     self.ended = Some(completeness);
                     self.asking = JoinSet::new();
-                    self.left = usize::MAX;
                 }
             }
         }
-        if self.left == 0 {
+        if self.left == 0 && !self.machine.is_over() {
             return self.step(Input::Enough);
         }
         Ok(())
     }
 
     /// Folds the values that have just come into the result. Those of a list leave at once.
-    fn take(&mut self) -> Result<(), CallFailure> {
-        let Some(result) = self.arrived.take() else {
-            return Ok(());
-        };
+    fn take(&mut self, planned: PlannedResult) -> Result<(), CallFailure> {
         let room = FAILURES.saturating_sub(self.failures.len());
-        self.failures.extend(result.failures.into_iter().take(room));
-        self.partial.merge(&self.order.reduction.fold, result.partial);
+        self.failures.extend(planned.result.failures.into_iter().take(room));
+        self.findings.merge(&planned.findings);
+        self.partial.merge(&self.order.reduction.fold, planned.result.partial);
         self.partial.check()?;
-        let mut rows = self.partial.take_list();
-        rows.truncate(self.left);
-        self.left -= rows.len();
-        if !rows.is_empty() {
-            self.ready.push_back(QueryResult::Rows(rows));
-        }
+        let rows = self.partial.take_list();
+        self.send(rows);
         Ok(())
     }
 
-    fn list(&mut self, host: HostId, after: Option<GrainKey>) {
-        let asked = ViewRequest::ListForQuery {
-            kind: self.order.kind.as_str().to_owned(),
-            prefix: self.order.prefix.clone(),
-            after: after.map(|after| after.as_str().to_owned()),
+    fn take_call(
+        &mut self,
+        key: &GrainKey,
+        outcome: Result<Option<Vec<u8>>, CallFailure>,
+    ) -> Result<Called, CallFailure> {
+        let called = match &outcome {
+            Ok(Some(_)) => Called::Answered,
+            Ok(None) => Called::Gone,
+            // These were retried for as long as there was time.
+            Err(failure) if failure.code.is_retryable() => Called::TimedOut,
+            Err(_) => Called::Failed,
         };
-        self.ask(host, asked, move |told| {
-            let Some(ViewResponse::ListedForQuery(grains, more)) = told else {
-                return Answer::Input(Input::Silent(host));
-            };
-            let listed = |(key, is_resident): (String, bool)| {
-                let key = GrainKey::new(&key).ok()?;
-                Some(Listed { key, is_resident })
-            };
-            let grains = grains.into_iter().filter_map(listed).collect();
-            Answer::Input(Input::Listed { host, grains, more })
+        let mut result = PlannedResult::new(&self.order.reduction);
+        result.add(&self.folder(), key, outcome);
+        self.take(result)?;
+        Ok(called)
+    }
+
+    fn list(&mut self, host: HostId, after: Option<GrainKey>) {
+        let (kind, prefix) = (self.order.kind.as_str().to_owned(), self.order.prefix.clone());
+        let after = after.map(|after| after.as_str().to_owned());
+        let heads = (!self.older.contains(&host)).then(|| ViewRequest::ListHeads {
+            kind: kind.clone(),
+            prefix: prefix.clone(),
+            after: after.clone(),
+        });
+        // A host of an earlier release rejects the first request. Its keys count, but it reads no grain.
+        let requests = heads
+            .into_iter()
+            .chain([ViewRequest::ListForQuery { kind, prefix, after }]);
+        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
+        self.asking.spawn(async move {
+            for asked in requests {
+                if let Some(told) = operations.ask_for_query(host, asked, timeout).await {
+                    return Answer::Input(listed(host, told));
+                }
+            }
+            Answer::Input(Input::Unlisted(host))
         });
     }
 
-    fn read(&mut self, id: BatchId, host: HostId, keys: &[GrainKey]) {
+    fn read(&mut self, id: BatchId, host: HostId, grains: &[(GrainKey, Way)]) {
         let batch = Batch {
             id: self.order.id.0,
             kind: self.order.kind.as_str().to_owned(),
@@ -307,32 +382,52 @@ impl Query {
             revision: self.target.revision.0,
             args: self.order.args.clone(),
             reduction: self.order.reduction.clone(),
-            millis: self.order.timeout.as_millis() as u64 * BATCH_TIME / 100,
-            keys: keys.iter().map(|key| key.as_str().to_owned()).collect(),
+            millis: (self.order.timeout.as_millis() as u64 * BATCH_TIME).div_ceil(100),
+            keys: grains.iter().map(|(key, _)| key.as_str().to_owned()).collect(),
         };
-        self.ask(host, ViewRequest::Read(batch), move |told| match told {
-            Some(ViewResponse::Read(result)) => Answer::Read(id, Box::new(result)),
-            _ => Answer::Input(Input::Silent(host)),
+        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
+        let asked = ViewRequest::ReadPlanned(batch, grains.iter().map(|(_, way)| *way).collect());
+        self.asking.spawn(async move {
+            match operations.ask_for_query(host, asked, timeout).await {
+                Some(ViewResponse::ReadPlanned(result)) => Answer::Read(id, Box::new(result)),
+                _ => Answer::Input(Input::Unread(host)),
+            }
         });
     }
 
-    /// Asks a host, which may be this one.
-    fn ask(
-        &mut self,
-        host: HostId,
-        asked: ViewRequest,
-        answer: impl FnOnce(Option<ViewResponse>) -> Answer + Send + 'static,
-    ) {
-        let (operations, patience) = (self.operations.clone(), self.order.timeout);
+    fn call(&mut self, key: GrainKey) {
+        let (operations, id) = (self.operations.clone(), self.order.id);
+        let grain = GrainName::new(self.order.kind.clone(), key);
+        let work = self.target.work(self.order.args.clone());
+        let margin = self.order.timeout.as_nanos() as u64 / 100 * CALL_MARGIN;
+        let ends = Time(self.machine.ends().0.saturating_sub(margin));
         self.asking.spawn(async move {
-            if host == operations.parts().storage.host() {
-                return answer(operations.answer_query(asked).await);
-            }
-            let told = match operations.cluster() {
-                Some(cluster) => ask_within(cluster, host, &asked, patience).await,
-                None => None,
-            };
-            answer(told)
+            let outcome = operations.call_for_query(id, &grain, &work, ends).await;
+            Answer::Called(grain.key, outcome)
         });
+    }
+}
+
+/// A host's list as the machine takes it.
+fn listed(host: HostId, told: ViewResponse) -> Input {
+    let (grains, more, lister) = match told {
+        ViewResponse::Heads(page) => (page.grains, page.more, Some(page.lister)),
+        // Whether the grain is in memory there doesn't matter: a call finds it, and a replica that a quorum vouches for
+        // has all of its commits.
+        ViewResponse::ListedForQuery(grains, more) => {
+            let grains = grains.into_iter().map(|(key, _)| (key, Presence::default()));
+            (grains.collect(), more, None)
+        }
+        _ => return Input::Unlisted(host),
+    };
+    let listed = |(key, presence): (String, Presence)| {
+        let key = GrainKey::new(&key).ok()?;
+        Some(Listed { key, presence })
+    };
+    Input::Listed {
+        host,
+        grains: grains.into_iter().filter_map(listed).collect(),
+        more,
+        lister,
     }
 }

@@ -4,10 +4,11 @@ use granary_core::api::{Code, Durability};
 use granary_core::balance::{Amount, Offer, Resource};
 use granary_core::id::{Ballot, GrainId, GrainKey, GrainType, HostId, Revision, Seq};
 use granary_core::placement::Health;
+use granary_core::query::plan::Way;
 use serde::{Deserialize, Serialize};
 
 use super::bulk_upgrade::Division;
-use super::query::{Batch, BatchResult};
+use super::query::{Batch, BatchResult, Page, PlannedResult};
 use super::views::{HostActivity, Migration, ProgramStatus, WorkOrder};
 use super::{GrainStatus, UpgradeFailure, UpgradeStatus};
 use crate::activation::{RecordsPage, TurnRecord};
@@ -59,13 +60,13 @@ pub(super) enum ViewRequest {
         after: Option<u64>,
         most: usize,
     },
-    /// Keys for a query, and which of these grains are in memory there.
+    /// Keys for a query, and which of these grains are in memory there. Only for hosts of earlier releases.
     ListForQuery {
         kind: String,
         prefix: String,
         after: Option<String>,
     },
-    /// Read these grains.
+    /// Read these grains. Hosts of earlier releases ask like this.
     Read(Batch),
     /// Have the program in this file take over, by default the one in the place of your own.
     Restart {
@@ -112,6 +113,14 @@ pub(super) enum ViewRequest {
         host: HostId,
         health: Health,
     },
+    /// Keys for a query, and what you have of each grain.
+    ListHeads {
+        kind: String,
+        prefix: String,
+        after: Option<String>,
+    },
+    /// Read these grains, each in its way.
+    ReadPlanned(Batch, Vec<Way>),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -147,6 +156,8 @@ pub(super) enum ViewResponse {
     /// The code and the text of why there's no answer.
     Refused(String, String),
     HealthNoted,
+    Heads(Page),
+    ReadPlanned(PlannedResult),
 }
 
 /// Purpose of a question about a bulk upgrade.
@@ -294,6 +305,7 @@ mod tests {
     #[test]
     fn forms_of_questions_about_grains_are_those_that_other_hosts_know() {
         with_form(WireSchema::default())
+            .with::<Way>()
             .with::<ViewRequest>()
             .with::<Wish>()
             .with::<Resource>()

@@ -7,6 +7,7 @@ use granary_core::api::Durability;
 use granary_core::balance::WorkWindow;
 use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{Ballot, Lsn};
+use granary_core::query::plan::Head;
 use granary_core::time::Time;
 
 use super::Job;
@@ -163,6 +164,14 @@ impl DriverState {
             let is_vacant = !self.machine.exists();
             let mut absent = grain.parts.absent.lock().expect("no panic under this lock");
             absent.leave(&grain.name, context.prev_hash, clock, is_vacant, now);
+        }
+        let may_be_in_flight = self.machine.durability() != Durability::Committed && grain.commits.replicas().is_some();
+        if let Some(LastCommit { ballot, seq, hash }) = self.last_commit()
+            && may_be_in_flight
+            && self.machine.exists()
+        {
+            let head = Head { ballot, seq, hash };
+            grain.revisions.departures().note(&grain.name.key, head, now);
         }
         grain
             .commits

@@ -4,13 +4,15 @@
 //! **Not here:** when an old answer is good enough (`calls::stale`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
+use granary_core::replication::messages::CommitHash;
 use granary_storage::Stored;
-use granary_wasm::Instance;
+use granary_wasm::{GuestCall, Instance, LogLevel, LogSource, Replies, TurnHost};
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
@@ -42,6 +44,7 @@ struct StoredCopy {
     instance: Instance,
     deployment: Arc<Deployment>,
     seq: Seq,
+    hash: Option<CommitHash>,
     revision: Revision,
     _room: Charge,
 }
@@ -68,11 +71,13 @@ async fn stored_copy(
     };
     let deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     reservation::charge(&mut room, &deltas)?;
+    let hash = head.as_ref().map(|head| head.hash);
     let (seq, revision) = head.map_or((Seq(0), Revision(0)), |head| (head.seq, head.revision));
     Ok(StoredCopy {
         instance: start_copy(parts, grain, &deployment, &deltas)?,
         deployment,
         seq,
+        hash,
         revision,
         _room: room,
     })
@@ -114,7 +119,52 @@ pub(crate) async fn read_copy(
     revisions: &TypeRevisions,
     read: CopyRead<'_>,
 ) -> Result<Reply, CallFailure> {
-    let mut copy = stored_copy(parts, revisions, read.grain, read.restores, read.is_new).await?;
+    let copy = stored_copy(parts, revisions, read.grain, read.restores, read.is_new).await?;
+    run(parts, revisions, read, copy, Arc::default()).await
+}
+
+/// Runs the read on the stored state if that gives what a call would give in the state after the commit `hash`. It does
+/// not when another state is stored, the state needs an upgrade, or the method calls other grains.
+pub(crate) async fn read_commit(
+    parts: &Parts,
+    revisions: &TypeRevisions,
+    read: CopyRead<'_>,
+    hash: CommitHash,
+) -> Option<Result<Vec<u8>, CallFailure>> {
+    let copy = stored_copy(parts, revisions, read.grain, read.restores, false).await;
+    let copy = copy
+        .ok()
+        .filter(|copy| copy.hash == Some(hash) && copy.deployment.module == revisions.current().module)?;
+    let has_called = Arc::new(AtomicBool::new(false));
+    let reply = run(parts, revisions, read, copy, has_called.clone()).await;
+    (!has_called.load(Ordering::Relaxed)).then(|| reply.and_then(|reply| reply.result))
+}
+
+/// The host of a read that notes when the guest tries to call other grains.
+struct Watched(Arc<LogOnly>, Arc<AtomicBool>);
+
+impl TurnHost for Watched {
+    fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
+        self.1.store(true, Ordering::Relaxed);
+        self.0.clone().invoke(calls)
+    }
+
+    fn time_left(&self) -> Duration {
+        self.0.time_left()
+    }
+
+    fn log(&self, level: LogLevel, source: LogSource, message: &str) {
+        self.0.log(level, source, message);
+    }
+}
+
+async fn run(
+    parts: &Parts,
+    revisions: &TypeRevisions,
+    read: CopyRead<'_>,
+    mut copy: StoredCopy,
+    has_called: Arc<AtomicBool>,
+) -> Result<Reply, CallFailure> {
     let (deployment, seq, revision) = (copy.deployment.clone(), copy.seq, copy.revision);
     let args = args(parts, revisions, &read, &deployment).await?;
     let durability = deployment.contract.durability;
@@ -125,6 +175,7 @@ pub(crate) async fn read_copy(
         until: Instant::now() + read.timeout,
         refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });
+    let host = Arc::new(Watched(host, has_called));
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy.instance.call(host, key, &id, &read.target.method, &args);
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
-use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Request};
+use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Request};
 use granary_core::time::Time;
 use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
@@ -24,8 +24,6 @@ pub(super) struct TurnCalls {
     /// The grain's last commit.
     seq: Seq,
     id: RequestId,
-    /// Whether the turn reads its grain for a query.
-    is_query: bool,
     deadline: Time,
     /// Grains that wait for this turn.
     waiting: Arc<[GrainId]>,
@@ -44,7 +42,6 @@ impl TurnCalls {
             grain: grain.clone(),
             seq,
             id: request.id,
-            is_query: request.caller == Caller::Query,
             deadline: request.deadline,
             waiting: request.chain.clone(),
             chain: OnceLock::new(),
@@ -66,11 +63,6 @@ impl TurnCalls {
     /// Makes calls that the guest wants to make at once.
     async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<Result<Vec<u8>, CallFailure>> {
         let count = calls.len();
-        // A query reads each grain where it is, perhaps a copy, which couldn't call others. It would also multiply.
-        if self.is_query {
-            let failure = CallFailure::before(Code::Forbidden, "a method run by a query cannot call other grains");
-            return vec![Err(failure); count];
-        }
         // Other grains must not see a state that this activation may yet lose.
         if let Err(failure) = self.grain.commits.settled(self.seq, self.time_left()).await {
             return vec![Err(self.unsent(failure)); count];

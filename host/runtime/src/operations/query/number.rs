@@ -1,23 +1,30 @@
-//! Numbers as JSON has them: whole ones exactly, others as floating point.
+//! Numbers in grains' values: integers and decimal strings exactly, others as floating point.
 
 use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::decimal::Decimal;
+
 /// A number of a JSON value.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum Number {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Number {
     /// A whole number, exactly.
     Int(i128),
     /// Any other: finite.
     Float(f64),
+    /// A string that the schema calls a decimal.
+    Decimal(Decimal),
 }
 
 impl Number {
-    /// Reads a JSON number; `None` for any other value.
-    pub(super) fn read(json: &str) -> Option<Number> {
+    /// Reads a JSON number, or a string if `is_decimal`; `None` for any other value.
+    pub(super) fn read(json: &str, is_decimal: bool) -> Option<Number> {
         let json = json.trim();
+        if is_decimal && let Ok(text) = serde_json::from_str::<String>(json) {
+            return Decimal::read(&text).map(Number::Decimal);
+        }
         if !json.starts_with(|first: char| first == '-' || first.is_ascii_digit()) {
             return None;
         }
@@ -30,22 +37,40 @@ impl Number {
         json.parse().ok().map(Number::Int).or_else(float)
     }
 
-    /// The nearest floating point number.
-    pub(super) fn as_float(self) -> f64 {
+    /// The number with the digits that it was written with; `None` for a sum that has overflowed.
+    pub(super) fn exact(&self) -> Option<Decimal> {
         match self {
-            Number::Int(int) => int as f64,
-            Number::Float(float) => float,
+            Number::Decimal(decimal) => Some(decimal.clone()),
+            _ => Decimal::read(&self.to_string()),
+        }
+    }
+
+    /// The nearest floating point number.
+    fn as_float(&self) -> f64 {
+        match self {
+            Number::Int(int) => *int as f64,
+            Number::Float(float) => *float,
+            Number::Decimal(decimal) => decimal.to_string().parse().unwrap_or(f64::NAN),
         }
     }
 
     /// The sum of both.
-    pub(super) fn plus(self, other: Number) -> Number {
-        match (self, other) {
-            (Number::Int(one), Number::Int(other)) => match one.checked_add(other) {
-                Some(sum) => Number::Int(sum),
-                None => Number::Float(one as f64 + other as f64),
-            },
-            _ => Number::Float(self.as_float() + other.as_float()),
+    pub(super) fn plus(&self, other: &Number) -> Number {
+        let exact = match (self, other) {
+            (Number::Int(one), Number::Int(other)) => one.checked_add(*other).map(Number::Int),
+            (Number::Decimal(one), other) | (other, Number::Decimal(one)) => {
+                other.exact().map(|other| Number::Decimal(one.plus(&other)))
+            }
+            _ => None,
+        };
+        exact.unwrap_or_else(|| Number::Float(self.as_float() + other.as_float()))
+    }
+
+    /// The mean of `count` numbers that have this sum.
+    pub(super) fn mean(&self, count: u64) -> Number {
+        match self {
+            Number::Decimal(sum) => Number::Decimal(sum.mean(count)),
+            _ => Number::Float(self.as_float() / count as f64),
         }
     }
 }
@@ -53,11 +78,12 @@ impl Number {
 impl Ord for Number {
     /// Exact also between a whole number and a fraction: by way of floats two different numbers could be equal.
     fn cmp(&self, other: &Number) -> Ordering {
-        match (*self, *other) {
-            (Number::Int(one), Number::Int(other)) => one.cmp(&other),
+        match (self, other) {
+            (Number::Int(one), Number::Int(other)) => one.cmp(other),
             (Number::Float(one), Number::Float(other)) => (one + 0.0).total_cmp(&(other + 0.0)),
-            (Number::Int(int), Number::Float(float)) => int_and_float(int, float),
-            (Number::Float(float), Number::Int(int)) => int_and_float(int, float).reverse(),
+            (Number::Int(int), Number::Float(float)) => int_and_float(*int, *float),
+            (Number::Float(float), Number::Int(int)) => int_and_float(*int, *float).reverse(),
+            _ => self.exact().cmp(&other.exact()),
         }
     }
 }
@@ -96,6 +122,7 @@ impl fmt::Display for Number {
             Number::Int(int) => int.fmt(f),
             // A sum may overflow, and JSON has no word for that.
             Number::Float(float) => serde_json::Value::from(*float).fmt(f),
+            Number::Decimal(decimal) => write!(f, "\"{decimal}\""),
         }
     }
 }
@@ -121,24 +148,27 @@ mod tests {
             "170141183460469231731687303715884105727",
             "1e300",
         ];
-        let numbers: Vec<Number> = ascending.iter().map(|text| Number::read(text).unwrap()).collect();
+        let numbers: Vec<Number> = ascending
+            .iter()
+            .map(|text| Number::read(text, false).unwrap())
+            .collect();
         for (at, one) in numbers.iter().enumerate() {
             for (other_at, other) in numbers.iter().enumerate() {
                 assert_eq!(one.cmp(other), at.cmp(&other_at), "{one} and {other}");
             }
         }
-        assert_eq!(Number::read("-0.0"), Number::read("0"));
+        assert_eq!(Number::read("-0.0", false), Number::read("0", false));
         for other in ["\"1\"", "null", "true", "[1]", "", "1e999", "NaN"] {
-            assert_eq!(Number::read(other), None, "{other}");
+            assert_eq!(Number::read(other, false), None, "{other}");
         }
     }
 
     #[test]
     fn whole_numbers_add_up_exactly() {
         let sum = |one: &str, other: &str| {
-            Number::read(one)
+            Number::read(one, false)
                 .unwrap()
-                .plus(Number::read(other).unwrap())
+                .plus(&Number::read(other, false).unwrap())
                 .to_string()
         };
         assert_eq!(sum("9007199254740993", "18446744073709551615"), "18455751272964292608");

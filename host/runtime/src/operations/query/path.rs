@@ -3,10 +3,13 @@
 //! Values aren't taken apart further than the path leads: what is found is a part of the guest's own text.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+use super::shape::Shape;
 
 /// The longest path: more levels than any answer has.
 const STEPS_MOST: usize = 100;
@@ -34,7 +37,19 @@ impl FromStr for Path {
     }
 }
 
+impl fmt::Display for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut steps = self.0.iter();
+        steps.try_for_each(|step| write!(f, "/{}", step.replace('~', "~0").replace('/', "~1")))
+    }
+}
+
 impl Path {
+    /// Returns the shape of the part that the path leads to.
+    pub(super) fn shape<'a>(&self, whole: &Shape<'a>) -> Shape<'a> {
+        self.0.iter().fold(whole.clone(), |shape, step| shape.child(step))
+    }
+
     /// Whether this is the path to the whole value.
     pub(super) fn is_whole(&self) -> bool {
         self.0.is_empty()

@@ -12,6 +12,7 @@ use granary_core::id::GrainKey;
 use serde::{Deserialize, Serialize};
 
 use super::condition::Condition;
+use super::folder::Folder;
 use super::histogram;
 use super::number::Number;
 use super::path::Path;
@@ -112,8 +113,8 @@ pub enum Row {
     Grain(GrainKey, String),
     /// A group's name and value, as JSON, and how many grains' values made it.
     Group(Option<String>, String, u64),
-    /// So many numbers from the first bound, which is among them, to the second.
-    Bucket(Number, Number, u64),
+    /// So many numbers between two bounds, as JSON. The bound that is nearer to 0 is among them.
+    Bucket(String, String, u64),
 }
 
 /// Values of some grains, folded.
@@ -152,38 +153,13 @@ impl Partial {
         }
     }
 
-    /// Adds a grain's value.
-    pub(super) fn add(&mut self, reduction: &Reduction, key: &GrainKey, json: &str) {
-        if !reduction.conditions.iter().all(|condition| condition.holds(json)) {
-            return;
-        }
-        let part = reduction.path.find(json);
-        let number = || part.and_then(Number::read);
-        let key = || key.as_str().to_owned();
-        let one = match (&reduction.fold, part) {
-            (Fold::List, part) => Partial::List(vec![(key(), part.unwrap_or("null").to_owned())]),
-            (Fold::Count, part) if reduction.path.is_whole() || part.is_some_and(|part| part != "null") => {
-                Partial::group(reduction, json, None)
-            }
-            (Fold::Count, _) => return,
-            (Fold::Method(_), Some(part)) => Partial::Values(vec![part.to_owned()], 1),
-            (fold, _) => match (fold, number()) {
-                (_, None) => return,
-                (Fold::Top(_), Some(number)) => Partial::Top(vec![(number, key())]),
-                (Fold::Histogram, Some(number)) => Partial::Histogram(BTreeMap::from([(histogram::bucket(number), 1)])),
-                (_, Some(number)) => Partial::group(reduction, json, Some((number, number, number))),
-            },
-        };
-        self.merge(&reduction.fold, one);
-    }
-
-    fn group(reduction: &Reduction, json: &str, numbers: Option<(Number, Number, Number)>) -> Partial {
-        let path = reduction.group.as_ref();
-        let name = path.map_or("", |path| path.find(json).unwrap_or("null"));
+    /// A group of one value.
+    pub(super) fn group(name: String, number: Option<Number>) -> Partial {
         if name.len() > GROUP_BYTES {
             return Partial::TooMuch(format!("a group name is longer than {GROUP_BYTES} bytes"));
         }
-        Partial::Groups(BTreeMap::from([(name.to_owned(), Summary { count: 1, numbers })]))
+        let numbers = number.map(|number| (number.clone(), number.clone(), number));
+        Partial::Groups(BTreeMap::from([(name, Summary { count: 1, numbers })]))
     }
 
     /// Adds what other grains' values have made. A host that sends another form than was asked for adds nothing.
@@ -206,8 +182,7 @@ impl Partial {
             (Partial::Top(all), Partial::Top(more)) => {
                 for entry in more {
                     // Among equal numbers the first key wins, whatever came first.
-                    let order = |(number, key): &(Number, String)| (Reverse(*number), key.clone());
-                    let at = all.partition_point(|known| order(known) < order(&entry));
+                    let at = all.partition_point(|known| (Reverse(&known.0), &known.1) < (Reverse(&entry.0), &entry.1));
                     all.insert(at, entry);
                 }
                 if let Fold::Top(most) = fold {
@@ -257,13 +232,15 @@ impl Partial {
     }
 
     /// Returns the result's lines. A result without groups has one line, also when no grain gave a value.
-    pub(super) fn finish(self, reduction: &Reduction) -> Vec<Row> {
+    pub(super) fn finish(self, folder: &Folder<'_>) -> Vec<Row> {
+        let reduction = folder.reduction();
         match self {
             // A list's values have left already.
             Partial::List(_) | Partial::TooMuch(_) => Vec::new(),
             Partial::Groups(groups) if reduction.group.is_none() => {
                 let (value, count) = match groups.get("") {
                     Some(summary) => (summary.value(&reduction.fold), summary.count),
+                    None if reduction.fold == Fold::Sum && folder.is_decimal() => ("\"0\"".to_owned(), 0),
                     None if matches!(reduction.fold, Fold::Count | Fold::Sum) => ("0".to_owned(), 0),
                     None => ("null".to_owned(), 0),
                 };
@@ -274,6 +251,8 @@ impl Partial {
                     let value = summary.value(&reduction.fold);
                     Row::Group(Some(name), value, summary.count)
                 };
+                let mut groups = Vec::from_iter(groups);
+                groups.sort_by_cached_key(|(name, _)| folder.group_order(name));
                 groups.into_iter().map(row).collect()
             }
             Partial::Values(mut values, count) => {
@@ -300,19 +279,19 @@ impl Summary {
     fn merge(&mut self, other: &Summary) {
         self.count += other.count;
         if let (Some((sum, least, greatest)), Some(other)) = (&mut self.numbers, &other.numbers) {
-            *sum = sum.plus(other.0);
-            *least = (*least).min(other.1);
-            *greatest = (*greatest).max(other.2);
+            *sum = sum.plus(&other.0);
+            *least = (&*least).min(&other.1).clone();
+            *greatest = (&*greatest).max(&other.2).clone();
         }
     }
 
     /// The value in JSON.
     fn value(&self, fold: &Fold) -> String {
-        match (fold, self.numbers) {
+        match (fold, &self.numbers) {
             (Fold::Sum, Some((sum, ..))) => sum.to_string(),
             (Fold::Min, Some((_, least, _))) => least.to_string(),
             (Fold::Max, Some((.., greatest))) => greatest.to_string(),
-            (Fold::Avg, Some((sum, ..))) => Number::Float(sum.as_float() / self.count as f64).to_string(),
+            (Fold::Avg, Some((sum, ..))) => sum.mean(self.count).to_string(),
             _ => self.count.to_string(),
         }
     }
@@ -321,8 +300,7 @@ impl Summary {
 /// Adds the forms between hosts of a [`Reduction`] and its [`Partial`] results.
 #[cfg(test)]
 pub(in crate::operations) fn with_form(form: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
-    super::condition::with_form(form)
+    super::condition::with_form(form.with::<Number>())
         .with::<Fold>()
-        .with::<Number>()
         .with::<Partial>()
 }
