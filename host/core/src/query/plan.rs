@@ -3,7 +3,7 @@
 //! A call gives the right value by definition, but activates its grain. Two cheaper ways give the same value:
 //!
 //! - An activation is read in place, once a quorum has confirmed its ballot (**invariant 9**).
-//! - A replica is read if its last commit is the newest that any host has listed, and a read quorum has listed that
+//! - A replica is read if its last commit is the newest that any host has listed, and a read quorum stores that
 //!   commit. Every commit that was acknowledged before the query is on one of those hosts, and so is part of it.
 //!
 //! **Not here:** the checks of the reading host, which may still defer a grain to a call.
@@ -68,18 +68,18 @@ pub(super) fn choose(sight: &Sight<'_>, listed: &[(HostId, Presence)]) -> (Way, 
     let Some(newest) = listed.iter().filter_map(|(_, presence)| presence.head).max() else {
         return (Way::Resident, residents);
     };
-    let is_newest = |presence: &Presence| presence.head.is_some_and(|head| head.hash == newest.hash);
+    // Only stored states count: a host may remember the last commit of a grain that has been deleted since.
+    let mut readers = hosts(&|has| has.is_readable && has.head.is_some_and(|head| head.hash == newest.hash));
     let is_covered = |hosts: &BTreeSet<HostId>| sight.slot.is_none_or(|slot| slot.is_covered_by(hosts));
     // Without a quorum a call would fail. The newest replica is better than nothing, and the query gives no share.
     if is_covered(sight.answering) {
         if !residents.is_empty() {
             return (Way::Resident, residents);
         }
-        if sight.may_hide_changes || !is_covered(&hosts(&is_newest).into_iter().collect()) {
-            return (Way::Stored(newest.hash), Vec::new());
+        if sight.may_hide_changes || !is_covered(&readers.iter().copied().collect()) {
+            readers.clear();
         }
     }
-    let mut readers = hosts(&|presence| presence.is_readable && is_newest(presence));
     // Slots have different primaries, so this shares the work.
     let place = |host: HostId| sight.slot.and_then(|slot| slot.replicas.position(host));
     readers.sort_by_key(|host| Reverse(place(*host).unwrap_or(usize::MAX)));

@@ -419,6 +419,20 @@ fn grains_are_called_when_no_quorum_vouches_for_a_replica() {
         set(world, 1, stored(1));
         world.dead.insert(host(2), Time(0));
     }));
+    // Two hosts remember a commit that they no longer store, and the third has missed the deletion.
+    assert!(is_all_called(&|world| {
+        let is_readable = false;
+        (2..=3).for_each(|number| {
+            set(
+                world,
+                number,
+                Presence {
+                    is_readable,
+                    ..stored(2)
+                },
+            )
+        });
+    }));
     // Hosts of earlier releases list keys only.
     assert!(is_all_called(&|world| {
         (2..=3).for_each(|number| set(world, number, Presence::default()));

@@ -40,8 +40,10 @@ impl Operations {
         let revisions = parts.modules.revisions(kind)?;
         // Memory first: a grain that leaves it meanwhile is then found in storage.
         let in_memory = match revisions.departures().weakest() {
-            Durability::Volatile | Durability::Relaxed => self.catalog().uncommitted_keys(kind),
             Durability::Committed => Vec::new(),
+            // A standalone host appends a commit before it replies.
+            Durability::Relaxed if self.cluster().is_none() => Vec::new(),
+            Durability::Relaxed | Durability::Volatile => self.catalog().uncommitted_keys(kind),
         };
         let (of, within, from) = (kind.clone(), prefix.to_owned(), after.cloned());
         let list = move |storage: &dyn Storage| storage.list(&of, &within, from.as_ref(), limit);
