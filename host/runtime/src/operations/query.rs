@@ -260,7 +260,7 @@ impl Query {
 
     fn end(&mut self, mut completeness: Completeness) {
         let rows = std::mem::replace(&mut self.partial, Partial::new(&Fold::List));
-        self.send(rows.finish(&self.folder()));
+        self.send(self.folder().finish(rows));
         if self.is_truncated {
             completeness.cut.get_or_insert(Cut::Limit);
         }

@@ -16,7 +16,6 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::findings::Finding;
 use super::meaning::{Meaning, canonical};
 use super::number::Number;
 use super::path::Path;
@@ -169,11 +168,12 @@ pub(super) struct Filter<'a> {
 }
 
 impl Filter<'_> {
-    /// Whether a JSON value meets the condition. A part that isn't there is `null`.
-    pub(super) fn holds(&self, json: &str, finding: &mut Finding) -> bool {
+    /// Whether a JSON value meets the condition. A part that isn't there is `null`. `found` is told the part, and
+    /// whether it has the operand's type.
+    pub(super) fn holds(&self, json: &str, found: impl FnOnce(Option<&str>, bool)) -> bool {
         let part = self.condition.path.find(json);
         let order = Meaning::read(part.unwrap_or("null"), &self.shape).compare(&self.operand);
-        finding.count(part, order.is_some() || self.operand == Meaning::Null);
+        found(part, order.is_some() || self.operand == Meaning::Null);
         match self.condition.relation {
             Relation::Less => order == Some(Ordering::Less),
             Relation::AtMost => order.is_some_and(Ordering::is_le),
@@ -208,7 +208,7 @@ pub fn fuzz_condition(bytes: &[u8]) {
         "{spelled}"
     );
     assert_eq!(canonical(&spelled, &shape), spelled);
-    let holds = |json| condition.filter(&shape).holds(json, &mut Finding::default());
+    let holds = |json| condition.filter(&shape).holds(json, |_, _| ());
     // Compared with a part of a timestamp, the spelling does count.
     assert!(holds(json) == holds(&spelled) || condition.path.shape(&shape).is_timestamp());
 }
@@ -233,9 +233,7 @@ mod tests {
         let schema = json!({"properties": {"price": {"format": "decimal"}, "at": {"format": "date-time"}}});
         let holds = |text: &str, json| {
             let condition: Condition = text.parse().unwrap();
-            condition
-                .filter(&Shape::new(&schema))
-                .holds(json, &mut Finding::default())
+            condition.filter(&Shape::new(&schema)).holds(json, |_, _| ())
         };
         for (text, expected) in [
             ("/level>=3", true),

@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::condition::Filter;
 use super::findings::Findings;
 use super::histogram;
-use super::meaning::{Meaning, canonical};
+use super::meaning::canonical;
 use super::number::Number;
-use super::reduction::{Fold, Partial, Reduction};
+use super::reduction::{Fold, Partial, Reduction, Row};
 use super::shape::Shape;
 
 /// A reduction, prepared for the results of one method.
@@ -40,7 +40,7 @@ impl<'a> Folder<'a> {
         let mut is_wanted = true;
         // Every condition sees every value, so that each one's mistakes are found.
         for (filter, finding) in self.filters.iter().zip(&mut findings.conditions) {
-            is_wanted &= filter.holds(json, finding);
+            is_wanted &= filter.holds(json, |part, is_comparable| finding.count(part, is_comparable));
         }
         if !is_wanted {
             return;
@@ -67,17 +67,8 @@ impl<'a> Folder<'a> {
         partial.merge(fold, one);
     }
 
-    /// Whether the numbers are decimal strings.
-    pub(super) fn is_decimal(&self) -> bool {
-        self.is_decimal
-    }
-
-    /// A group's place in the result.
-    pub(super) fn group_order(&self, name: &str) -> Meaning {
-        Meaning::read(name, &self.group)
-    }
-
-    pub(super) fn reduction(&self) -> &Reduction {
-        self.reduction
+    /// Returns the lines of the result.
+    pub(super) fn finish(&self, partial: Partial) -> Vec<Row> {
+        partial.finish(self.reduction, self.is_decimal, &self.group)
     }
 }

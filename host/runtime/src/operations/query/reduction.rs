@@ -12,10 +12,11 @@ use granary_core::id::GrainKey;
 use serde::{Deserialize, Serialize};
 
 use super::condition::Condition;
-use super::folder::Folder;
 use super::histogram;
+use super::meaning::Meaning;
 use super::number::Number;
 use super::path::Path;
+use super::shape::Shape;
 
 /// Grains that `top` gives unless it's told otherwise.
 const TOP_DEFAULT: usize = 10;
@@ -232,15 +233,14 @@ impl Partial {
     }
 
     /// Returns the result's lines. A result without groups has one line, also when no grain gave a value.
-    pub(super) fn finish(self, folder: &Folder<'_>) -> Vec<Row> {
-        let reduction = folder.reduction();
+    pub(super) fn finish(self, reduction: &Reduction, is_decimal: bool, group: &Shape<'_>) -> Vec<Row> {
         match self {
             // A list's values have left already.
             Partial::List(_) | Partial::TooMuch(_) => Vec::new(),
             Partial::Groups(groups) if reduction.group.is_none() => {
                 let (value, count) = match groups.get("") {
                     Some(summary) => (summary.value(&reduction.fold), summary.count),
-                    None if reduction.fold == Fold::Sum && folder.is_decimal() => ("\"0\"".to_owned(), 0),
+                    None if reduction.fold == Fold::Sum && is_decimal => ("\"0\"".to_owned(), 0),
                     None if matches!(reduction.fold, Fold::Count | Fold::Sum) => ("0".to_owned(), 0),
                     None => ("null".to_owned(), 0),
                 };
@@ -252,7 +252,7 @@ impl Partial {
                     Row::Group(Some(name), value, summary.count)
                 };
                 let mut groups = Vec::from_iter(groups);
-                groups.sort_by_cached_key(|(name, _)| folder.group_order(name));
+                groups.sort_by_cached_key(|(name, _)| Meaning::read(name, group));
                 groups.into_iter().map(row).collect()
             }
             Partial::Values(mut values, count) => {
