@@ -30,6 +30,7 @@ test('the overview shows all hosts and how calls do', async () => {
   await page.getByText('All hosts are healthy').waitFor();
   await page.getByText('p50 latency').waitFor();
   assert.equal(await row('alive').count(), 3);
+  for (const host of hosts) await row(new URL(host.url).host).waitFor();
   await sound(page, 'overview');
 });
 

@@ -18,7 +18,8 @@ export class Host {
   static async start(...flags) {
     const host = new Host();
     host.folder = mkdtempSync(join(tmpdir(), 'granary-browser-'));
-    const own = ['--listen', '127.0.0.1:0', '--cluster-listen', `127.0.0.1:${await freePort()}`, '--data', host.folder];
+    const listener = flags.includes('--alone') ? [] : ['--cluster-listen', `127.0.0.1:${await freePort()}`];
+    const own = ['--listen', '127.0.0.1:0', ...listener, '--data', host.folder];
     host.child = spawn(GRANARY, ['up', ...own, ...flags], { stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, GRANARY_LOG: 'error,granary::guest=off' } });
     host.ended = new Promise((end) => { host.child.once('exit', end); });
     host.url = await ready(host);

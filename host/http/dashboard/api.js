@@ -2,7 +2,10 @@
 
 import { parse } from './format.js';
 
-const TOKEN = 'granary-token';
+/** Where the host's `/` is for this browser: a proxy may serve it under a sub-path. */
+const ROOT = new URL('..', import.meta.url);
+/** Clusters under different sub-paths share one storage, and must not receive each other's tokens. */
+const TOKEN = `granary-token ${ROOT.pathname}`;
 
 /** The host's refusal: a problem document. */
 export class Refusal extends Error {
@@ -25,7 +28,7 @@ async function send(path, options) {
   const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
   let response;
   try {
-    response = await fetch(path, { ...options, headers });
+    response = await fetch(new URL(`.${path}`, ROOT), { ...options, headers });
   } catch (error) {
     if (options.signal?.aborted) throw error;
     throw new Refusal(0, { detail: 'cannot reach the host: check that it is running' });

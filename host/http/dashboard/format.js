@@ -2,6 +2,8 @@
 
 const COUNT = new Intl.NumberFormat('en');
 const RATE = new Intl.NumberFormat('en', { maximumSignificantDigits: 3 });
+/** Without commas, so that a size or a duration can be pasted into a setting. */
+const AMOUNT = new Intl.NumberFormat('en', { maximumSignificantDigits: 3, useGrouping: false });
 
 export const count = (number) => COUNT.format(number);
 export const rate = (number) => RATE.format(number);
@@ -13,13 +15,13 @@ export const host = (id) => id.slice(0, 8);
 export function bytes(number) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   const power = number < 1 ? 0 : Math.min(Math.floor(Math.log2(number) / 10), units.length - 1);
-  return `${RATE.format(number / 1024 ** power)} ${units[power]}`;
+  return `${AMOUNT.format(number / 1024 ** power)} ${units[power]}`;
 }
 
 export function micros(number) {
   if (number === null || number === undefined) return null;
-  if (number < 1e3) return `${RATE.format(number)} µs`;
-  return number < 1e6 ? `${RATE.format(number / 1e3)} ms` : `${RATE.format(number / 1e6)} s`;
+  if (number < 1e3) return `${AMOUNT.format(number)} µs`;
+  return number < 1e6 ? `${AMOUNT.format(number / 1e3)} ms` : `${AMOUNT.format(number / 1e6)} s`;
 }
 
 export function ago(ms) {

@@ -5,6 +5,7 @@ import { element, facts, section, show, table } from './dom.js';
 import * as format from './format.js';
 import { keep } from './live.js';
 import { records } from './logs.js';
+import { markdown } from './markdown.js';
 import { schemaForm } from './schema-form.js';
 
 const PAUSE = 2000;
@@ -106,6 +107,6 @@ function methodForm(path, method, afterwards) {
     }
     afterwards();
   };
-  return element('form', { class: 'call', submit }, element('p', { class: 'hint' }, method.doc), fields,
+  return element('form', { class: 'call', submit }, markdown(method.doc), fields,
     element('p', {}, element('button', {}, `Call ${method.name}`)), reply);
 }

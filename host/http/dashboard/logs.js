@@ -11,22 +11,24 @@ const LEVELS = ['trace', 'debug', 'info', 'warn', 'error'];
 
 export const title = () => 'Logs';
 
-export function render(place, signal) {
-  place.append(records(signal, {}));
+/** `#/logs/TEXT` opens the page with a search. */
+export function render(place, signal, search) {
+  place.append(records(signal, {}, search));
 }
 
 /** Follows the records that pass a filter: `{type, key}`, or nothing for all. */
-export function records(signal, filter) {
+export function records(signal, filter, search = '') {
   const list = element('div', { class: 'records', tabindex: '0', role: 'log', 'aria-label': 'Log records' });
   const missing = element('p', { class: 'hint' });
   const level = element('select', { id: 'level', change: () => begin() }, LEVELS.map((name) => element('option', {}, name)));
+  const text = element('input', { id: 'search', type: 'search', value: search, placeholder: 'text, grain or request ID', autocomplete: 'off', spellcheck: 'false' });
   let stale = new AbortController();
   const begin = async () => {
     stale.abort();
     stale = new AbortController();
     const until = AbortSignal.any([signal, stale.signal]);
     list.replaceChildren();
-    const query = new URLSearchParams({ ...filter, level: level.value, follow: 'true' });
+    const query = new URLSearchParams({ ...filter, level: level.value, search: text.value.trim(), follow: 'true' });
     while (!until.aborted) {
       try {
         for await (const { name, value } of events(`/v1/logs?${query}`, until)) {
@@ -43,7 +45,12 @@ export function records(signal, filter) {
     }
   };
   begin();
-  return element('div', {}, element('p', { class: 'forms' }, element('label', { for: 'level' }, 'Minimum level'), level), missing, list);
+  const submit = (event) => { event.preventDefault(); begin(); };
+  return element('div', {},
+    element('div', { class: 'forms' },
+      element('form', {}, element('label', { for: 'level' }, 'Minimum level'), level),
+      element('form', { submit }, element('label', { for: 'search' }, 'Search logs'), text, element('button', {}, 'Search'))),
+    missing, list);
 }
 
 /** Adds a line below. The list follows it, unless the user has scrolled up. */
@@ -60,5 +67,7 @@ function record(value, hasName) {
     element('span', { class: 'level' }, value.level),
     hasName && grainLink(value.type, value.key),
     element('span', { class: 'message' }, value.message),
-    value.source === 'host' && element('span', { class: 'source' }, `host ${format.host(value.host)}`));
+    value.source === 'host' && element('span', { class: 'source' }, `host ${format.host(value.host)}`),
+    value.request_id && element('a', { class: 'request', href: `#/logs/${value.request_id}`, title: `All records of request ${value.request_id}` },
+      value.request_id.slice(0, 8)));
 }

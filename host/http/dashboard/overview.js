@@ -65,9 +65,26 @@ function problems(view, activity, modules) {
   return found;
 }
 
-function hosts(view, rates) {
-  const rows = view.members.map((member) => [
+/** A host without peers has no load report, so its load comes from its own counters, now and at the last poll. */
+function own(member, view, before) {
+  const elapsed = view.uptime_ms - before?.uptime_ms;
+  const cpu = elapsed > 0 ? Math.max(0, (1000 * (view.cpu_ms - before.cpu_ms)) / elapsed / view.processors) : null;
+  return {
+    ...member,
+    address: view.cluster ? member.address : null,
+    http_address: member.http_address ?? view.address,
+    cpu_permille: member.cpu_permille ?? cpu,
+    memory_permille: member.memory_permille ?? (1000 * view.memory.taken_bytes) / view.memory.budget_bytes,
+    activations: member.activations ?? view.memory.grains_in_memory,
+    version: member.version ?? view.version,
+  };
+}
+
+function hosts(view, before, rates) {
+  const members = view.members.map((member) => (member.host === view.host ? own(member, view, before) : member));
+  const rows = members.map((member) => [
     element('code', {}, format.host(member.host)),
+    member.http_address,
     member.address,
     element('span', { class: `state ${member.state ?? 'alive'}` }, member.state ?? 'alive'),
     member.zone,
@@ -75,10 +92,10 @@ function hosts(view, rates) {
     format.rate(rates?.get(member.host) ?? 0),
     format.permille(member.cpu_permille),
     format.permille(member.memory_permille),
-    format.count(member.activations ?? view.memory.grains_in_memory),
-    member.version ?? view.version,
+    member.activations === null ? null : format.count(member.activations),
+    member.version,
   ]);
-  const titles = ['Host', 'Address', 'State', 'Zone', '#Slots', '#Calls/s', '#CPU', '#Memory', '#Grains', 'Version'];
+  const titles = ['Host', 'HTTP address', 'Cluster address', 'State', 'Zone', '#Slots', '#Calls/s', '#CPU', '#Memory', '#Grains', 'Version'];
   return table('Hosts', titles, rows);
 }
 
@@ -89,9 +106,9 @@ export function render(place, signal) {
   place.append(state, calls, members);
   const parts = [state, calls, members].map((part) => part.appendChild(element('div')));
   const [rates, medians] = [[], []];
-  let before = null;
+  let [before, viewBefore] = [null, null];
   keep(PAUSE, signal, async () => {
-    const paths = ['/v1/cluster', '/v1/activity?limit=0', '/v1/modules'];
+    const paths = ['/v1/cluster?http_addresses=true', '/v1/activity?limit=0', '/v1/modules'];
     const [view, activity, modules] = await Promise.all(paths.map((path) => ask(path, signal)));
     activity.at = performance.now();
     const wrong = problems(view, activity, modules);
@@ -114,6 +131,7 @@ export function render(place, signal) {
     } else {
       show(parts[1], element('p', { class: 'empty' }, 'Collecting data…'));
     }
-    show(parts[2], element('div', { class: 'cluster' }, ring(view.members), hosts(view, since?.rates)));
+    show(parts[2], element('div', { class: 'cluster' }, ring(view.members), hosts(view, viewBefore, since?.rates)));
+    viewBefore = view;
   });
 }

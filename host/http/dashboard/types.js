@@ -4,6 +4,7 @@ import { ask } from './api.js';
 import { element, facts, grainLink, grainPath, section, show, table } from './dom.js';
 import * as format from './format.js';
 import { keep, tell } from './live.js';
+import { markdown } from './markdown.js';
 
 const PAUSE = 3000;
 const PAGE = 50;
@@ -55,13 +56,13 @@ function one(place, signal, type) {
       ask(`/v1/modules/${type}`, signal),
       ask(`/v1/modules/${type}/upgrade`, signal),
     ]);
-    show(about, element('p', {}, module.doc), facts([
+    show(about, markdown(module.doc), facts([
       ['Revision', module.revision],
       ['Durability', module.durability],
       ['Placement', module.placement],
       ['Upgrade', upgrade(progress)],
     ]));
-    const methods = module.methods.map((method) => [element('code', {}, signature(method)), method.kind, method.doc]);
+    const methods = module.methods.map((method) => [element('code', {}, signature(method)), method.kind, markdown(method.doc)]);
     const revisions = module.revisions.toReversed().map((revision) => [
       revision.revision,
       revision.current ? 'current' : null,

@@ -30,7 +30,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 17] = files! {
+static FILES: &[File] = &files! {
     "index.html"
     "icon.svg"
     "style.css"
@@ -39,6 +39,7 @@ static FILES: [File; 17] = files! {
     "dom.js"
     "format.js"
     "live.js"
+    "markdown.js"
     "chart.js"
     "ring.js"
     "schema-form.js"
@@ -103,7 +104,7 @@ mod tests {
 
     #[test]
     fn nothing_is_loaded_from_elsewhere_and_nothing_is_read_as_markup() {
-        for file in &FILES {
+        for file in FILES {
             for forbidden in [
                 "https://",
                 "innerHTML",
