@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use granary_base::spans::Sampling;
 use granary_core::activation::Limits;
 
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
@@ -38,9 +39,8 @@ pub struct HostConfig {
     pub memory: MemoryConfig,
     /// The cluster that the host takes part in; `None` for a host that is alone.
     pub cluster: Option<ClusterConfig>,
-    /// The part of the requests that is traced when their callers say nothing, from 0 to 1. `None` records no spans, not even
-    /// of requests that their callers trace.
-    pub traced_share: Option<f64>,
+    /// Which requests are traced. `None` records no spans, not even of requests that their callers trace.
+    pub sampling: Option<Sampling>,
 }
 
 /// How much memory the host takes, and what may wait in it.
@@ -94,7 +94,7 @@ impl HostConfig {
             storage: StorageConfig::default(),
             memory: MemoryConfig::default(),
             cluster: None,
-            traced_share: None,
+            sampling: None,
         }
     }
 

@@ -149,7 +149,7 @@ impl Host {
         let monitor = MemoryMonitor::start(&catalog).map_err(StartError::Threads)?;
         let threads = tokio::runtime::Handle::current().metrics().num_workers();
         let calls = Calls::new(catalog.clone(), config.http.admission(threads));
-        let (member, handle) = open_member(&config, &parts, &owner).await?.unzip();
+        let (member, handle) = open_member(&config, &parts, &owner, before).await?.unzip();
         let (restarter, restarts) = restart::restarter();
         let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
@@ -380,11 +380,16 @@ async fn open_member(
     config: &HostConfig,
     parts: &Arc<Parts>,
     owner: &OwnerSocket,
+    before: Option<&Handover>,
 ) -> Result<Option<(Arc<ClusterMember>, Handle)>, StartError> {
     let Some(cluster) = &config.cluster else {
         tracing::info!("running standalone (--alone, or no address to advertise); other hosts cannot join");
         return Ok(None);
     };
+    // A planned restart has checked its addresses, and inherits the HTTP listener.
+    if before.is_none() {
+        addresses::check_http_first(config.listen, cluster.listen).map_err(StartError::Refused)?;
+    }
     let (handle, inbox) = channel_to_task();
     let opened = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await;
     let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
@@ -461,7 +466,7 @@ async fn open_parts(
         draining: AtomicBool::new(false),
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),
-        spans: Spans::new(config.traced_share, &metrics),
+        spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),
         absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
@@ -552,6 +557,7 @@ fn facts(parts: &Parts, address: SocketAddr) -> HostFacts {
         },
         dirty_tracking_reason: parts.tracking.reason().map(str::to_owned),
         started: Instant::now(),
+        processors: processors::processors(),
     }
 }
 

@@ -8,7 +8,7 @@ pub mod config;
 pub mod fuzzing;
 pub mod host;
 
-pub use granary_base::{audit, outlet, spans, telemetry};
+pub use granary_base::{audit, duration, outlet, spans, telemetry, text_file};
 #[doc(hidden)]
 pub use granary_base::{clock, threads};
 pub use granary_http as http;

@@ -85,6 +85,7 @@ fn no_released_name_is_missing() {
         ("granary absent", "--help"),
         ("granary up", "--absent"),
         ("granary.toml", "absent"),
+        ("granary.toml [http]", "zone"),
     ];
     for (place, name) in controls {
         released.entry(place.to_owned()).or_default().insert(name.to_owned());

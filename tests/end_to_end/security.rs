@@ -58,6 +58,34 @@ fn named_origins_and_hosts_are_allowed() {
 }
 
 #[test]
+fn an_allowed_page_can_read_a_401_and_send_any_header() {
+    let tokens = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&tokens, "tester correct-horse-battery-staple\n").unwrap();
+    let origins = "https://*.example.org, https://app.example:443";
+    let host = Host::start_with(&[
+        "--token-file",
+        tokens.path().to_str().unwrap(),
+        "--allow-origin",
+        origins,
+    ]);
+    for origin in ["https://a.example.org", "https://app.example"] {
+        let refused = get(&host, &[("origin", origin)]);
+        assert_eq!(refused.expect(401).header("access-control-allow-origin"), Some(origin));
+        let headers = "authorization,baggage,last-event-id,tracestate";
+        let preflight = Request::new("OPTIONS", "/v1/logs")
+            .header("origin", origin)
+            .header("access-control-request-headers", headers);
+        let allowed = host.client().send(&preflight);
+        assert_eq!(
+            allowed.expect(204).header("access-control-allow-headers"),
+            Some(headers)
+        );
+    }
+    let foreign = get(&host, &[("origin", "https://example.org")]);
+    assert_eq!(foreign.expect(403).header("access-control-allow-origin"), None);
+}
+
+#[test]
 fn an_open_listener_wants_a_token() {
     let mut host = Host::prepared(&["--listen", "0.0.0.0:0"]);
     let said = host.try_start().expect_err("it must not serve");

@@ -33,6 +33,22 @@ fn a_port_that_is_taken_is_named_with_its_flag() {
 }
 
 #[test]
+fn both_ports_are_named_if_both_are_taken() {
+    let (tcp, udp) = (
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+        UdpSocket::bind("127.0.0.1:0").unwrap(),
+    );
+    let [http, cluster] = [tcp.local_addr(), udp.local_addr()].map(|address| address.unwrap().to_string());
+    let said = said(Host::prepared(&["--listen", &http, "--cluster-listen", &cluster]));
+    for (address, flag) in [(http, "with --listen"), (cluster, "with --cluster-listen")] {
+        assert!(
+            said.lines().any(|line| line.contains(&address) && line.contains(flag)),
+            "{said}"
+        );
+    }
+}
+
+#[test]
 fn an_address_that_others_cannot_use_is_named_with_its_flag() {
     let nowhere = said(Host::prepared(&["--cluster-listen", "0.0.0.0:0"]));
     assert!(

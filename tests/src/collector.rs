@@ -4,7 +4,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
+};
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
 use prost::Message;
@@ -19,6 +21,11 @@ pub struct Collector {
 impl Collector {
     /// Starts on a free port.
     pub fn start() -> Collector {
+        Collector::rejecting(None)
+    }
+
+    /// Starts a collector that reports the spans of this name as rejected, in a `partial_success`.
+    pub fn rejecting(name: Option<&'static str>) -> Collector {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let spans = Arc::default();
@@ -26,7 +33,7 @@ impl Collector {
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let kept = Arc::clone(&kept);
-                std::thread::spawn(move || take(stream.unwrap(), &kept));
+                std::thread::spawn(move || take(stream.unwrap(), &kept, name));
             }
         });
         Collector { url, spans }
@@ -48,6 +55,13 @@ impl Collector {
             Value::StringValue(name) => Some(name),
             _ => None,
         }
+    }
+
+    /// All spans that have arrived.
+    pub fn spans(&self) -> Vec<Span> {
+        let spans = self.spans.lock().unwrap();
+        let scopes = spans.iter().flat_map(|spans| &spans.scope_spans);
+        scopes.flat_map(|scope| scope.spans.clone()).collect()
     }
 
     /// The spans of a trace that have arrived, as a tree: a line for each, with its status and failure if it has them.
@@ -76,13 +90,17 @@ impl Collector {
 }
 
 /// Takes requests of one connection.
-fn take(stream: TcpStream, spans: &Mutex<Vec<ResourceSpans>>) {
+fn take(stream: TcpStream, spans: &Mutex<Vec<ResourceSpans>>, rejected: Option<&str>) {
     let mut reader = BufReader::new(stream.try_clone().unwrap());
     let mut stream = stream;
     loop {
         let mut length = 0;
         let mut line = String::new();
         while reader.read_line(&mut line).is_ok_and(|read| read > 0) && line != "\r\n" {
+            assert!(
+                !line.starts_with("POST ") || line.starts_with("POST /v1/traces "),
+                "{line}"
+            );
             if let Some((name, value)) = line.split_once(':')
                 && name.eq_ignore_ascii_case("content-length")
             {
@@ -96,10 +114,16 @@ fn take(stream: TcpStream, spans: &Mutex<Vec<ResourceSpans>>) {
         let mut body = vec![0; length];
         reader.read_exact(&mut body).unwrap();
         let request = ExportTraceServiceRequest::decode(&*body).expect("spans come in OpenTelemetry's form");
+        let scopes = request.resource_spans.iter().flat_map(|spans| &spans.scope_spans);
+        let names = scopes.flat_map(|scope| &scope.spans).map(|span| span.name.as_str());
+        let partial_success = Some(ExportTracePartialSuccess {
+            rejected_spans: names.filter(|name| Some(*name) == rejected).count() as i64,
+            error_message: rejected.map(|name| format!("no {name} spans")).unwrap_or_default(),
+        });
         spans.lock().unwrap().extend(request.resource_spans);
-        stream
-            .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
-            .unwrap();
+        let body = ExportTraceServiceResponse { partial_success }.encode_to_vec();
+        let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
+        stream.write_all(&[head.as_bytes(), &body].concat()).unwrap();
     }
 }
 

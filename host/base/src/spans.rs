@@ -16,7 +16,7 @@
 //!
 //! **Not here:** a collector's protocol (the program's own).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -57,6 +57,8 @@ pub struct Span {
     pub attributes: Vec<(&'static str, Attribute)>,
     /// The code of the failure with which it ended.
     pub error: Option<&'static str>,
+    /// The caller's W3C `tracestate`, on the host that received the request.
+    pub state: Option<Arc<str>>,
 }
 
 /// How a span relates to others.
@@ -89,12 +91,22 @@ pub struct TraceParent {
     pub is_sampled: bool,
 }
 
+/// Which requests are traced.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Sampling {
+    /// The fraction of requests to trace, from 0 to 1.
+    pub share: f64,
+    /// Whether the sampled flag of a caller's `traceparent` overrides `share`.
+    pub is_parent_based: bool,
+}
+
 /// This host's finished spans, until somebody takes them.
 #[derive(Debug)]
 pub struct Spans {
     /// A request whose caller says nothing is traced unless its id's last eight bytes are above this number. `None` when
     /// nobody takes spans.
     chosen_to: Option<u64>,
+    is_parent_based: bool,
     /// The seed of the next span's id.
     next: AtomicU64,
     waiting: Mutex<Waiting>,
@@ -106,19 +118,21 @@ pub struct Spans {
 #[derive(Debug, Default)]
 struct Waiting {
     spans: VecDeque<Span>,
+    /// The `tracestate` of open requests, and how many of them each trace has.
+    states: BTreeMap<[u8; 16], (Arc<str>, usize)>,
     /// Set when no more will come.
     is_closed: bool,
 }
 
 impl Spans {
-    /// Begins without spans. `share`: the part of the requests to trace when their callers say nothing, from 0 to 1;
-    /// `None` records no spans at all.
-    pub fn new(share: Option<f64>, metrics: &Metrics) -> Arc<Spans> {
+    /// Begins without spans. Without `sampling`, none are recorded.
+    pub fn new(sampling: Option<Sampling>, metrics: &Metrics) -> Arc<Spans> {
         let mut seed = [0; 8];
         getrandom::fill(&mut seed).expect("the kernel's random numbers are there once the system has started");
         Arc::new(Spans {
             // The cast ends at the largest number.
-            chosen_to: share.map(|share| (share * 2_f64.powi(64)) as u64),
+            chosen_to: sampling.map(|sampling| (sampling.share * 2_f64.powi(64)) as u64),
+            is_parent_based: sampling.is_none_or(|sampling| sampling.is_parent_based),
             next: AtomicU64::new(u64::from_le_bytes(seed)),
             waiting: Mutex::default(),
             batch_is_there: Condvar::new(),
@@ -140,16 +154,17 @@ impl Spans {
         caller: Option<TraceParent>,
         name: impl FnOnce() -> String,
     ) -> (Option<SpanId>, Option<OpenSpan>) {
-        let mut span = caller.filter(|caller| caller.is_sampled).map(|caller| caller.span);
-        if span.is_some() {
-            let open = self.begin(id, &mut span, SpanKind::Server, name);
-            return (span, open);
+        let is_traced = match caller {
+            Some(caller) if self.is_parent_based => caller.is_sampled,
+            _ => self.chooses(id),
+        };
+        let parent = caller.map(|caller| caller.span);
+        if !is_traced || self.chosen_to.is_none() {
+            // A host that records nothing still passes a sampled caller's span on to other hosts.
+            return (parent.filter(|_| is_traced), None);
         }
-        let open = (caller.is_none() && self.chooses(id)).then(|| {
-            let own = self.next_id();
-            self.open(id, own, None, SpanKind::Server, name())
-        });
-        (open.as_ref().map(OpenSpan::id), open)
+        let own = self.next_id();
+        (Some(own), Some(self.open(id, own, parent, SpanKind::Server, name())))
     }
 
     /// Begins a part of what `parent` names, which names this part from now on. Nothing happens when the request isn't
@@ -204,7 +219,7 @@ impl Spans {
     /// Whether a request is traced whose caller says nothing. All hosts choose the same ones.
     fn chooses(&self, id: RequestId) -> bool {
         let last_bytes = u128::from_be_bytes(id.0) as u64;
-        self.chosen_to.is_some_and(|limit| last_bytes <= limit)
+        self.chosen_to.is_some_and(|limit| limit > 0 && last_bytes <= limit)
     }
 
     fn next_id(&self) -> SpanId {
@@ -231,6 +246,7 @@ impl Spans {
             took: Duration::ZERO,
             attributes: Vec::new(),
             error: None,
+            state: None,
         };
         OpenSpan {
             spans: self.clone(),
@@ -239,9 +255,16 @@ impl Spans {
         }
     }
 
-    fn finish(&self, span: Span) {
+    fn finish(&self, mut span: Span) {
         self.recorded.inc();
         let mut waiting = self.waiting.lock().expect("no panic under this lock");
+        if let Some((state, requests)) = waiting.states.get_mut(&span.trace.0) {
+            *requests -= usize::from(span.state.is_some());
+            span.state.get_or_insert_with(|| state.clone());
+            if *requests == 0 {
+                waiting.states.remove(&span.trace.0);
+            }
+        }
         if waiting.spans.len() >= WAITING_MOST {
             self.dropped.inc();
             return;
@@ -273,8 +296,13 @@ pub struct OpenSpan {
 }
 
 impl OpenSpan {
-    pub(crate) fn id(&self) -> SpanId {
-        self.span.id
+    /// Gives a `tracestate` to this span, and to the spans of its trace that end on this host while it is open.
+    pub fn set_trace_state(&mut self, state: &str) {
+        let state: Arc<str> = state.into();
+        if self.span.state.replace(state.clone()).is_none() {
+            let mut waiting = self.spans.waiting.lock().expect("no panic under this lock");
+            waiting.states.entry(self.span.trace.0).or_insert((state, 0)).1 += 1;
+        }
     }
 
     /// Notes a fact.
@@ -291,8 +319,10 @@ impl OpenSpan {
 impl Drop for OpenSpan {
     fn drop(&mut self) {
         let (name, attributes) = (take(&mut self.span.name), take(&mut self.span.attributes));
+        let state = self.span.state.take();
         self.spans.finish(Span {
             name,
+            state,
             attributes,
             took: self.started.elapsed(),
             ..*self.span
@@ -325,7 +355,8 @@ mod tests {
     const TRACE: RequestId = RequestId([0x7f; 16]);
 
     fn spans(share: f64) -> Arc<Spans> {
-        Spans::new(Some(share), &Metrics::new())
+        let is_parent_based = true;
+        Spans::new(Some(Sampling { share, is_parent_based }), &Metrics::new())
     }
 
     fn caller(is_sampled: bool) -> Option<TraceParent> {
@@ -353,9 +384,41 @@ mod tests {
         ] {
             let spans = spans(share);
             let (part_of, span) = spans.begin_request(TRACE, caller, || "request".to_owned());
-            assert_eq!(part_of, span.as_ref().map(OpenSpan::id));
+            assert_eq!(part_of, span.as_ref().map(|open| open.span.id));
             assert_eq!(span.is_some(), is_traced, "{share}, {caller:?}");
         }
+    }
+
+    #[test]
+    fn a_sampler_that_is_not_parent_based_ignores_the_caller() {
+        for (share, is_traced) in [(0.0, false), (1.0, true)] {
+            let is_parent_based = false;
+            let spans = Spans::new(Some(Sampling { share, is_parent_based }), &Metrics::new());
+            let (part_of, span) = spans.begin_request(RequestId([0; 16]), caller(!is_traced), String::new);
+            assert_eq!(part_of.is_some(), is_traced);
+            assert_eq!(
+                span.and_then(|open| open.span.parent),
+                is_traced.then_some(SpanId([1; 8]))
+            );
+        }
+    }
+
+    #[test]
+    fn a_trace_state_lasts_until_the_last_request_of_its_trace_ends() {
+        let spans = spans(1.0);
+        let [first, second] = [(); 2].map(|()| {
+            let mut open = spans.begin_request(TRACE, caller(true), String::new).1.unwrap();
+            open.set_trace_state("a=1");
+            open
+        });
+        let part = || drop(spans.begin(TRACE, &mut Some(SpanId([1; 8])), SpanKind::Internal, String::new));
+        drop(first);
+        part();
+        drop(second);
+        part();
+        let taken = spans.take(Duration::ZERO).unwrap();
+        let states: Vec<Option<&str>> = taken.iter().map(|span| span.state.as_deref()).collect();
+        assert_eq!(states, [Some("a=1"), Some("a=1"), Some("a=1"), None]);
     }
 
     #[test]

@@ -9,6 +9,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use granary_base::text_file::decode;
+
 /// The fewest characters. An attacker who answers at a seed address obtains a proof and can test guesses offline.
 const SHORTEST: usize = 32;
 /// The largest file. Stops a path such as `/dev/urandom` from being read forever.
@@ -42,7 +44,7 @@ impl Secret {
             return Err(format!("the file is larger than {FILE_LIMIT} bytes"));
         }
         let mut secret = String::new();
-        for (number, line) in decode(bytes).lines().enumerate() {
+        for (number, line) in decode(bytes)?.lines().enumerate() {
             secret.extend(line.chars().filter(|c| !c.is_whitespace() && *c != '\u{feff}'));
             // Other characters have several encodings and normal forms, so equal-looking secrets could differ.
             if !secret.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -65,18 +67,6 @@ impl Secret {
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark as Windows PowerShell writes it.
-fn decode(bytes: &[u8]) -> String {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    // A trailing half unit becomes NUL, which is rejected.
-    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(0, unit));
-    String::from_utf16_lossy(&units.collect::<Vec<u16>>())
-}
-
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")
@@ -87,7 +77,8 @@ impl fmt::Debug for Secret {
 #[doc(hidden)]
 pub fn fuzz_secret(bytes: &[u8]) {
     if let Ok(secret) = Secret::parse(bytes) {
-        let visible: String = decode(bytes).chars().filter(char::is_ascii_graphic).collect();
+        let text = decode(bytes).expect("it was decoded to be parsed");
+        let visible: String = text.chars().filter(char::is_ascii_graphic).collect();
         assert!(visible.len() >= SHORTEST);
         assert!(Secret::parse(visible.as_bytes()).is_ok_and(|same| same.0 == secret.0));
     }

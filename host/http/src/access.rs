@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   security   which names, pages and tokens are let in
+//!   allowed    patterns of origins and host names
 //!   tokens     the file of bearer tokens
 //!   owner      the socket of the data folder's owner, who needs none
 //!   rights     what a caller may do
@@ -9,6 +10,7 @@
 //!   trail      acts that the audit log has a line about
 //! ```
 
+pub(super) mod allowed;
 mod needs;
 mod owner;
 pub(super) mod request_id;

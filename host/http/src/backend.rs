@@ -1,5 +1,7 @@
 //! The host behind HTTP: calls, operations and modules in a real one, a script in this module's tests.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,6 +69,9 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn cluster(&self) -> impl Future<Output = Option<ClusterView>> + Send;
     fn health(&self, _host: HostId) -> Health {
         Health::default()
+    }
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+        async { BTreeMap::new() }
     }
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send;
     fn token(&self, holds: Duration) -> impl Future<Output = Result<String, CallFailure>> + Send;
@@ -215,6 +220,10 @@ impl Backend for HostBackend {
 
     fn health(&self, host: HostId) -> Health {
         self.operations.health(host)
+    }
+
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+        self.operations.http_addresses()
     }
 
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send {

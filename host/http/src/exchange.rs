@@ -89,7 +89,11 @@ where
     }
     if let Some(span) = &mut span {
         span.set_attribute("http.response.status_code", u64::from(response.status().as_u16()));
-        span.fail_with(code);
+        match code {
+            // By OpenTelemetry's conventions, a 4xx is the client's error and leaves the server span's status unset.
+            Some(code) if !response.status().is_server_error() => span.set_attribute("granary.code", code.as_str()),
+            code => span.fail_with(code),
+        }
     }
     let took = started.elapsed();
     api.metrics.answered(code, took);
@@ -120,6 +124,9 @@ fn begin_span<H>(
     if let Some(span) = &mut span {
         span.set_attribute("http.request.method", verb);
         span.set_attribute("url.path", shortened(parts.uri.path()));
+        if let Some(state) = caller.and_then(|_| headers::trace_state(&parts.headers)) {
+            span.set_trace_state(&state);
+        }
     }
     (part_of, span)
 }
@@ -141,10 +148,12 @@ where
 {
     let path = parts.uri.path();
     let purpose = purpose(parts);
-    let pass = api.security.check(&parts.uri, &parts.headers, ends, purpose)?;
+    let pass = api.security.check(&parts.uri, &parts.headers, ends, purpose);
+    // Without CORS headers, a page could not tell a 401 from a network error.
+    let pass = pass.inspect_err(|_| *allowed_origin = api.security.listed_origin(&parts.headers))?;
     *allowed_origin = pass.origin;
     if purpose == Purpose::Preflight {
-        return Ok(preflight_reply());
+        return Ok(preflight_reply(&parts.headers));
     }
     headers::refuse_compressed(&parts.headers)?;
     let token = match &pass.by {
@@ -262,19 +271,24 @@ fn purpose(parts: &Parts) -> Purpose {
 fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("origin"));
-    let exposed = "granary-request-id, granary-seq, granary-revision, granary-durability, granary-read, granary-host, retry-after";
+    let exposed = "granary-request-id, granary-seq, granary-revision, granary-durability, granary-read, granary-host, retry-after, \
+                   www-authenticate";
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
 }
 
 /// The reply to a browser that asks whether a page may send a request. The page's origin was checked before.
-fn preflight_reply() -> Response {
+fn preflight_reply(request: &HeaderMap) -> Response {
     let mut response = Response::new(full(Bytes::new()));
     *response.status_mut() = axum::http::StatusCode::NO_CONTENT;
     let headers = response.headers_mut();
     let methods = HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE");
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
-    let allowed = "authorization, content-type, idempotency-key, granary-timeout, granary-read, traceparent";
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(allowed));
+    // The origin is trusted, so it may send any header, including those that tracing libraries add by themselves.
+    let usual = "authorization, content-type, idempotency-key, granary-timeout, granary-read, traceparent, tracestate, \
+                 last-event-id";
+    let requested = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
+    let allowed = requested.unwrap_or(HeaderValue::from_static(usual));
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, allowed);
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("600"));
     response
 }

@@ -18,4 +18,6 @@ pub struct HostFacts {
     pub dirty_tracking_reason: Option<String>,
     /// When the host started.
     pub started: Instant,
+    /// The CPUs available to the process; a cgroup's quota can make this a fraction.
+    pub processors: f64,
 }

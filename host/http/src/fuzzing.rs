@@ -5,6 +5,7 @@
 use granary_runtime::description::{Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
+use super::access::allowed::{HostPattern, OriginPattern};
 use super::arguments;
 use super::arguments::path;
 use super::arguments::path::Target;
@@ -39,6 +40,34 @@ pub fn http_arguments(bytes: &[u8]) {
         let written = format!("{}/{written}", name.kind);
         let again = path::parse(&written).expect("an encoded key is a path");
         assert_eq!(again, Target::Grain(name), "a key has one meaning");
+    }
+}
+
+/// Reads bytes as a text file, and each of its lines as a duration, an allowed origin and an allowed host.
+///
+/// # Panics
+///
+/// When a duration is not a whole number of milliseconds, or a pattern matches a name that it does not mention.
+#[doc(hidden)]
+pub fn settings(bytes: &[u8]) {
+    let text = granary_base::text_file::decode(bytes).unwrap_or_default();
+    for line in text.lines() {
+        if let Ok(time) = granary_base::duration::parse(line) {
+            assert_eq!(
+                granary_base::duration::parse(&format!("{}ms", time.as_millis())),
+                Ok(time)
+            );
+        }
+        let origin = OriginPattern::parse(line).ok();
+        // Derived from the input, so that a fuzzer cannot copy it into a pattern.
+        let stranger = &format!("a.{}.example", &blake3::hash(bytes).to_hex()[..32]);
+        assert!(
+            !origin
+                .iter()
+                .any(|origin| origin.matches(&format!("https://{stranger}")))
+        );
+        assert!(!HostPattern::parse(line).matches(stranger));
+        assert!(!origin.iter().any(|origin| origin.matches(&format!("x{line}"))));
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) const TIMEOUT: HeaderName = HeaderName::from_static("granary-timeout"
 pub(super) const READ: HeaderName = HeaderName::from_static("granary-read");
 /// W3C trace context.
 pub(super) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+/// Vendors' additions to the W3C trace context.
+const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 /// The request's id, in every reply.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("granary-request-id");
 /// The grain's last commit that the reply could see.
@@ -38,6 +40,9 @@ pub(super) const OWNER_SOCKET: HeaderName = HeaderName::from_static("granary-own
 
 /// The longest `idempotency-key`: it is hashed, so this only stops nonsense.
 const IDEMPOTENCY_KEY_LIMIT: usize = 255;
+
+/// The length of `tracestate` that the standard asks to keep. Every span of the request carries it.
+const TRACESTATE_LIMIT: usize = 512;
 
 /// The caller: a token's name, or the peer's address where no tokens are asked for.
 #[derive(Clone, Debug)]
@@ -119,31 +124,20 @@ pub(super) fn timeout(headers: &HeaderMap, config: &HttpConfig) -> Result<Durati
         return Ok(config.default_deadline);
     };
     let limit = config.deadline_limit;
-    let wrong = || {
-        bad(format!(
-            "the header granary-timeout must be a duration such as `500ms`, `2s` or `1m`, and at most {limit:?}"
-        ))
-    };
-    let wanted = value.to_str().ok().and_then(duration).ok_or_else(wrong)?;
+    let wrong = |cause: &str| bad(format!("invalid header granary-timeout: {cause}"));
+    let wanted = granary_base::duration::parse(value.to_str().unwrap_or_default()).map_err(wrong)?;
     if wanted.is_zero() || wanted > limit {
-        Err(wrong())
+        Err(wrong(&format!(
+            "expected a duration such as `500ms`, longer than 0 and at most {limit:?}"
+        )))
     } else {
         Ok(wanted)
     }
 }
 
-/// Reads `500ms`, `2s`, `1m`: digits and a unit.
+/// Reads a duration such as `500ms`, `1.5s` or `1h30m`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        _ => return None,
-    };
-    number.checked_mul(unit_ms).map(Duration::from_millis)
+    granary_base::duration::parse(text).ok()
 }
 
 /// Reads a valid `traceparent`. An invalid one starts a new trace, as the standard wants, and is no error.
@@ -166,6 +160,22 @@ pub(super) fn trace_parent(headers: &HeaderMap) -> Option<TraceParent> {
         span: parent.parse().ok()?,
         is_sampled: u8::from_str_radix(flags, 16).ok()? & 1 == 1,
     })
+}
+
+/// Reads `tracestate`, which may be split over several headers. Entries that exceed the limit are dropped whole.
+pub(super) fn trace_state(headers: &HeaderMap) -> Option<String> {
+    let values = headers
+        .get_all(&TRACESTATE)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    let mut state = String::new();
+    for entry in values.flat_map(|value| value.split(',')).map(str::trim) {
+        let separator = if state.is_empty() { "" } else { "," };
+        if !entry.is_empty() && state.len() + separator.len() + entry.len() <= TRACESTATE_LIMIT {
+            state.extend([separator, entry]);
+        }
+    }
+    (!state.is_empty()).then_some(state)
 }
 
 /// Adds the last commit, the revision and the durability that a grain's reply names.
@@ -249,6 +259,9 @@ mod tests {
             ("1m", 60_000),
             ("60s", 60_000),
             ("1ms", 1),
+            ("1.5s", 1_500),
+            ("2 s", 2_000),
+            ("1min", 60_000),
         ] {
             assert_eq!(read(text), Some(Duration::from_millis(ms)), "{text}");
         }
@@ -261,9 +274,8 @@ mod tests {
             "2m",
             "2h",
             "-1s",
-            "1.5s",
-            "2 s",
-            "1s1ms",
+            "1M",
+            "18446744073709551615s1000ms",
             "99999999999999999999s",
             "18446744073709551615m",
         ] {
@@ -321,6 +333,14 @@ mod tests {
             ..client()
         };
         assert_eq!(read(&named), "token:ci");
+    }
+
+    #[test]
+    fn trace_state_is_joined_and_bounded() {
+        let mut headers = one(TRACESTATE, format!("a=1, ,long={}", "x".repeat(512)).as_bytes());
+        headers.append(TRACESTATE, HeaderValue::from_static("b=2"));
+        assert_eq!(trace_state(&headers).as_deref(), Some("a=1,b=2"));
+        assert_eq!(trace_state(&HeaderMap::new()), None);
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod bulk_upgrade;
 mod digest;
 mod drain;
 mod health;
+mod http_addresses;
 mod list;
 mod logs;
 mod migrate;
@@ -31,7 +32,8 @@ mod views;
 mod wire;
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
@@ -70,6 +72,7 @@ pub struct Operations {
     /// Threads for what queries ask of this host.
     background: Background,
     program: Executable,
+    http_address: OnceLock<SocketAddr>,
 }
 
 impl Operations {
@@ -88,6 +91,7 @@ impl Operations {
             query_pace: Mutex::default(),
             background,
             program,
+            http_address: OnceLock::new(),
         })
     }
 

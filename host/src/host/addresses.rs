@@ -1,10 +1,12 @@
-//! Checks before a planned restart that the new settings' addresses can be bound.
+//! Checks that the configured addresses can be bound, and reports all that cannot.
 //!
-//! The check runs in a child process beside the serving host, whose own ports are taken. The host therefore tells the
-//! child which ports these are.
+//! Before a planned restart, the check runs in a child process beside the serving host, whose own ports are taken. The
+//! host therefore tells the child which ports these are.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+
+use tokio::net::TcpSocket;
 
 use crate::config::HostConfig;
 
@@ -43,6 +45,7 @@ impl Addresses {
         let is_unknown = self.http.is_none();
         let is_in_use = |error: &io::Error| error.kind() == ErrorKind::AddrInUse;
         let listen = config.listen;
+        let mut failures = Vec::new();
         if !self.http.is_some_and(|bound| Addresses::satisfies(bound, listen))
             && let Err(error) = TcpListener::bind(listen)
             && !(is_in_use(&error) && is_unknown)
@@ -53,18 +56,43 @@ impl Addresses {
                 }
                 _ => "choose another address with --listen",
             };
-            return Err(format!("cannot listen for HTTP on {listen}: {error}; {remedy}"));
+            failures.push(format!("cannot listen for HTTP on {listen}: {error}; {remedy}"));
         }
         if let Some(listen) = config.cluster.as_ref().map(|cluster| cluster.listen)
             && let Err(error) = UdpSocket::bind(listen)
             && !(is_in_use(&error) && (is_unknown || self.cluster_ports.contains(&listen.port())))
         {
-            return Err(format!(
-                "cannot listen for other hosts on {listen}: {error}; choose another address with --cluster-listen"
-            ));
+            failures.push(cluster_failure(listen, &error));
         }
-        Ok(())
+        if failures.is_empty() {
+            Ok(())
+        } else {
+            Err(failures.join("\n"))
+        }
     }
+}
+
+/// Fails if the HTTP address cannot be bound, and then names the cluster address too if the same is true of it.
+///
+/// A starting host binds its cluster socket and joins before it listens for HTTP, so it would report only the former.
+pub(super) fn check_http_first(http: SocketAddr, cluster: SocketAddr) -> Result<(), String> {
+    let socket = if http.is_ipv4() {
+        TcpSocket::new_v4()
+    } else {
+        TcpSocket::new_v6()
+    };
+    // Binds without listening, so that no early client is accepted and then reset.
+    let bound = socket.and_then(|socket| socket.set_reuseaddr(true).and_then(|()| socket.bind(http)));
+    let Err(error) = bound else { return Ok(()) };
+    let failure = format!("cannot listen for HTTP on {http}: {error}; choose another address with --listen");
+    Err(match UdpSocket::bind(cluster) {
+        Ok(_) => failure,
+        Err(error) => format!("{failure}\n{}", cluster_failure(cluster, &error)),
+    })
+}
+
+fn cluster_failure(listen: SocketAddr, error: &io::Error) -> String {
+    format!("cannot listen for other hosts on {listen}: {error}; choose another address with --cluster-listen")
 }
 
 #[cfg(test)]
@@ -95,6 +123,8 @@ mod tests {
             let refusal = running.check(&config(http, cluster)).unwrap_err();
             assert!(refusal.contains(remedy), "{refusal}");
         }
+        let both = running.check(&config(other_http, other_cluster)).unwrap_err();
+        assert!(both.contains("--listen") && both.contains("--cluster-listen"), "{both}");
         let older_release = Addresses::from_lines(&[]);
         assert_eq!(older_release.check(&config(own_http, own_cluster)), Ok(()));
     }

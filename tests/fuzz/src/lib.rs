@@ -22,6 +22,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("log", fuzzing::log_replay),
     ("module", fuzzing::module),
     ("secret", fuzzing::fuzz_secret),
+    ("settings", fuzzing::settings),
 ];
 
 /// The environment variable that names a fuzzer's target.

@@ -101,6 +101,7 @@ replays! {
     log_replay: "log";
     modules: "module";
     secret_files: "secret";
+    settings: "settings";
 }
 
 #[test]

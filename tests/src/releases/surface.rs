@@ -111,7 +111,9 @@ fn settings(section: &str, mut candidates: BTreeSet<String>) -> BTreeSet<String>
     candidates.extend(words(&error("no-such-key")));
     candidates.retain(|key| {
         let made_up = "Q".repeat(key.len());
-        error(key) != error(&made_up).replace(&made_up, key)
+        // The advice after a semicolon differs for a key of another section.
+        let cause = |key: &str| error(key).split(';').next().unwrap_or_default().to_owned();
+        cause(key) != cause(&made_up).replace(&made_up, key)
     });
     candidates
 }

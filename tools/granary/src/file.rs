@@ -1,13 +1,22 @@
 //! `granary.toml`: what a host is told when neither flag nor environment says it.
 
+mod document;
+pub(crate) mod keys;
+
 use std::path::{Path, PathBuf};
 
+use clap::Command;
+use granary_host::text_file;
 use serde::Deserialize;
+use toml::de::{DeTable, Deserializer};
 
-use crate::Failure;
+use self::document::Document;
+use self::keys::{Keys, TOP};
 use crate::http_limits::HttpLimits;
 use crate::membership::Membership;
 use crate::otlp::Traces;
+use crate::sources::Sources;
+use crate::{Failure, toml_error};
 
 /// The settings that may stand in the file. Unknown ones are an error: a misspelt limit must not be silently ignored.
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -38,42 +47,38 @@ pub(crate) struct File {
 }
 
 /// Reads the file that was named, or `granary.toml` in this folder if there is one, and also returns its text. A given
-/// `text` is used in place of the file's.
-pub(crate) fn read(named: Option<&Path>, text: Option<String>) -> Result<(File, String), Failure> {
+/// `text` is used in place of the file's. `flags` are those of `granary up`, and `sources` receives the settings' lines.
+pub(crate) fn read(
+    named: Option<&Path>,
+    text: Option<String>,
+    flags: &Command,
+    sources: &mut Sources,
+) -> Result<(File, String), Failure> {
     let path = named.unwrap_or(Path::new("granary.toml"));
     let text = match text {
         Some(text) => text,
         None if named.is_none() && !path.exists() => String::new(),
-        None => std::fs::read_to_string(path).map_err(|error| {
+        None => text_file::read(path).map_err(|error| {
             Failure::Usage(format!(
                 "cannot read the configuration file {}: {error}",
                 path.display()
             ))
         })?,
     };
-    let file = parse(&text).map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
+    let file = parse(&path.display().to_string(), &text, flags, sources).map_err(Failure::Usage)?;
     Ok((file, text))
 }
 
-fn parse(text: &str) -> Result<File, toml::de::Error> {
-    toml::from_str(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn settings_are_read_and_misspelt_ones_refused() {
-        let file = parse("listen = \"127.0.0.1:0\"\nidle-timeout = \"10s\"").unwrap();
-        assert_eq!(file.listen.as_deref(), Some("127.0.0.1:0"));
-        assert_eq!(parse("").unwrap(), File::default());
-        let error = parse("idle_timeout = \"10s\"").unwrap_err().to_string();
-        assert_ne!(parse("[http]\ncalls = 5").unwrap().http, HttpLimits::default());
-        assert!(parse("[http]\ncall = 5").is_err());
-        assert!(
-            error.contains("idle_timeout") && error.contains("idle-timeout"),
-            "{error}"
-        );
+fn parse(name: &str, text: &str, flags: &Command, sources: &mut Sources) -> Result<File, String> {
+    let invalid = |error| format!("{name}: {}", toml_error::describe(error, text));
+    let mut root = DeTable::parse(text).map_err(invalid)?;
+    let keys = &Keys::of::<File>();
+    Document {
+        name,
+        text,
+        keys,
+        flags,
     }
+    .prepare(TOP, root.get_mut(), sources)?;
+    File::deserialize(Deserializer::from(root)).map_err(invalid)
 }

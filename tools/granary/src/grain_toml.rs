@@ -4,9 +4,10 @@ use std::io::{ErrorKind, stderr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use granary_host::text_file;
 use serde::Deserialize;
 
-use crate::Failure;
+use crate::{Failure, toml_error};
 
 /// The file's name, in the guest's folder.
 const NAME: &str = "grain.toml";
@@ -26,8 +27,10 @@ impl GrainToml {
     pub(crate) fn read(folder: &Path) -> Result<Option<GrainToml>, Failure> {
         let path = folder.join(NAME);
         let wrong = |error: &dyn std::fmt::Display| Failure::Usage(format!("{}: {error}", path.display()));
-        match std::fs::read_to_string(&path) {
-            Ok(text) => toml::from_str(&text).map(Some).map_err(|error| wrong(&error)),
+        match text_file::read(&path) {
+            Ok(text) => toml::from_str(&text)
+                .map(Some)
+                .map_err(|error| wrong(&toml_error::describe(error, &text))),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(wrong(&error)),
         }
@@ -73,6 +76,16 @@ mod tests {
         let settings = GrainToml::read(folder.path()).unwrap().unwrap();
         let module = settings.build(folder.path()).unwrap();
         assert_eq!(std::fs::read_to_string(module).unwrap(), "x\n");
+    }
+
+    #[test]
+    fn a_file_from_windows_gives_the_shell_no_carriage_returns() {
+        let folder = folder("");
+        let text = "\u{feff}build = \"\"\"\r\necho x > a.wasm\r\n\"\"\"\r\nmodule = 'a.wasm'\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(folder.path().join(NAME), utf16).unwrap();
+        let settings = GrainToml::read(folder.path()).unwrap().unwrap();
+        assert_eq!(settings.build, "echo x > a.wasm\n");
     }
 
     #[test]

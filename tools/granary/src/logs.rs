@@ -33,6 +33,9 @@ pub(crate) struct Logs {
     /// Maximum age of records, for example 10m
     #[arg(long, value_name = "DURATION")]
     since: Option<String>,
+    /// Show only records whose message or grain contains this text, or that have this request ID
+    #[arg(long, value_name = "TEXT")]
+    search: Option<String>,
     /// Number of recent records to show
     #[arg(short = 'n', long, value_name = "NUMBER", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
     last: u32,
@@ -49,7 +52,7 @@ impl Logs {
         if let Some(of) = &self.of {
             path += &filter(of);
         }
-        for (name, value) in [("level", &self.level), ("since", &self.since)] {
+        for (name, value) in [("level", &self.level), ("since", &self.since), ("search", &self.search)] {
             if let Some(value) = value {
                 path += &format!("&{name}={}", segment(value));
             }

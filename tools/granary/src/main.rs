@@ -19,6 +19,7 @@ mod doctor;
 mod drain;
 mod early_answer;
 mod file;
+mod flags;
 mod grain_toml;
 mod http_limits;
 mod inspect;
@@ -42,9 +43,11 @@ mod rollout;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
 mod signals;
+mod sources;
 mod status;
 mod supervisor;
 mod token;
+mod toml_error;
 mod top;
 mod type_name;
 mod units;
@@ -58,7 +61,12 @@ use clap::{Args, Parser, Subcommand};
 
 /// Run stateful WebAssembly functions (grains) with durable memory
 #[derive(Debug, Parser)]
-#[command(name = "granary", version, arg_required_else_help = true)]
+#[command(
+    name = "granary",
+    version,
+    arg_required_else_help = true,
+    mut_subcommands(flags::lenient)
+)]
 struct Cli {
     #[command(subcommand)]
     verb: Verb,
@@ -274,6 +282,7 @@ mod tests {
             "granary authority rotate --host http://h:1",
             "granary status --json",
             "granary completions zsh",
+            "granary completions Zsh",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }

@@ -5,19 +5,21 @@
 //!
 //! **Not here:** which requests are traced, and what their spans are (`granary_host::spans`).
 
-use std::sync::Arc;
-use std::sync::mpsc;
+mod environment;
+
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use clap::Args;
-use granary_host::spans::{Attribute, Span, SpanKind, Spans};
+use granary_host::spans::{Attribute, Sampling, Span, SpanKind, Spans};
 use opentelemetry::trace::{self, SpanContext, Status, TraceFlags, TraceState};
 use opentelemetry::{InstrumentationScope, KeyValue, SpanId, TraceId, Value};
 use opentelemetry_http::{Bytes, HttpClient, HttpError, Request, Response};
 use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithHttpConfig};
-use opentelemetry_sdk::Resource;
+use opentelemetry_proto::tonic::collector::trace::v1::{ExportTracePartialSuccess, ExportTraceServiceResponse};
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use prost::Message;
 use serde::Deserialize;
 use ureq::http::Uri;
 
@@ -41,13 +43,20 @@ pub(crate) struct Traces {
 /// A collector, and what it gets.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Collector {
+    /// The full URL to which spans are posted.
     url: String,
-    pub(crate) traced_share: f64,
+    pub(crate) sampling: Sampling,
+    /// What is wrong with the standard variables. The log does not exist yet when they are read.
+    warning: Option<String>,
 }
 
 impl Traces {
-    /// The collector that the flags name, else that of the file.
-    pub(crate) fn collector(self, file: Traces) -> Result<Option<Collector>, String> {
+    /// The collector that the flags name, else that of the file. `variable` reads the environment.
+    pub(crate) fn collector(
+        self,
+        file: Traces,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Collector>, String> {
         let share = self.traced_share.or(file.traced_share);
         let Some(url) = self.otlp.or(file.otlp) else {
             return match share {
@@ -67,7 +76,21 @@ impl Traces {
                 "invalid --traced-share `{traced_share}`: expected a number from 0 to 1"
             ));
         }
-        Ok(Some(Collector { url, traced_share }))
+        if environment::is_disabled(&variable) {
+            return Ok(None);
+        }
+        let own = Sampling {
+            share: traced_share,
+            is_parent_based: true,
+        };
+        // The standard variables rank below Granary's own flag and variable, and above the file.
+        let (sampling, warning) = match self.traced_share {
+            Some(_) => (own, None),
+            None => environment::sampling(&variable, own),
+        };
+        let base = url.trim_end_matches('/');
+        let url = format!("{}/v1/traces", base.strip_suffix("/v1/traces").unwrap_or(base));
+        Ok(Some(Collector { url, sampling, warning }))
     }
 }
 
@@ -80,27 +103,30 @@ pub(crate) struct Exporter {
 impl Exporter {
     /// Begins to send. `host` names the host to the collector.
     pub(crate) fn start(collector: &Collector, spans: Arc<Spans>, host: &str) -> Result<Exporter, String> {
-        let client = Client(
-            ureq::Agent::config_builder()
-                .http_status_as_error(false)
-                .proxy(None)
-                .timeout_global(Some(TIME_LIMIT))
-                .build()
-                .into(),
-        );
+        if let Some(warning) = &collector.warning {
+            tracing::warn!("{warning}");
+        }
+        let agent = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .proxy(None)
+            .timeout_global(Some(TIME_LIMIT))
+            .build()
+            .into();
+        let rejection = Rejection::default();
+        let client = Client(agent, rejection.clone());
         let exporter = SpanExporter::builder()
             .with_http()
             .with_http_client(client)
             .with_protocol(Protocol::HttpBinary)
-            .with_endpoint(format!("{}/v1/traces", collector.url.trim_end_matches('/')))
+            .with_endpoint(&collector.url)
             .build();
         let mut exporter = exporter.map_err(|error| format!("cannot export traces to {}: {error}", collector.url))?;
-        exporter.set_resource(&resource(host));
+        exporter.set_resource(&environment::resource(host));
         let (end, ended) = mpsc::channel();
         let taken = spans.clone();
         let thread = std::thread::Builder::new().name("granary-traces".to_owned());
         let started = thread.spawn(move || {
-            send_all(&exporter, &taken);
+            send_all(&exporter, &taken, &rejection);
             let _ = end.send(());
         });
         started.map_err(|error| format!("cannot start the trace exporter thread: {error}"))?;
@@ -114,7 +140,7 @@ impl Exporter {
     }
 }
 
-fn send_all(exporter: &SpanExporter, spans: &Spans) {
+fn send_all(exporter: &SpanExporter, spans: &Spans, rejection: &Rejection) {
     let runtime = tokio::runtime::Builder::new_current_thread().build();
     let runtime = runtime.expect("a runtime without drivers needs nothing of the system");
     let mut is_heard = true;
@@ -124,29 +150,26 @@ fn send_all(exporter: &SpanExporter, spans: &Spans) {
         }
         let count = batch.len();
         let sent = runtime.block_on(exporter.export(batch.into_iter().map(span_data).collect()));
+        let rejected = rejection.lock().expect("no panic under this lock").take();
+        let sent = match (sent, rejected) {
+            (Err(error), _) => Err((count, error.to_string())),
+            (Ok(()), Some(partial)) if partial.rejected_spans > 0 => Err((
+                usize::try_from(partial.rejected_spans).map_or(count, |rejected| rejected.min(count)),
+                format!("the collector rejected spans: {}", partial.error_message),
+            )),
+            (Ok(()), _) => Ok(()),
+        };
         let was_heard = std::mem::replace(&mut is_heard, sent.is_ok());
         match sent {
             Ok(()) if !was_heard => tracing::info!("trace export resumed"),
             Ok(()) => {}
-            Err(error) => {
-                spans.lost(count);
+            Err((lost, error)) => {
+                spans.lost(lost);
                 if was_heard {
                     tracing::warn!(%error, "trace export failed; dropping traces until the collector recovers");
                 }
             }
         }
-    }
-}
-
-/// What all of a host's spans have in common. The standard's variables for it hold, too: `OTEL_RESOURCE_ATTRIBUTES`.
-fn resource(host: &str) -> Resource {
-    let resource = Resource::builder().with_attributes([
-        KeyValue::new("service.instance.id", host.to_owned()),
-        KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
-    ]);
-    match std::env::var_os("OTEL_SERVICE_NAME") {
-        Some(_) => resource.build(),
-        None => resource.with_service_name("granary").build(),
     }
 }
 
@@ -160,8 +183,10 @@ fn span_data(span: Span) -> SpanData {
     });
     let failure = span.error.map(|code| KeyValue::new("error.type", code));
     let (trace, id) = (TraceId::from_bytes(span.trace.0), SpanId::from_bytes(span.id.0));
+    // The standard says to discard a `tracestate` that does not parse.
+    let state: Option<TraceState> = span.state.and_then(|state| state.parse().ok());
     SpanData {
-        span_context: SpanContext::new(trace, id, TraceFlags::SAMPLED, false, TraceState::NONE),
+        span_context: SpanContext::new(trace, id, TraceFlags::SAMPLED, false, state.unwrap_or(TraceState::NONE)),
         parent_span_id: span
             .parent
             .map_or(SpanId::INVALID, |parent| SpanId::from_bytes(parent.0)),
@@ -186,9 +211,12 @@ fn span_data(span: Span) -> SpanData {
     }
 }
 
+/// The `partial_success` of the last response, which the exporter library does not pass on.
+type Rejection = Arc<Mutex<Option<ExportTracePartialSuccess>>>;
+
 /// The command line's HTTP client, for the exporter.
 #[derive(Debug)]
-struct Client(ureq::Agent);
+struct Client(ureq::Agent, Rejection);
 
 #[async_trait]
 impl HttpClient for Client {
@@ -196,6 +224,8 @@ impl HttpClient for Client {
         let answer = self.0.run(request.map(Vec::from))?;
         let (head, mut body) = answer.into_parts();
         let body = body.with_config().limit(1 << 20).read_to_vec()?;
+        let response = ExportTraceServiceResponse::decode(body.as_slice()).unwrap_or_default();
+        *self.1.lock().expect("no panic under this lock") = response.partial_success;
         Ok(Response::from_parts(head, body.into()))
     }
 }
@@ -214,12 +244,32 @@ mod tests {
     #[test]
     fn a_collector_gets_all_traces_unless_a_share_is_named() {
         let file = || traces(Some("http://b:4318"), Some(0.5));
-        let of = |flags: Traces| flags.collector(file()).unwrap().unwrap();
-        assert_eq!(of(traces(None, None)).traced_share, 0.5);
-        assert_eq!(of(traces(Some("http://a:4318"), Some(0.1))).url, "http://a:4318");
-        let alone = traces(Some("http://a:4318"), None).collector(Traces::default());
-        assert_eq!(alone.unwrap().unwrap().traced_share, 1.0);
-        assert_eq!(Traces::default().collector(Traces::default()), Ok(None));
+        let of = |flags: Traces| flags.collector(file(), |_| None).unwrap().unwrap();
+        assert_eq!(of(traces(None, None)).sampling.share, 0.5);
+        for url in [
+            "http://a:4318",
+            "http://a:4318/",
+            "http://a:4318/v1/traces",
+            "http://a:4318/v1/traces/",
+        ] {
+            assert_eq!(of(traces(Some(url), Some(0.1))).url, "http://a:4318/v1/traces");
+        }
+        let alone = traces(Some("http://a:4318"), None).collector(Traces::default(), |_| None);
+        assert_eq!(alone.unwrap().unwrap().sampling.share, 1.0);
+        assert_eq!(Traces::default().collector(Traces::default(), |_| None), Ok(None));
+    }
+
+    #[test]
+    fn the_standard_variables_rank_between_flags_and_the_file() {
+        let share = |flag: Option<f64>, name: &str, value: &str| {
+            let variable = |wanted: &str| (wanted == name).then(|| value.to_owned());
+            let collector = traces(None, flag).collector(traces(Some("http://a"), Some(0.5)), variable);
+            collector.unwrap().map(|collector| collector.sampling.share)
+        };
+        assert_eq!(share(None, "OTEL_TRACES_SAMPLER", "always_off"), Some(0.0));
+        assert_eq!(share(Some(0.1), "OTEL_TRACES_SAMPLER", "always_off"), Some(0.1));
+        assert_eq!(share(Some(0.1), "OTEL_SDK_DISABLED", "TRUE"), None);
+        assert_eq!(share(None, "OTEL_SDK_DISABLED", "false"), Some(0.5));
     }
 
     #[test]
@@ -231,7 +281,7 @@ mod tests {
             (traces(Some("a:4318"), None), "http://HOST:4318"),
             (traces(Some("http://a"), Some(10.0)), "from 0 to 1"),
         ] {
-            let error = flags.collector(Traces::default()).unwrap_err();
+            let error = flags.collector(Traces::default(), |_| None).unwrap_err();
             assert!(error.contains(word), "{error}");
         }
     }

@@ -14,6 +14,7 @@ use crate::logging::{self, Form, Output};
 use crate::otlp::{Collector, Exporter};
 use crate::output::note;
 use crate::signals::{self, ExecGuard, StopDelivery};
+use crate::sources::Sources;
 use crate::supervisor::{self, State};
 
 /// How long a host that stops waits for a collector to take the last traces.
@@ -24,6 +25,8 @@ pub(crate) struct Settings {
     pub(crate) config: HostConfig,
     /// The text of the configuration file; empty if there is none.
     pub(crate) config_text: String,
+    /// Where the settings came from, for errors at startup.
+    pub(crate) sources: Sources,
     /// The log's form.
     pub(crate) log: Form,
     /// Whether a join token is printed.
@@ -93,7 +96,7 @@ async fn serve(
     // Taken before the host says that it's ready: a reader of that line may send a signal at once.
     let (mut terminate, mut interrupt) = (taken(SignalKind::terminate())?, taken(SignalKind::interrupt())?);
     let (mut hangup, mut user_2) = (taken(SignalKind::hangup())?, taken(SignalKind::user_defined2())?);
-    let Some(host) = start_unless_stopped(settings.config, before.clone()).await? else {
+    let Some(host) = start_unless_stopped(settings.config, &settings.sources, before.clone()).await? else {
         return Ok(());
     };
     before.take();
@@ -155,7 +158,11 @@ async fn serve(
 
 /// Starts the host, which may wait for its cluster indefinitely. Returns `None` if SIGTERM or SIGINT ends that wait. If
 /// the host starts anyway, the caller's own signal streams report the signal too.
-async fn start_unless_stopped(config: HostConfig, before: Option<Arc<Handover>>) -> Result<Option<Host>, Failure> {
+async fn start_unless_stopped(
+    config: HostConfig,
+    sources: &Sources,
+    before: Option<Arc<Handover>>,
+) -> Result<Option<Host>, Failure> {
     let unhandled = |error| Failure::Refused(format!("cannot handle signals: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(unhandled)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(unhandled)?;
@@ -175,7 +182,9 @@ async fn start_unless_stopped(config: HostConfig, before: Option<Arc<Handover>>)
         _ = interrupt.recv() => None,
     };
     if let Some(started) = started {
-        return started.map(Some).map_err(|error| Failure::Refused(error.to_string()));
+        return started
+            .map(Some)
+            .map_err(|error| Failure::Refused(sources.explain(&error.to_string())));
     }
     startup.cancel();
     Ok(starting.await.inspect_err(|error| tracing::info!("{error}")).ok())
@@ -186,7 +195,7 @@ fn confirm(settings: &Settings) -> Result<(), Failure> {
     let _output = logging::start(settings.log)?;
     let inventory = restart::inventory().map_err(|error| Failure::Refused(error.to_string()))?;
     let prepared = runtime()?.block_on(prepare(&settings.config, inventory));
-    prepared.map_err(|error| Failure::Refused(error.to_string()))?;
+    prepared.map_err(|error| Failure::Refused(settings.sources.explain(&error.to_string())))?;
     restart::confirm().map_err(|error| Failure::Refused(error.to_string()))
 }
 

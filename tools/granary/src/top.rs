@@ -30,7 +30,8 @@ pub(crate) struct Top {
 
 impl Top {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let mut path = format!("/v1/activity?by={}&limit={}", segment(&self.by), self.limit);
+        let by = segment(&self.by.to_ascii_lowercase());
+        let mut path = format!("/v1/activity?by={by}&limit={}", self.limit);
         if let Some(kind) = &self.kind {
             path += &format!("&type={}", segment(kind));
         }

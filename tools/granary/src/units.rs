@@ -6,26 +6,16 @@ use bytesize::ByteSize;
 
 /// Parses a duration: `250ms`, `1.5s`, `5m`, `1h30m`, `2d`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    // humantime converts milliseconds to 64-bit nanoseconds, which would narrow their range.
-    if let Some(Ok(millis)) = text.strip_suffix("ms").map(str::parse) {
-        return Ok(Duration::from_millis(millis));
-    }
-    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
-        return Err("`M` is ambiguous (minutes or months); use m for minutes or d for days".to_owned());
-    }
-    match humantime::parse_duration(text) {
-        // The host counts in 64-bit milliseconds, where `500us` would silently become 0.
-        Ok(time) if u64::try_from(time.as_millis()).map(Duration::from_millis) == Ok(time) => Ok(time),
-        Ok(_) | Err(humantime::DurationError::NumberOverflow) => {
-            Err("out of range; use a whole number of milliseconds below 2^64".to_owned())
-        }
-        Err(_) => Err("expected a number with a unit (ms, s, m, h or d), for example 250ms".to_owned()),
-    }
+    granary_host::duration::parse(text).map_err(str::to_owned)
 }
 
 /// Parses a size in bytes: `4096`, `64KiB`, `1.5GiB`, `500MB`.
 fn bytes(text: &str) -> Result<u64, String> {
     let expected = "expected a number of bytes below 2^64 or a size in KiB, MiB or GiB, for example 64MiB";
+    let text = text.trim();
+    if text.contains(',') {
+        return Err("the number is ambiguous; write it without commas, such as 1.5GiB or 1500MiB".to_owned());
+    }
     let ByteSize(bytes) = text.parse().map_err(|_| expected)?;
     let unit = text.trim_start_matches(|c: char| !c.is_alphabetic());
     if unit.is_empty() {
@@ -45,7 +35,7 @@ fn bytes(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
-/// The error for a bad value of a flag, or of the setting or environment variable that corresponds to it.
+/// The error for a bad value of a flag. `Sources` replaces the flag with the variable or key that supplied the value.
 pub(crate) fn invalid(flag: &str, text: &str, cause: &str) -> String {
     format!("invalid {flag} `{text}`: {cause}")
 }
@@ -104,33 +94,16 @@ mod tests {
     }
 
     #[test]
-    fn durations() {
-        for (text, millis) in [
-            ("0s", 0),
-            ("250ms", 250),
-            ("02s", 2_000),
-            ("5m", 300_000),
-            ("1h", 3_600_000),
-            ("1.5s", 1_500),
-            ("1h30m", 5_400_000),
-            ("1d", 86_400_000),
-            ("18446744073709551615ms", u64::MAX),
-        ] {
-            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+    fn what_is_printed_can_be_read() {
+        for seconds in [0, 59, 60, 12_000, 198_000] {
+            let time = Duration::from_secs(seconds);
+            assert_eq!(duration(&span(time)), Ok(time));
+            assert_eq!(duration(&format!("{time:?}")), Ok(time));
         }
-        assert!(duration("5M").unwrap_err().contains("minutes or months"));
-        for bad in [
-            "",
-            "5",
-            "s",
-            "-1s",
-            "500us",
-            "18446744073709551615s",
-            "99999999999999999999s",
-            "18446744073709551615h",
-        ] {
-            assert!(duration(bad).is_err(), "{bad}");
+        for count in [0, 1023, 65_536, 3 << 19, 29 << 29, 1 << 50] {
+            assert_eq!(bytes(&size(count)), Ok(count));
         }
+        assert_eq!(bytes("14.1 GiB").map(size).as_deref(), Ok("14.1 GiB"));
     }
 
     #[test]
@@ -138,10 +111,13 @@ mod tests {
         assert_eq!(bytes("4096"), Ok(4096));
         assert_eq!(bytes("64MiB"), Ok(64 << 20));
         assert_eq!(bytes("1.5GiB"), Ok(3 << 29));
-        assert_eq!(bytes("1MB"), Ok(1_000_000));
+        assert_eq!(bytes("512MB"), Ok(512_000_000));
+        for text in ["512Mi", "512mib", "512 MiB", " 512MiB\r"] {
+            assert_eq!(bytes(text), Ok(512 << 20), "{text}");
+        }
         assert_eq!(bytes("18014398509481983KiB"), Ok(u64::MAX - 1023));
         assert_eq!(bytes("18446744073709551615"), Ok(u64::MAX));
-        for ambiguous in ["512m", "512mb", "2 G"] {
+        for ambiguous in ["512m", "512mb", "2 G", "1,5GiB"] {
             assert!(bytes(ambiguous).unwrap_err().contains("ambiguous"), "{ambiguous}");
         }
         for bad in [

@@ -2,11 +2,14 @@
 //!
 //! Settings come from flags, then the environment, then `granary.toml`, then defaults.
 
+#[cfg(test)]
+mod file_tests;
+
 use std::ffi::OsString;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Parser};
+use clap::{Args, Command, Parser};
 use granary_host::config::HostConfig;
 use granary_host::snapshot::Choice;
 use granary_host::wasm::{CompilerPlace, ModuleLimits};
@@ -17,11 +20,14 @@ use crate::logging::Form;
 use crate::membership::Membership;
 use crate::otlp::Traces;
 use crate::serving::{self, Settings};
-use crate::{COMPILE_CHILD, Failure, units};
+use crate::sources::{Given, Sources};
+use crate::{COMPILE_CHILD, Failure, flags, units};
 
 /// Start a host
 #[derive(Args, Debug)]
 pub(crate) struct Up {
+    #[command(flatten)]
+    given: Given,
     /// Data directory [default: granary-data]
     #[arg(long, env = "GRANARY_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
@@ -40,7 +46,7 @@ pub(crate) struct Up {
     /// Host name to accept in requests, in addition to localhost and the host's IP addresses
     #[arg(long, env = "GRANARY_ALLOW_HOST", value_name = "NAME", value_delimiter = ',')]
     allow_host: Vec<String>,
-    /// Origin allowed to make cross-origin (CORS) requests
+    /// Origin allowed to make cross-origin (CORS) requests; `*` stands for subdomains or for the port
     #[arg(long, env = "GRANARY_ALLOW_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     allow_origin: Vec<String>,
     /// Dirty page tracking method: auto, userfaultfd or compare
@@ -107,6 +113,7 @@ impl Up {
     /// These flags, with what the environment says of the others.
     pub(crate) fn of(flags: impl IntoIterator<Item = OsString>) -> Up {
         #[derive(Parser)]
+        #[command(mut_args(flags::lenient_arg))]
         struct Line {
             #[command(flatten)]
             up: Up,
@@ -121,20 +128,24 @@ impl Up {
 
     /// The settings, with `config_text` in place of the file's text if it is given.
     pub(crate) fn settings_with(self, config_text: Option<String>) -> Result<Settings, Failure> {
-        let (file, config_text) = file::read(self.config.as_deref(), config_text)?;
+        let flags = Up::augment_args(Command::new("up"));
+        let mut sources = Sources::new(&flags, &self.given);
+        let (file, config_text) = file::read(self.config.as_deref(), config_text, &flags, &mut sources)?;
+        let usage = |message: String| Failure::Usage(sources.explain(&message));
         let print_token = self.print_token;
         let form = self.log_format.as_deref().or(file.log_format.as_deref());
-        let log = Form::of(form).map_err(Failure::Usage)?;
+        let log = Form::of(form).map_err(usage)?;
         let collector = self
             .traces
             .clone()
-            .collector(file.traces.clone())
-            .map_err(Failure::Usage)?;
-        let mut config = self.config(file).map_err(Failure::Usage)?;
-        config.traced_share = collector.as_ref().map(|collector| collector.traced_share);
+            .collector(file.traces.clone(), |name| std::env::var(name).ok())
+            .map_err(usage)?;
+        let mut config = self.config(file).map_err(usage)?;
+        config.sampling = collector.as_ref().map(|collector| collector.sampling);
         Ok(Settings {
             config,
             config_text,
+            sources,
             log,
             print_token,
             collector,
@@ -173,12 +184,15 @@ impl Up {
             config.snapshot.choice = dirty_choice(&how)?;
         }
         if let Some(limit) = self.memory_limit.or(file.memory_limit) {
-            config.wasm.memory_limit = units::bytes_of("--memory-limit", &limit)?;
+            config.wasm.memory_limit = memory_limit(&limit)?;
         }
         if let Some(budget) = self.memory_budget.or(file.memory_budget) {
             config.memory.budget = Some(units::bytes_of("--memory-budget", &budget)?);
         }
         if let Some(count) = self.max_resident.or(file.max_resident) {
+            if count == 0 {
+                return Err(units::invalid("--max-resident", "0", "must be at least 1"));
+            }
             config.wasm.max_instances = count;
         }
         if let Some(limit) = self.turn_limit.or(file.turn_limit) {
@@ -210,12 +224,12 @@ pub(crate) fn resolve(flag: &str, listen: &str) -> Result<SocketAddr, String> {
 }
 
 fn dirty_choice(how: &str) -> Result<Choice, String> {
-    match how {
+    match how.to_ascii_lowercase().as_str() {
         "auto" => Ok(Choice::Auto),
         "userfaultfd" => Ok(Choice::Userfaultfd),
         "compare" => Ok(Choice::Compare),
-        other => Err(format!(
-            "invalid --dirty-tracking `{other}`: expected auto, userfaultfd or compare"
+        _ => Err(format!(
+            "invalid --dirty-tracking `{how}`: expected auto, userfaultfd or compare"
         )),
     }
 }
@@ -225,6 +239,15 @@ fn one_of(flags: Vec<String>, file: Option<Vec<String>>) -> Vec<String> {
         file.unwrap_or_default()
     } else {
         flags
+    }
+}
+
+/// Rounds down to whole WebAssembly pages, which sizes such as `512MB` are not.
+fn memory_limit(text: &str) -> Result<usize, String> {
+    const PAGE: usize = 64 << 10;
+    match units::bytes_of("--memory-limit", text)? {
+        bytes if (PAGE..=4 << 30).contains(&bytes) => Ok(bytes / PAGE * PAGE),
+        _ => Err(units::invalid("--memory-limit", text, "must be from 64KiB to 4GiB")),
     }
 }
 

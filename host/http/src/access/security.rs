@@ -15,6 +15,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Uri, Version, header};
 use granary_core::api::Code;
 
+use super::allowed::{HostPattern, OriginPattern};
 use super::rights::Rights;
 use super::tokens::{Bearer, Changes, TokenFile, TokenFileError};
 use crate::config::HttpConfig;
@@ -34,15 +35,15 @@ pub enum SecurityError {
     #[error(transparent)]
     Tokens(TokenFileError),
     /// An entry of the allowed origins is no origin.
-    #[error("invalid --allow-origin `{0}`: expected a scheme and host without a path, such as https://app.example")]
-    Origin(String),
+    #[error("invalid --allow-origin `{0}`: {1}")]
+    Origin(String, &'static str),
 }
 
 /// The checks of one listener.
 #[derive(Debug)]
 pub(crate) struct Security {
-    hosts: Vec<String>,
-    origins: Vec<String>,
+    hosts: Vec<HostPattern>,
+    origins: Vec<OriginPattern>,
     tokens: Option<TokenFile>,
 }
 
@@ -102,12 +103,10 @@ impl Security {
         if !address.ip().to_canonical().is_loopback() && tokens.is_none() && !config.insecure {
             return Err(SecurityError::Open(address));
         }
-        if let Some(wrong) = config.allow_origins.iter().find(|origin| !is_origin(origin)) {
-            return Err(SecurityError::Origin(wrong.clone()));
-        }
+        let origin = |text: &String| OriginPattern::parse(text).map_err(|why| SecurityError::Origin(text.clone(), why));
         Ok(Security {
-            hosts: config.allow_hosts.clone(),
-            origins: config.allow_origins.clone(),
+            hosts: config.allow_hosts.iter().map(|text| HostPattern::parse(text)).collect(),
+            origins: config.allow_origins.iter().map(origin).collect::<Result<_, _>>()?,
             tokens,
         })
     }
@@ -121,6 +120,11 @@ impl Security {
     pub(crate) fn warn(&self, address: SocketAddr) {
         if !address.ip().to_canonical().is_loopback() && self.tokens.is_none() {
             tracing::warn!(%address, "insecure: anyone who can reach this address can deploy, call and delete");
+        }
+        if self.hosts.iter().any(HostPattern::has_misplaced_wildcard) {
+            tracing::warn!(
+                "an --allow-host pattern matches nothing: `*` only stands for subdomains, as in *.example.org"
+            );
         }
     }
 
@@ -153,6 +157,11 @@ impl Security {
             _ => (Principal::Anybody, Rights::Callers),
         };
         Ok(Pass { by, rights, origin })
+    }
+
+    /// The request's origin if it is on the list, whatever else is wrong with the request.
+    pub(crate) fn listed_origin(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+        self.origin(headers, None).ok().flatten()
     }
 
     /// The name that the request calls this host by; none where it has none and needs none.
@@ -203,7 +212,7 @@ impl Security {
         let ours = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified() || ip == local.to_canonical();
         name.eq_ignore_ascii_case("localhost")
             || address.is_ok_and(|ip| ours(ip.to_canonical()))
-            || self.hosts.iter().any(|known| known.eq_ignore_ascii_case(name))
+            || self.hosts.iter().any(|known| known.matches(name))
     }
 
     /// The request's foreign origin if it is an allowed one.
@@ -228,7 +237,7 @@ impl Security {
                 });
                 if own {
                     Ok(None)
-                } else if self.origins.iter().any(|known| known.eq_ignore_ascii_case(text)) {
+                } else if self.origins.iter().any(|known| known.matches(text)) {
                     Ok(Some(value.clone()))
                 } else {
                     Err(refuse(text))
@@ -253,11 +262,6 @@ impl Security {
 fn is_name_and_port(host: &Authority) -> bool {
     let port = host.as_str().strip_prefix(host.host());
     port.is_some_and(|port| port.is_empty() || port == ":" || host.port_u16().is_some())
-}
-
-fn is_origin(text: &str) -> bool {
-    let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
-    rest.is_some_and(|host| host.parse::<Authority>().is_ok() && !host.contains('@'))
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {

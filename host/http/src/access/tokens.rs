@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+use granary_base::text_file;
 use serde::Serialize;
 
 use super::rights::Rights;
@@ -83,7 +84,7 @@ impl TokenFile {
 
 impl Tokens {
     fn read(path: &Path) -> Result<Tokens, TokenFileError> {
-        let text = std::fs::read_to_string(path).map_err(|error| TokenFileError::Unreadable(path.into(), error))?;
+        let text = text_file::read(path).map_err(|error| TokenFileError::Unreadable(path.into(), error))?;
         Tokens::parse(path, &text)
     }
 
@@ -109,7 +110,8 @@ impl Tokens {
             if tokens.iter().any(|(known, _)| *known == hash) {
                 return Err(wrong("repeats a token"));
             }
-            let rights = Rights::parse(words).map_err(|what| wrong(&what))?;
+            let scopes = words.take_while(|word| !word.starts_with('#'));
+            let rights = Rights::parse(scopes).map_err(|what| wrong(&what))?;
             let bearer = Bearer {
                 name: name.into(),
                 rights,
@@ -165,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_token_belongs_to_a_name_and_has_rights() {
-        let text = "# who may call\n\nci  0123456789abcdef\n  ops\tfedcba9876543210  admin\n";
+        let text = "# who may call\n\nci  0123456789abcdef # not admin\n  ops\tfedcba9876543210  admin\n";
         let tokens = parse(text).unwrap();
         let found = |token: &str| {
             let bearer = tokens.bearer(token)?;

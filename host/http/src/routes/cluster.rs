@@ -1,5 +1,6 @@
 //! The host and its cluster: their state, and the acts of an operator.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use granary_core::membership::{BrokenLink, MemberStatus};
 use granary_core::placement::Health;
 use granary_runtime::operations::{ClusterView, HostView, MemoryStatus, Migration};
 use granary_runtime::restart::Checked;
+use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -30,8 +32,11 @@ type Shared<H> = State<Arc<Api<H>>>;
 const TOKEN_HOLDS: Duration = Duration::from_secs(60 * 60);
 const TOKEN_HOLDS_MOST: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// `GET /v1/cluster`: this host, and the cluster as it sees it.
-pub(crate) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
+/// `GET /v1/cluster`: this host, and the cluster as it sees it. Only `http_addresses=true` makes it wait for peers.
+pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): RawQuery) -> Response {
+    let mut options = query::pairs(query.as_deref().unwrap_or_default()).flatten();
+    let wants_addresses = options.any(|(name, value)| name == "http_addresses" && value == "true");
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let facts = &api.facts;
     let host = facts.host.to_string();
     let mut shown = json!({
@@ -39,6 +44,8 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
         "address": facts.address.to_string(),
         "version": env!("CARGO_PKG_VERSION"),
         "uptime_ms": facts.started.elapsed().as_millis() as u64,
+        "cpu_ms": cpu.tv_sec * 1000 + cpu.tv_nsec / 1_000_000,
+        "processors": facts.processors,
         "dirty_tracking": facts.dirty_tracking,
         "dirty_tracking_reason": facts.dirty_tracking_reason,
         "memory": memory(&api.backend.memory()),
@@ -47,10 +54,17 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>) -> Response {
         None => shown["members"] = json!([{ "host": host, "address": facts.address.to_string() }]),
         Some(view) => {
             shown["cluster"] = cluster(&view);
-            let members = view
-                .hosts
-                .iter()
-                .map(|host| member(host, api.backend.health(host.host)));
+            let addresses = match wants_addresses {
+                true => Some(api.backend.http_addresses().await),
+                false => None,
+            };
+            let members = view.hosts.iter().map(|host| {
+                let mut shown = member(host, api.backend.health(host.host));
+                if let Some(addresses) = &addresses {
+                    shown["http_address"] = json!(addresses.get(&host.host).map(|http| reachable(*http, host)));
+                }
+                shown
+            });
             shown["members"] = members.collect();
         }
     }
@@ -99,6 +113,14 @@ fn broken_link(link: &BrokenLink) -> Value {
         "to": link.to.to_string(),
         "via": link.via.map(|via| via.to_string()),
     })
+}
+
+/// Replaces the IP address of a listener on all interfaces with the one that the host advertises to its peers.
+fn reachable(mut http: SocketAddr, host: &HostView) -> String {
+    if let Some(advertised) = host.address.filter(|_| http.ip().is_unspecified()) {
+        http.set_ip(advertised.ip());
+    }
+    http.to_string()
 }
 
 fn member(host: &HostView, health: Health) -> Value {

@@ -25,13 +25,14 @@ use crate::api::{Api, Caller, refuse};
 use crate::arguments::query;
 use crate::backend::Backend;
 use crate::error::HttpError;
-use crate::headers;
 use crate::memory::{SMALL, Share};
 
 /// Records in an answer unless the caller says otherwise.
 const RECORDS_DEFAULT: usize = 100;
 /// Records in an answer at most.
 const RECORDS_LIMIT: usize = 1000;
+/// The most pages that a search reads: more than the records that a host keeps, so it ends even if guests keep writing.
+const SEARCH_PAGES: usize = 16;
 /// The most clients that follow at a time: each has all hosts asked in each round.
 const FOLLOWERS_LIMIT: usize = 32;
 /// The pause from the end of a round to the next.
@@ -86,12 +87,15 @@ async fn answer<H: Backend>(
     let events = follow(api.clone(), options, cursor, place);
     let stream = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE));
     let mut response = stream.into_response();
+    // nginx buffers proxied responses unless told otherwise.
+    let unbuffered = HeaderValue::from_static("no");
+    response.headers_mut().insert("x-accel-buffering", unbuffered);
     response.extensions_mut().insert(Endless);
     Ok(response)
 }
 
 async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, HttpError> {
-    let page = api.backend.logs(&options.filter, None, options.limit).await;
+    let page = recent(api, options).await;
     let records: Vec<Value> = page.records.iter().map(|(host, record)| shown(*host, record)).collect();
     let document = json!({ "records": records, "silent": silent(&page.silent) }).to_string();
     let refusal = "the host has no memory available for the log records; retry later";
@@ -99,6 +103,31 @@ async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, H
     let json = HeaderValue::from_static("application/json");
     let fresh = HeaderValue::from_static("no-store");
     Ok(([(header::CONTENT_TYPE, json), (header::CACHE_CONTROL, fresh)], document).into_response())
+}
+
+/// The last records that pass the filter and the search.
+async fn recent<H: Backend>(api: &Api<H>, options: &Options) -> LogPage {
+    if options.search.is_empty() {
+        return api.backend.logs(&options.filter, None, options.limit).await;
+    }
+    // This host searches the pages itself, which also works with peers of older releases.
+    let mut found = LogPage::default();
+    for _ in 0..SEARCH_PAGES {
+        let page = api
+            .backend
+            .logs(&options.filter, Some(&found.next), RECORDS_LIMIT)
+            .await;
+        (found.next, found.silent) = (page.next, page.silent);
+        if page.records.is_empty() {
+            break;
+        }
+        let records = &mut found.records;
+        records.extend(page.records.into_iter().filter(|(_, record)| options.finds(record)));
+        records.sort_by_key(|(host, record)| (record.at_ms, *host, record.number));
+        records.drain(..records.len().saturating_sub(options.limit));
+        tokio::task::yield_now().await;
+    }
+    found
 }
 
 /// The records behind a cursor, or the last ones, and then those that follow.
@@ -116,6 +145,7 @@ fn follow<H: Backend>(
         room: api.body_memory.share(),
         silent: Vec::new(),
         has_begun: false,
+        is_behind: false,
         api,
         options,
         cursor,
@@ -140,6 +170,8 @@ struct Following<H> {
     /// Hosts that didn't answer in the last round.
     silent: Vec<HostId>,
     has_begun: bool,
+    /// Whether the last round was full, so that the next one starts without a pause.
+    is_behind: bool,
     until: Instant,
     _place: OwnedSemaphorePermit,
 }
@@ -159,11 +191,24 @@ impl<H: Backend> Following<H> {
                 let cursor = self.cursor.take()?;
                 return Some(Event::default().id(cursor.to_string()));
             }
-            if std::mem::replace(&mut self.has_begun, true) {
+            if std::mem::replace(&mut self.has_begun, true) && !self.is_behind {
                 let _ = tokio::time::timeout(ROUND_PAUSE, draining.changed()).await;
             }
-            let (filter, limit) = (&self.options.filter, self.options.limit);
-            let page = self.api.backend.logs(filter, self.cursor.as_ref(), limit).await;
+            // `limit` applies to past records only.
+            let page = match &self.cursor {
+                None => recent(&self.api, &self.options).await,
+                Some(cursor) => {
+                    let mut page = self
+                        .api
+                        .backend
+                        .logs(&self.options.filter, Some(cursor), RECORDS_LIMIT)
+                        .await;
+                    self.is_behind = page.records.len() >= RECORDS_LIMIT;
+                    page.records.retain(|(_, record)| self.options.finds(record));
+                    tokio::task::yield_now().await;
+                    page
+                }
+            };
             self.take(page).await?;
         }
     }
@@ -227,6 +272,8 @@ fn cursor_of(value: &HeaderValue) -> Result<LogCursor, CallFailure> {
 #[derive(Debug, PartialEq, Eq)]
 struct Options {
     filter: LogFilter,
+    /// The text to search for, in lower case. Empty matches every record.
+    search: String,
     limit: usize,
     follow: bool,
 }
@@ -234,7 +281,7 @@ struct Options {
 impl Options {
     fn read(query: &str) -> Result<Options, CallFailure> {
         let (mut kind, mut key, mut limit, mut follow) = (None, None, None, None);
-        let (mut severity, mut since_ms) = (None, None);
+        let (mut severity, mut since_ms, mut search) = (None, None, None);
         for pair in query::pairs(query) {
             let (name, value) = pair?;
             let wrong = |why: &dyn std::fmt::Display| bad(format!("`{name}`: {why}"));
@@ -245,10 +292,11 @@ impl Options {
                 "key" => key.replace(GrainKey::new(&value).map_err(|why| wrong(&why))?).is_some(),
                 "level" => severity.replace(severity_of(&value)?).is_some(),
                 "since" => since_ms.replace(since(&value)?).is_some(),
+                "search" => search.replace(value.to_lowercase()).is_some(),
                 "limit" => limit.replace(limit_of(&value)?).is_some(),
                 "follow" => follow.replace(flag_of(&value)?).is_some(),
                 _ => {
-                    let taken = "This path takes `type`, `key`, `level`, `since`, `limit` and `follow`";
+                    let taken = "This path takes `type`, `key`, `level`, `since`, `search`, `limit` and `follow`";
                     return Err(query::unknown(&name, taken));
                 }
             };
@@ -266,21 +314,32 @@ impl Options {
                 severity: severity.unwrap_or(0),
                 since_ms: since_ms.unwrap_or(0),
             },
+            search: search.unwrap_or_default(),
             limit: limit.unwrap_or(RECORDS_DEFAULT),
             follow: follow.unwrap_or(false),
         })
     }
+
+    /// Whether the record's message, grain or request ID contains the search text.
+    fn finds(&self, record: &LogRecord) -> bool {
+        let contains = |text: &str| text.to_lowercase().contains(&self.search);
+        self.search.is_empty()
+            || contains(&record.message)
+            || contains(&format!("{}/{}", record.kind, record.key))
+            // A shorter text, such as `404`, would match IDs by chance.
+            || (self.search.len() >= 8 && RequestId(record.request).to_string().starts_with(&self.search))
+    }
 }
 
 fn severity_of(text: &str) -> Result<u8, CallFailure> {
-    let severity = LEVELS.iter().position(|level| *level == text);
+    let severity = LEVELS.iter().position(|level| level.eq_ignore_ascii_case(text));
     let severity = severity.and_then(|severity| u8::try_from(severity).ok());
     severity.ok_or_else(|| bad(format!("`level` must be one of {}", LEVELS.join(", "))))
 }
 
 /// The time so long ago, in milliseconds since 1970.
 fn since(text: &str) -> Result<u64, CallFailure> {
-    let ago = headers::duration(text).ok_or_else(|| bad("`since` must be a duration such as `30s` or `10m`".into()))?;
+    let ago = granary_base::duration::parse(text).map_err(|cause| bad(format!("`since`: {cause}")))?;
     Ok(LogFilter::time_of(ago))
 }
 
@@ -308,6 +367,7 @@ mod tests {
         let key = Some(GrainKey::new("a/b c").unwrap());
         let all = Options {
             filter: LogFilter::default(),
+            search: String::new(),
             limit: 100,
             follow: false,
         };
@@ -319,11 +379,12 @@ mod tests {
                 severity: 3,
                 since_ms: 0,
             },
+            search: "zürich".into(),
             limit: 7,
             follow: true,
         };
         assert_eq!(
-            Options::read("key=a%2Fb+c&type=x&limit=7&follow=true&level=warn"),
+            Options::read("key=a%2Fb+c&type=x&limit=7&follow=true&level=WARN&search=Z%C3%9Crich"),
             Ok(one)
         );
         for (wrong, says) in [
@@ -331,6 +392,7 @@ mod tests {
             ("type=X", "`type`"),
             ("level=loud", "trace, debug, info, warn, error"),
             ("since=yesterday", "`10m`"),
+            ("since=5M", "`since`: `M` is ambiguous"),
             ("limit=0", "1 to 1000"),
             ("limit=1001", "1 to 1000"),
             ("follow=yes", "`true` or `false`"),

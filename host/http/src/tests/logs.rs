@@ -89,6 +89,47 @@ async fn a_stream_goes_on_where_the_one_before_was() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_keeps_up_whatever_its_limit_and_asks_proxies_not_to_buffer() {
+    let served = Served::start().await;
+    let mut wire = served.connect().await;
+    wire.send("GET", "/v1/logs?follow=true&limit=1", "", "").await;
+    assert_eq!(wire.reply(false).await.header("x-accel-buffering"), Some("no"));
+    wire.until("event: silent").await;
+    (0..3500).for_each(|number| written(&served, "counter", &format!("record {number}")));
+    let started = tokio::time::Instant::now();
+    for number in 0..3500 {
+        wire.until(&format!("\"record {number}\"")).await;
+    }
+    assert!(started.elapsed() < Duration::from_millis(500), "in virtual time");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_covers_all_kept_records_and_those_that_follow() {
+    let served = Served::start().await;
+    written(&served, "counter", "old Needle");
+    (0..2500).for_each(|_| written(&served, "counter", "hay"));
+    written(&served, "other", "new needle");
+    let mut wire = served.connect().await;
+    for (query, expected) in [
+        ("search=NEEDLE", &["old Needle", "new needle"][..]),
+        ("search=needle&limit=1", &["new needle"]),
+        ("search=other/a", &["new needle"]),
+        ("search=07070707&limit=2", &["hay", "new needle"]),
+        ("search=0707", &[]),
+    ] {
+        let page = wire.ask("GET", &format!("/v1/logs?{query}"), "", "").await.json();
+        let records = page["records"].as_array().unwrap().iter();
+        let messages: Vec<&str> = records.map(|record| record["message"].as_str().unwrap()).collect();
+        assert_eq!(messages, expected, "{query}");
+    }
+    wire.send("GET", "/v1/logs?follow=true&search=needle", "", "").await;
+    wire.until("new needle").await;
+    written(&served, "counter", "hay");
+    written(&served, "counter", "last needle");
+    assert!(!wire.until("last needle").await.contains("hay"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stream_ends_before_its_connection_has_rested_too_long() {
     let served = Served::with(HttpConfig {
         idle_timeout: Duration::from_millis(800),

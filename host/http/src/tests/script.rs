@@ -88,6 +88,7 @@ impl Served {
             dirty_tracking: "compare",
             dirty_tracking_reason: Some("the kernel is too old".into()),
             started: Instant::now(),
+            processors: 2.0,
         };
         let metrics = Metrics::new(Registry::new()).unwrap();
         let api = Arc::new(Api {
@@ -390,19 +391,26 @@ impl Backend for Script {
     async fn logs(&self, filter: &LogFilter, cursor: Option<&LogCursor>, most: usize) -> LogPage {
         let me = HostId([0xcd; 16]);
         let written = self.written.lock().unwrap();
-        let after = cursor.map(|cursor| cursor.to_string().rsplit(':').next().unwrap().parse::<u64>().unwrap());
+        let after = cursor.map(|cursor| {
+            cursor
+                .to_string()
+                .rsplit(':')
+                .next()
+                .unwrap()
+                .parse::<u64>()
+                .unwrap_or(0)
+        });
         let wanted = |record: &&LogRecord| {
             let is_kind = filter.kind.as_ref().is_none_or(|kind| kind.as_str() == record.kind);
             is_kind && after.is_none_or(|after| record.number >= after)
         };
-        let records = written
-            .iter()
-            .filter(wanted)
-            .take(most)
-            .map(|record| (me, record.clone()));
+        let mut records = written.iter().filter(wanted).map(|record| (me, record.clone()));
+        let page = records.by_ref().take(most).collect();
+        let unread = records.next().filter(|_| after.is_some());
+        let next = unread.map_or(written.len() as u64, |(_, record)| record.number);
         LogPage {
-            records: records.collect(),
-            next: format!("{me}:{}", written.len()).parse().unwrap(),
+            records: page,
+            next: format!("{me}:{next}").parse().unwrap(),
             lost: 0,
             silent: vec![HostId([0xab; 16])],
         }

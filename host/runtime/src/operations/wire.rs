@@ -112,6 +112,8 @@ pub(super) enum ViewRequest {
         host: HostId,
         health: Health,
     },
+    /// Where do you listen for HTTP?
+    HttpAddress,
 }
 
 /// The answer to a [`ViewRequest`].
@@ -147,6 +149,7 @@ pub(super) enum ViewResponse {
     /// The code and the text of why there's no answer.
     Refused(String, String),
     HealthNoted,
+    HttpAddress(String),
 }
 
 /// Purpose of a question about a bulk upgrade.

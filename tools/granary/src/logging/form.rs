@@ -40,8 +40,9 @@ impl Form {
     /// Reads the form from the word of a flag.
     pub(crate) fn of(word: Option<&str>) -> Result<Form, String> {
         match word {
-            None | Some("text") => Ok(Form::PLAIN),
-            Some("json") => Ok(Form::Json),
+            None => Ok(Form::PLAIN),
+            Some(word) if word.eq_ignore_ascii_case("text") => Ok(Form::PLAIN),
+            Some(word) if word.eq_ignore_ascii_case("json") => Ok(Form::Json),
             Some(other) => Err(format!("invalid --log-format `{other}`: expected text or json")),
         }
     }
