@@ -124,12 +124,14 @@ pub(super) fn timeout(headers: &HeaderMap, config: &HttpConfig) -> Result<Durati
         return Ok(config.default_deadline);
     };
     let limit = config.deadline_limit;
-    let wrong = |cause: &str| bad(format!("invalid header granary-timeout: {cause}"));
+    let wrong = |cause: &str| {
+        bad(format!(
+            "invalid header granary-timeout: {cause}. Send, for example, `500ms`, and at most {limit:?}"
+        ))
+    };
     let wanted = granary_base::duration::parse(value.to_str().unwrap_or_default()).map_err(wrong)?;
     if wanted.is_zero() || wanted > limit {
-        Err(wrong(&format!(
-            "expected a duration such as `500ms`, longer than 0 and at most {limit:?}"
-        )))
+        Err(wrong("out of range"))
     } else {
         Ok(wanted)
     }
