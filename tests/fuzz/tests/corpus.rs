@@ -102,6 +102,7 @@ replays! {
     log_replay: "log";
     modules: "module";
     secret_files: "secret";
+    settings: "settings";
 }
 
 #[test]

@@ -121,6 +121,8 @@ pub(super) enum ViewRequest {
     },
     /// Read these grains, each in its way.
     ReadPlanned(Batch, Vec<Way>),
+    /// Where do you listen for HTTP?
+    HttpAddress,
 }
 
 /// The answer to a [`ViewRequest`].
@@ -158,6 +160,7 @@ pub(super) enum ViewResponse {
     HealthNoted,
     Heads(Page),
     ReadPlanned(PlannedResult),
+    HttpAddress(String),
 }
 
 /// Purpose of a question about a bulk upgrade.
