@@ -100,8 +100,12 @@ pub fn load<G: Grain>(
 }
 
 #[doc(hidden)]
-pub fn check<G: Grain>(instance: Cell<G>) -> Result<(), types::Fault> {
-    instance.with_borrow(|instance| Ok(instance.check()?))
+pub fn check<G: Grain>(instance: Cell<G>, context: &types::Context) -> Result<(), types::Fault> {
+    instance.with_borrow(|instance| match context.request_id.as_str() {
+        // A dry run asks this after the real check; see docs/reference/states.md.
+        "dropped-fields" => Err(instance.dropped_fields().into()),
+        _ => Ok(instance.check()?),
+    })
 }
 
 /// A text's bytes, of which there are `N`.
@@ -178,9 +182,9 @@ macro_rules! __export {
                 }
 
                 fn check(
-                    _: $crate::bindings::granary::grain::types::Context,
+                    context: $crate::bindings::granary::grain::types::Context,
                 ) -> ::std::result::Result<(), $crate::bindings::granary::grain::types::Fault> {
-                    $crate::bindings::check(&INSTANCE)
+                    $crate::bindings::check(&INSTANCE, &context)
                 }
             }
 

@@ -96,7 +96,7 @@ fn encode(bytes: &[u8]) -> String {
     text
 }
 
-fn decode(text: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn decode(text: &[u8]) -> Option<Vec<u8>> {
     let letters = match text {
         [letters @ .., b'=', b'='] | [letters @ .., b'='] => letters,
         letters => letters,

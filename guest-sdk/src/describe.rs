@@ -23,6 +23,9 @@ pub struct Description {
     /// Whether grains have no state: `#[grain(stateless)]`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stateless: bool,
+    /// Whether the type accepts states that fail the round-trip check: `#[grain(skip_save_check)]`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_save_check: bool,
     /// The state's version.
     pub version: u32,
     /// The methods in the order of the source.
@@ -81,6 +84,7 @@ impl Description {
             durability: G::DURABILITY,
             placement: G::PLACEMENT,
             stateless: G::STATELESS,
+            skip_save_check: G::SKIP_SAVE_CHECK,
             version: G::VERSION,
             methods: Vec::new(),
         }

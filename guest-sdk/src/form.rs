@@ -27,7 +27,9 @@
 
 mod choice;
 mod digest;
+mod from_json;
 mod reader;
+mod round_trip;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -36,10 +38,13 @@ use std::fmt::{self, Display};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-pub(crate) use self::choice::read_changed;
-pub(crate) use self::digest::{Digest, digest};
-pub(crate) use self::reader::to_json;
+pub(crate) use self::choice::{read_changed, read_changed_noting};
+#[cfg(test)]
+use self::digest::digest;
+pub(crate) use self::from_json::from_json;
 use self::reader::{Reader, Way};
+pub(crate) use self::reader::{Unread, all_keys, dropped, to_json};
+pub(crate) use self::round_trip::{RoundTrip, round_trip};
 use self::writer::Writer;
 
 /// The bytes that a state begins with: the mark and the form's number.
@@ -123,19 +128,30 @@ pub(crate) fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, FormError> {
     Ok(writer.into_bytes())
 }
 
-/// Reads a state as the type that wrote it.
+/// Reads a state as the type that wrote it, and adds the keys that the type may not have kept to `unread`.
 ///
 /// # Errors
 /// When the bytes are no `T`.
-pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormError> {
-    read_by(bytes, Way::Exact)?.0
+pub(crate) fn read_noting<T: DeserializeOwned>(bytes: &[u8], unread: &mut Unread) -> Result<T, FormError> {
+    read_by(bytes, Way::Exact, unread)?.0
+}
+
+#[cfg(test)]
+fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormError> {
+    read_noting(bytes, &mut Unread::new())
 }
 
 /// A state, and whether the other [`Way`] would have given other values to types that take any.
-fn read_by<T: DeserializeOwned>(bytes: &[u8], way: Way) -> Result<(Result<T, FormError>, bool), FormError> {
+fn read_by<T: DeserializeOwned>(
+    bytes: &[u8],
+    way: Way,
+    unread: &mut Unread,
+) -> Result<(Result<T, FormError>, bool), FormError> {
     let mut reader = Reader::new(body(bytes)?, way);
     let value = T::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value));
-    Ok((value, reader.had_choice()))
+    let had_choice = reader.had_choice();
+    unread.extend(reader.unread);
+    Ok((value, had_choice))
 }
 
 /// Checks the header and returns the bytes after it.

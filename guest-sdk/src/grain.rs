@@ -52,6 +52,12 @@ pub trait Grain: Sized + 'static {
     const PLACEMENT: Placement = Placement::Primary;
     /// Whether grains have no state: each call begins with a new one.
     const STATELESS: bool = false;
+    /// Whether an upgrade to this type fails if it would drop data that [`DROPS`](Self::DROPS) does not name.
+    const DENY_DROPS: bool = false;
+    /// The paths of the fields whose data an upgrade to this type is meant to drop.
+    const DROPS: &'static [&'static str] = &[];
+    /// Whether this type accepts a state that failed the previous revision's round-trip check.
+    const SKIP_SAVE_CHECK: bool = false;
 
     /// Calls a grain of this type and waits; has a method for each method of the grain.
     type Client<'c>;

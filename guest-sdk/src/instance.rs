@@ -2,19 +2,27 @@
 //!
 //! The same code runs behind the exported symbols and in the native tests' host.
 
-use crate::saved::{SavedState, read_as_it_is};
+use std::sync::Arc;
+
+use crate::drops::Drops;
+use crate::saved::{Encoded, SavedState, read_as_it_is};
 use crate::{Context, Fault, Grain};
 
 /// A module's one grain, with its state or without one yet.
 #[derive(Debug)]
 pub struct Instance<G> {
     state: Option<G>,
+    /// What the last load left behind.
+    drops: Drops,
 }
 
 impl<G> Instance<G> {
     /// An instance before its first call.
     pub const fn new() -> Self {
-        Self { state: None }
+        Self {
+            state: None,
+            drops: Drops::NONE,
+        }
     }
 
     /// Whether there is a state: false before the first call and after a failed `activate`.
@@ -78,14 +86,21 @@ impl<G: Grain> Instance<G> {
         if saved.is_empty() {
             return Ok(());
         }
-        let saved = SavedState::new(version, ctx.key(), saved);
+        let encoded = Arc::new(Encoded::new(saved));
+        let saved = SavedState::new(version, ctx.key(), encoded.clone());
         let state = if version == G::VERSION {
             read_as_it_is(&saved)?
         } else {
             G::migrate_saved(saved)?
         };
+        self.drops = Drops::check(&encoded, &state)?;
         self.state = Some(state);
         Ok(())
+    }
+
+    /// The fields whose data [`load`](Self::load) dropped, as a host's dry run expects them.
+    pub fn dropped_fields(&self) -> Fault {
+        self.drops.report()
     }
 
     /// Asks the grain whether it can go on with the state that it loaded.

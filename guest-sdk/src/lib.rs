@@ -59,6 +59,7 @@ mod bytes;
 mod call;
 mod context;
 pub mod describe;
+mod drops;
 mod error;
 mod fault;
 mod form;

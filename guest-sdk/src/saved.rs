@@ -6,11 +6,11 @@
 //! **Not here:** when a grain is upgraded, and what becomes of one that can't be (the host).
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use serde::de::DeserializeOwned;
 
-use crate::form::{self, FormError};
+use crate::form::{self, FormError, Unread};
 use crate::{Fault, FaultKind, Grain, MethodError};
 
 /// A state as another revision saved it.
@@ -51,28 +51,74 @@ use crate::{Fault, FaultKind, Grain, MethodError};
 /// assert_eq!(counter.get(), 5);
 /// # }
 /// ```
-#[derive(Debug, Clone, Eq)]
+#[derive(Debug, Clone)]
 pub struct SavedState {
     version: u32,
     key: String,
+    encoded: Arc<Encoded>,
+}
+
+/// A state's bytes. They outlive the migration that consumes the [`SavedState`], to be compared with its result.
+#[derive(Debug)]
+pub(crate) struct Encoded {
     bytes: Vec<u8>,
+    /// The keys that no decoding so far is known to have kept; `None` before the first.
+    unread: Mutex<Option<Unread>>,
     /// Binary `bytes` converted to JSON, on first use.
     json: OnceLock<Vec<u8>>,
 }
 
+impl Encoded {
+    pub(crate) const fn new(bytes: Vec<u8>) -> Self {
+        Self {
+            bytes,
+            unread: Mutex::new(None),
+            json: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Runs `read` on the state in the binary format, converting JSON first.
+    pub(crate) fn with_binary<T>(&self, read: impl FnOnce(&[u8]) -> Result<T, FormError>) -> Result<T, FormError> {
+        if form::is_form(&self.bytes) {
+            read(&self.bytes)
+        } else {
+            read(&Self::new(form::from_json(&self.bytes)?).bytes)
+        }
+    }
+
+    pub(crate) fn take_unread(&self) -> Unread {
+        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        unread.take().unwrap_or_default()
+    }
+
+    /// A migration may decode the state as several types, each of which reads a part.
+    fn note_unread(&self, mut keys: Unread) {
+        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(before) = &*unread {
+            keys.retain(|key| before.contains(key));
+        }
+        *unread = Some(keys);
+    }
+}
+
+impl Eq for SavedState {}
+
 impl PartialEq for SavedState {
     fn eq(&self, other: &Self) -> bool {
-        self.version == other.version && self.key == other.key && self.bytes == other.bytes
+        self.version == other.version && self.key == other.key && self.bytes() == other.bytes()
     }
 }
 
 impl SavedState {
-    pub(crate) fn new(version: u32, key: &str, bytes: Vec<u8>) -> Self {
+    pub(crate) fn new(version: u32, key: &str, encoded: Arc<Encoded>) -> Self {
         Self {
             version,
             key: key.to_owned(),
-            bytes,
-            json: OnceLock::new(),
+            encoded,
         }
     }
 
@@ -88,7 +134,7 @@ impl SavedState {
 
     /// The state as it was saved: UTF-8 JSON, or the SDK's own form (docs/reference/states.md), which begins with the byte 255.
     pub fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.encoded.bytes
     }
 
     /// The state as UTF-8 JSON, converted if it was saved in the binary format.
@@ -98,11 +144,11 @@ impl SavedState {
     /// # Panics
     /// If the state cannot be converted, for example a map with tuple keys. The grain stays on its old revision.
     pub fn json(&self) -> &[u8] {
-        if !form::is_form(&self.bytes) {
-            return &self.bytes;
+        if !form::is_form(self.bytes()) {
+            return self.bytes();
         }
-        self.json.get_or_init(|| {
-            form::to_json(&self.bytes)
+        self.encoded.json.get_or_init(|| {
+            form::to_json(self.bytes())
                 .unwrap_or_else(|error| panic!("cannot convert the saved state to JSON: {error}; use `decode`"))
         })
     }
@@ -112,19 +158,33 @@ impl SavedState {
     /// # Errors
     /// When the state is no `T`.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, StateError> {
-        self.read(form::read).map_err(|reason| StateError {
+        self.read(form::read_noting).map_err(|reason| StateError {
             version: self.version,
             reason: Some(reason),
         })
     }
 
     /// Reads the state by `read_form`, or as JSON.
-    pub(crate) fn read<T: DeserializeOwned>(&self, read_form: fn(&[u8]) -> Result<T, FormError>) -> Result<T, String> {
-        if form::is_form(&self.bytes) {
-            read_form(&self.bytes).map_err(|error| error.to_string())
+    pub(crate) fn read<T: DeserializeOwned>(
+        &self,
+        read_form: fn(&[u8], &mut Unread) -> Result<T, FormError>,
+    ) -> Result<T, String> {
+        let mut unread = Unread::new();
+        let decoded = self.encoded.with_binary(|bytes| read_form(bytes, &mut unread));
+        let state = if form::is_form(self.bytes()) {
+            decoded.map_err(|error| error.to_string())?
         } else {
-            serde_json::from_slice(&self.bytes).map_err(|error| error.to_string())
-        }
+            // `serde_json` does not say which keys a type skips, so the converted state was read only to find those.
+            let is_noted = decoded.map(drop).is_ok();
+            let state = serde_json::from_slice(self.bytes()).map_err(|error| error.to_string())?;
+            if !is_noted {
+                // The type reads only real JSON, so any key may have been skipped.
+                unread = self.encoded.with_binary(form::all_keys).unwrap_or_default();
+            }
+            state
+        };
+        self.encoded.note_unread(unread);
+        Ok(state)
     }
 
     /// The error that a migration returns for a version that it doesn't know.
@@ -136,7 +196,7 @@ impl SavedState {
     }
 }
 
-impl Drop for SavedState {
+impl Drop for Encoded {
     /// Freed memory is still the grain's, and would be stored with its new state. Zeros take no room there.
     fn drop(&mut self) {
         self.bytes.fill(0);

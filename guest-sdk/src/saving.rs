@@ -7,11 +7,15 @@
 
 use std::fmt::{self, Display};
 
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, Error};
 
-use crate::form::{self, Digest};
+use crate::form::{self, FormError, RoundTrip};
 use crate::saved::SavedState;
 use crate::{Fault, Grain};
+
+/// The code of a fault whose `error` holds a state that changes in a round trip; see docs/reference/states.md.
+const UNVERIFIED: &str = "unverified_state";
 
 /// How a type's states are saved and loaded. `#[grain]` takes all of it from here, so a type without `Serialize` or
 /// `Deserialize` gives one error, not one for each use.
@@ -20,9 +24,8 @@ pub struct Passage<G> {
     pub(crate) form: fn(&G) -> Result<Vec<u8>, Fault>,
     /// Writes the state as JSON, or fails.
     pub(crate) json: fn(&G) -> Result<Vec<u8>, Fault>,
-    /// Writes the state as it is, for a test's host with the same code.
-    #[cfg(not(target_arch = "wasm32"))]
-    pub(crate) copy: fn(&G) -> Result<Vec<u8>, form::FormError>,
+    /// Writes the state without verifying it.
+    pub(crate) copy: fn(&G) -> Result<Vec<u8>, FormError>,
     /// Reads a state that another revision saved.
     pub(crate) read: fn(&SavedState) -> Result<G, String>,
 }
@@ -38,9 +41,8 @@ impl<G: Grain + Serialize + DeserializeOwned> Passage<G> {
         Self {
             form,
             json,
-            #[cfg(not(target_arch = "wasm32"))]
             copy: form::write,
-            read: |saved| saved.read(form::read_changed),
+            read: |saved| saved.read(form::read_changed_noting),
         }
     }
 }
@@ -53,8 +55,18 @@ fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
     let mut bytes = form::write(state).map_err(|error| unwritten::<G>("cannot be serialized", &error))?;
     // The state that is read back needs the spare room.
     bytes.shrink_to_fit();
-    compare(state, form::read_changed(&bytes), "its serialized form", "")?;
-    Ok(bytes)
+    match round_trip(state, &bytes, &|| form::read_changed(&bytes), "its serialized form")? {
+        RoundTrip::Same => Ok(bytes),
+        RoundTrip::Changed(field) => {
+            let why = "its serialized form: `Serialize` and `Deserialize` disagree. To accept what is serialized, \
+                       deploy a revision with `#[grain(skip_save_check)]`";
+            Err(Fault {
+                error: Some(bytes),
+                code: Some(UNVERIFIED.to_owned()),
+                ..changed::<G>(field, why)
+            })
+        }
+    }
 }
 
 /// The state as JSON, for revisions that read nothing else.
@@ -63,36 +75,36 @@ fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
 /// When JSON can't hold the whole state, or the type doesn't read back what it writes.
 fn json<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, Fault> {
     let json = serde_json::to_vec(state).map_err(|error| unwritten::<G>("cannot be serialized as JSON", &error))?;
-    compare(
-        state,
-        serde_json::from_slice(&json),
-        "its JSON",
-        "; the other revision reads only JSON, which cannot represent NaN, infinity or `Some(None)`",
-    )?;
-    Ok(json)
+    let decode = || serde_json::from_slice(&json).map_err(FormError::custom);
+    let RoundTrip::Changed(field) = round_trip(state, &json, &decode, "its JSON")? else {
+        return Ok(json);
+    };
+    // JSON is to blame only if the lossless format passes.
+    Err(match form(state) {
+        Err(fault) if fault.error.is_some() => Fault {
+            error: Some(json),
+            ..fault
+        },
+        _ => changed::<G>(field, "its JSON, which cannot represent NaN, infinity or `Some(None)`"),
+    })
 }
 
-fn compare<G: Grain + Serialize, E: Display>(
+fn round_trip<G: Grain + Serialize>(
     state: &G,
-    back: Result<G, E>,
+    encoded: &[u8],
+    decode: &dyn Fn() -> Result<G, FormError>,
     what: &str,
-    advice: &str,
-) -> Result<(), Fault> {
-    let back = back.map_err(|error| unwritten::<G>(&format!("cannot be deserialized from {what}"), &error))?;
-    let digest = |state: &G| form::digest(state).map_err(|error| unwritten::<G>("can't be compared", &error));
-    let (before, after) = (digest(state)?, digest(&back)?);
-    if before == after {
-        return Ok(());
-    }
-    Err(changed::<G>(&before, &after, what, advice))
+) -> Result<RoundTrip, Fault> {
+    form::round_trip(state, encoded.len(), decode)
+        .map_err(|error| unwritten::<G>(&format!("cannot be deserialized from {what}"), &error))
 }
 
-fn changed<G: Grain>(before: &Digest, after: &Digest, what: &str, advice: &str) -> Fault {
-    let place = match before.difference(after) {
+fn changed<G: Grain>(field: Option<&str>, why: &str) -> Fault {
+    let place = match field {
         Some(field) => format!("`{field}` in the state of `{}`", G::NAME),
         None => format!("the state of `{}`", G::NAME),
     };
-    Fault::state(format!("{place} would change when deserialized from {what}{advice}"))
+    Fault::state(format!("{place} would change when deserialized from {why}"))
 }
 
 fn unwritten<G: Grain>(how: &str, error: &dyn Display) -> Fault {

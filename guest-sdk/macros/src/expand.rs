@@ -134,7 +134,9 @@ fn acts(grain: &GrainBlock) -> TokenStream {
         }
     });
     let migrate = grain.options.migrate.as_ref().map(migrate);
+    let upgrade = &grain.options.upgrade;
     quote! {
+        #upgrade
         #describe
         #activate
         #dispatch

@@ -18,6 +18,7 @@ mod signature;
 #[cfg(test)]
 mod tests;
 mod types;
+mod upgrade;
 
 use proc_macro::TokenStream;
 
@@ -36,6 +37,9 @@ use proc_macro::TokenStream;
 /// - `#[grain(version = 2, migrate = Self::migrate)]`: makes the state of one that an older version saved. The function
 ///   takes the type that the state had in the version before, or a `SavedState` of any older version. The result is
 ///   `Self` or `Result<Self, E>`. `migrate(1 => from_v1, 2 => from_v2)` names a function for each version.
+/// - `#[grain(deny_drops)]`: an upgrade fails instead of dropping a field's data. `drops("email", "lines.note")` declares
+///   the fields that are meant to go.
+/// - `#[grain(skip_save_check)]`: accepts a state that fails the previous revision's round-trip check.
 ///
 /// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
 /// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.

@@ -7,6 +7,8 @@ use syn::{
     Attribute, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, meta::ParseNestedMeta, parenthesized, token,
 };
 
+use crate::upgrade::UpgradeOptions;
+
 /// The options as written, with their defaults.
 #[derive(Debug)]
 pub(crate) struct Options {
@@ -19,6 +21,7 @@ pub(crate) struct Options {
     pub(crate) stateless: bool,
     pub(crate) version: u32,
     pub(crate) migrate: Option<Migrate>,
+    pub(crate) upgrade: UpgradeOptions,
 }
 
 /// How states of other versions become ones of this version.
@@ -83,6 +86,7 @@ impl Default for Options {
             stateless: false,
             version: 1,
             migrate: None,
+            upgrade: UpgradeOptions::default(),
         }
     }
 }
@@ -108,6 +112,7 @@ impl Options {
         let is_of_state = |option: &&Ident| {
             ["durability", "placement", "version", "migrate"]
                 .iter()
+                .chain(&UpgradeOptions::NAMES)
                 .any(|of| **option == of)
         };
         if let Some(option) = seen.iter().find(is_of_state).filter(|_| options.stateless) {
@@ -155,6 +160,7 @@ impl Options {
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
             "version" => self.version = version(&value(meta, VERSION)?)?,
             "migrate" => self.migrate = Some(migrate(meta)?),
+            _ if UpgradeOptions::NAMES.contains(&option) => self.upgrade.set(option, meta)?,
             _ => return Err(meta.error(UNKNOWN)),
         }
         Ok(())
@@ -168,7 +174,7 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `stateless`, `version = N` or `migrate = path`";
+ \"...\"`, `stateless`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
 
 const NAME: &str = "the grain type name must be a string literal: `name = \"chat-room\"`";
 

@@ -20,7 +20,7 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::reader::{Way, values};
-use super::{FormError, read_by, write};
+use super::{FormError, Unread, read_by, write};
 
 const LOST: &str = "data would be lost: a `Some(None)`, non-string map key or byte string changed type inside a \
  flattened field or an enum with `tag` or `untagged`. Write a migration to convert it";
@@ -30,7 +30,15 @@ const LOST: &str = "data would be lost: a `Some(None)`, non-string map key or by
 /// # Errors
 /// When the bytes are no `T`, or when a `T` would lose a value that another reading keeps.
 pub(crate) fn read_changed<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, FormError> {
-    let (exact, had_choice) = read_by::<T>(bytes, Way::Exact)?;
+    read_changed_noting(bytes, &mut Unread::new())
+}
+
+/// Like [`read_changed`], and adds the keys that the type may not have kept to `unread`.
+pub(crate) fn read_changed_noting<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    unread: &mut Unread,
+) -> Result<T, FormError> {
+    let (exact, had_choice) = read_by::<T>(bytes, Way::Exact, unread)?;
     if !had_choice {
         return exact;
     }
@@ -43,7 +51,7 @@ pub(crate) fn read_changed<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Res
     if matches!(&exact, Ok((_, lost)) if lost.is_empty()) {
         return exact.map(|(state, _)| state);
     }
-    let (as_json, _) = read_by::<T>(bytes, Way::Json)?;
+    let (as_json, _) = read_by::<T>(bytes, Way::Json, unread)?;
     match (exact, as_json.and_then(weigh)) {
         (_, Ok((state, lost))) if lost.is_empty() => Ok(state),
         (Ok((_, lost)), Ok((_, lost_as_json))) if !missing(&lost, &lost_as_json).is_empty() => {

@@ -23,6 +23,12 @@ impl Digest {
         let differs = |(name, hash): &&(&str, u64)| other.fields.iter().any(|(own, its)| own == name && its != hash);
         self.fields.iter().find(differs).map(|(name, _)| *name)
     }
+
+    /// Which field of the outermost struct has the same other value in both `one` and `another`, if one does.
+    pub(super) fn repeated_difference(&self, one: &Self, another: &Self) -> Option<&'static str> {
+        let differs = |field: &&(&'static str, u64)| another.fields.contains(field) && !self.fields.contains(field);
+        one.fields.iter().find(differs).map(|(name, _)| *name)
+    }
 }
 
 /// Takes a digest in memory that doesn't grow with the value's elements.

@@ -6,6 +6,7 @@
 //! A type that takes any value gets what JSON would give it, too, for it may be a buffer that other types are read
 //! from. Where JSON's value would lose something, the [`Way`] decides.
 
+mod dropped;
 mod found;
 mod json;
 mod parts;
@@ -13,6 +14,7 @@ mod values;
 
 use serde::de::{Deserializer, Error, Expected, IntoDeserializer, Unexpected, Visitor};
 
+pub(crate) use self::dropped::{Unread, all_keys, dropped};
 use self::found::{Number, Text};
 pub(crate) use self::json::to_json;
 use self::json::{RAW_VALUE, visit_raw};
@@ -38,10 +40,13 @@ pub(crate) struct Reader<'de> {
     way: Way,
     /// The other [`Way`] would have given another value.
     had_choice: bool,
+    /// The last string or name, which before a map's value is its key.
+    last_text: Option<&'de str>,
+    pub(super) unread: Unread,
 }
 
 impl<'de> Reader<'de> {
-    pub(crate) const fn new(rest: &'de [u8], way: Way) -> Self {
+    pub(crate) fn new(rest: &'de [u8], way: Way) -> Self {
         Self {
             rest,
             names: Vec::new(),
@@ -49,6 +54,8 @@ impl<'de> Reader<'de> {
             is_key: false,
             way,
             had_choice: false,
+            last_text: None,
+            unread: Unread::new(),
         }
     }
 
@@ -110,7 +117,9 @@ impl<'de> Reader<'de> {
 
     fn text(&mut self) -> Result<&'de str, FormError> {
         let len = self.length()?;
-        std::str::from_utf8(self.bytes(len)?).map_err(|_| FormError("invalid UTF-8 in a string".to_owned()))
+        self.last_text = std::str::from_utf8(self.bytes(len)?).ok();
+        self.last_text
+            .ok_or_else(|| FormError("invalid UTF-8 in a string".to_owned()))
     }
 
     fn name(&mut self) -> Result<&'de str, FormError> {
@@ -119,8 +128,9 @@ impl<'de> Reader<'de> {
             let name = self.text()?;
             self.names.push(name);
         }
-        let name = self.names.get(place).copied();
-        name.ok_or_else(|| FormError("undefined name index".to_owned()))
+        self.last_text = self.names.get(place).copied();
+        self.last_text
+            .ok_or_else(|| FormError("undefined name index".to_owned()))
     }
 
     fn char(&mut self) -> Result<char, FormError> {
@@ -403,6 +413,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     /// Serves above all the buffers that serde makes for `flatten`, `tag` and `untagged`. A buffer that holds a `Some`
     /// can't give a type that isn't optional, and one that holds a letter can't give a text.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+        self.note_unread();
         return_if_raw!(self.deserialize_any(visitor));
         let is_key = std::mem::take(&mut self.is_key);
         if self.is_some_of_nothing() && !self.takes_json() {
@@ -580,6 +591,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
         self.is_key = false;
+        self.note_unread();
         self.skip()?;
         visitor.visit_unit()
     }

@@ -9,6 +9,7 @@ use serde::ser::{Serialize, Serializer};
 
 use self::items::Items;
 use super::digest::Digest;
+use super::round_trip::Anagrams;
 use super::{FormError, MAX_DEPTH, tag};
 
 /// From here on a form grows by an eighth.
@@ -29,6 +30,8 @@ pub(crate) struct Writer {
     run: Option<usize>,
     /// The outermost fields' hashes, if a digest is taken.
     fields: Option<Vec<(&'static str, u64)>>,
+    /// The strings so far, if the digest ignores the order of their bytes.
+    strings: Option<Anagrams>,
 }
 
 impl Writer {
@@ -40,6 +43,7 @@ impl Writer {
             depth: 0,
             run: None,
             fields: None,
+            strings: None,
         }
     }
 
@@ -48,6 +52,19 @@ impl Writer {
         let mut writer = Self::new(Vec::new());
         writer.fields = Some(Vec::new());
         writer
+    }
+
+    /// A writer that takes a digest in which the order of the bytes in a string does not count.
+    pub(super) fn of_unordered_digest() -> Self {
+        Self {
+            strings: Some(Anagrams::default()),
+            ..Self::of_digest()
+        }
+    }
+
+    pub(super) fn into_unordered_digest(mut self) -> (Digest, Anagrams) {
+        let strings = self.strings.take().unwrap_or_default();
+        (self.into_digest(), strings)
     }
 
     pub(crate) fn into_bytes(self) -> Vec<u8> {
@@ -97,6 +114,13 @@ impl Writer {
         self.varint(bytes.len() as u64);
         self.reserve(bytes.len());
         self.out.extend_from_slice(bytes);
+    }
+
+    fn string(&mut self, bytes: &[u8]) {
+        match self.strings.as_mut().map(|strings| strings.add(bytes)) {
+            Some(group) => self.varint(group),
+            None => self.text(bytes),
+        }
     }
 
     fn name(&mut self, name: &'static str) {
@@ -238,13 +262,13 @@ impl<'w> Serializer for &'w mut Writer {
 
     fn serialize_str(self, value: &str) -> Done {
         self.tag(tag::STR);
-        self.text(value.as_bytes());
+        self.string(value.as_bytes());
         Ok(())
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Done {
         self.tag(tag::BYTES);
-        self.text(value);
+        self.string(value);
         Ok(())
     }
 

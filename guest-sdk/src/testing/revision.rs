@@ -50,5 +50,12 @@ fn load_bytes<G: Grain>(version: u32, saved: Vec<u8>) -> Result<G, Fault> {
 /// # Errors
 /// Why the grain would stay on its old revision.
 pub fn upgrade<Old: Grain, New: Grain>(old: &Old) -> Result<New, Fault> {
-    load_bytes(Old::VERSION, (Old::passage().form)(old)?)
+    let saved = match (Old::passage().form)(old) {
+        Err(Fault {
+            error: Some(unverified),
+            ..
+        }) if New::SKIP_SAVE_CHECK => unverified,
+        saved => saved?,
+    };
+    load_bytes(Old::VERSION, saved)
 }

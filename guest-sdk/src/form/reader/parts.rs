@@ -53,6 +53,7 @@ impl<'de> SeqAccess<'de> for Items<'_, 'de> {
         if !self.next() {
             return Ok(None);
         }
+        self.reader.last_text = None;
         seed.deserialize(&mut *self.reader).map(Some)
     }
 
@@ -69,6 +70,7 @@ impl<'de> MapAccess<'de> for Items<'_, 'de> {
             return Ok(None);
         }
         self.reader.is_key = true;
+        self.reader.last_text = None;
         seed.deserialize(&mut *self.reader).map(Some)
     }
 

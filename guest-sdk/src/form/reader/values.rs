@@ -23,7 +23,7 @@ pub(crate) fn values(state: &[u8]) -> Result<Vec<u64>, FormError> {
 
 impl Reader<'_> {
     /// Adds the next value and all inside it. `place` hashes the names before.
-    fn values(&mut self, place: u64, into: &mut Vec<u64>) -> Result<(), FormError> {
+    pub(super) fn values(&mut self, place: u64, into: &mut Vec<u64>) -> Result<(), FormError> {
         if self.is_some_of_nothing() {
             into.push(hash(place, b"some"));
         }
