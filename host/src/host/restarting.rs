@@ -176,7 +176,7 @@ fn handover(catalog: &Catalog, sockets: Sockets, grains: Vec<EncodedGrain>) -> i
     let limits = catalog.parts.engine.config();
     let manifest = Manifest {
         host: catalog.parts.storage.host(),
-        memory_limit: limits.memory_limit as u64,
+        memory_limit: limits.slot_bytes() as u64,
         instances: limits.max_instances as u64,
         unread,
         grains,
@@ -241,9 +241,9 @@ fn take_over(
     if manifest.host != host {
         return Err(format!("the memories belong to host {}", manifest.host));
     }
-    let limits = (config.memory_limit as u64, config.max_instances as u64);
+    let limits = (config.slot_bytes() as u64, config.max_instances as u64);
     if (manifest.memory_limit, manifest.instances) != limits {
-        return Err("--memory-limit or --max-resident has changed".to_owned());
+        return Err("--memory-limit, --max-resident or the layout of the memory file has changed".to_owned());
     }
     let slots: Result<Vec<(u32, usize)>, _> = manifest
         .grains

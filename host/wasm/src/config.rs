@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 /// The settings of [`Engine`](super::Engine). Their stored form goes to the compiler's processes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WasmConfig {
-    /// The longest linear memory in bytes, a multiple of 64 KiB; each instance takes as much address space. Stops a
-    /// guest from using up the host's memory.
+    /// How far a method may grow the linear memory, in bytes, a multiple of 64 KiB. Stops a guest from using up the
+    /// host's memory.
     pub memory_limit: usize,
     /// The most instances alive at a time. Address space is taken for all of them; where the system refuses, for fewer.
     pub max_instances: usize,
@@ -30,9 +30,6 @@ pub struct WasmConfig {
     /// The longest result of a turn in bytes, and the longest arguments of a call. Stops a guest from filling the
     /// host's memory.
     pub reply_limit: usize,
-    /// The longest state in bytes that a guest saves for another revision. Its memory's limit bounds it, too; this
-    /// stops many at a time from filling the host's memory where a guest may have more.
-    pub save_limit: usize,
     /// The longest description in bytes.
     pub describe_limit: usize,
     /// The most calls in one `invoke-all`.
@@ -87,6 +84,20 @@ impl ModuleLimits {
     pub const LONGEST_BODY: usize = 7_654_321;
 }
 
+impl WasmConfig {
+    /// How far `load` and `check` may grow a memory. They hold the encoded state next to the decoded one, whose
+    /// collections double as they fill. A memory cannot shrink, so the grain keeps this size and reuses what was freed.
+    pub(super) fn load_memory_limit(&self) -> usize {
+        self.memory_limit.saturating_mul(3).min(1 << 32)
+    }
+
+    /// The address space of an instance, all of which `save` may use: it holds the state, its encoding, and a decoded
+    /// copy that verifies the encoding.
+    pub fn slot_bytes(&self) -> usize {
+        self.memory_limit.saturating_mul(4).min(1 << 32)
+    }
+}
+
 impl Default for WasmConfig {
     fn default() -> WasmConfig {
         WasmConfig {
@@ -98,7 +109,6 @@ impl Default for WasmConfig {
             describe_cpu: Duration::from_secs(1),
             tick: Duration::from_millis(1),
             reply_limit: 8 << 20,
-            save_limit: 64 << 20,
             describe_limit: 1 << 20,
             parallel_calls: 256,
             turn_calls: 10_000,

@@ -62,7 +62,7 @@ impl Engine {
     /// Reserves memories and stacks and starts the interrupt tick.
     pub fn new(config: &WasmConfig) -> Result<Arc<Engine>, EngineError> {
         check_limits(config)?;
-        let slab = Slab::new(config.memory_limit, slots_within_file_size_limit(config)?);
+        let slab = Slab::new(config.slot_bytes(), slots_within_file_size_limit(config)?);
         Engine::over(
             config,
             slab.map_err(|error| EngineError::Io("cannot reserve grain memory", error))?,
@@ -77,7 +77,7 @@ impl Engine {
         kept: &[(u32, usize)],
     ) -> Result<(Arc<Engine>, Vec<KeptMemory>), EngineError> {
         check_limits(config)?;
-        let taken = Slab::take_over(file, config.memory_limit, kept);
+        let taken = Slab::take_over(file, config.slot_bytes(), kept);
         let (slab, memories) =
             taken.map_err(|error| EngineError::Io("cannot take over grain memory from the previous process", error))?;
         Ok((Engine::over(config, slab)?, memories))
@@ -256,11 +256,11 @@ fn check_limits(config: &WasmConfig) -> Result<(), EngineError> {
 /// and the kernel kills a process that exceeds that limit.
 fn slots_within_file_size_limit(config: &WasmConfig) -> Result<usize, EngineError> {
     let limit = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
-    let slots = usize::try_from(limit / config.memory_limit as u64).unwrap_or(usize::MAX);
+    let slots = usize::try_from(limit / config.slot_bytes() as u64).unwrap_or(usize::MAX);
     if slots == 0 {
         return Err(EngineError::Config(
-            "the file size limit (RLIMIT_FSIZE) is below --memory-limit, so no grain fits into the memory file: \
-             raise it with `ulimit -f unlimited` or `LimitFSIZE=infinity`",
+            "the file size limit (RLIMIT_FSIZE) is below four times --memory-limit, so no grain fits into the memory \
+             file: raise it with `ulimit -f unlimited` or `LimitFSIZE=infinity`",
         ));
     }
     if slots < config.max_instances {

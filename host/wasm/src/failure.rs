@@ -63,6 +63,12 @@ pub enum TurnFailure {
         /// How the turn ended, for a person.
         message: String,
     },
+    /// The guest ran out of memory while it saved or loaded its state.
+    #[error("out of memory: the state needs more than the {limit} bytes allowed for this step; raise --memory-limit")]
+    StateMemory {
+        /// The limit in bytes, which is a multiple of a method's.
+        limit: usize,
+    },
     /// The guest trapped after the host had no memory for it, or was stopped for that reason.
     #[error("the host's memory budget (--memory-budget) is exhausted: {message}")]
     HostMemory {
@@ -131,7 +137,9 @@ impl TurnFailure {
         }
         if let Some(exit) = error.downcast_ref::<I32Exit>() {
             let words = turn.words.as_ref().map(|words| words.text().to_owned());
-            return TurnFailure::Exit { code: exit.0, words };
+            let exit = TurnFailure::Exit { code: exit.0, words };
+            // wasi-libc exits when it has no memory to report a failed allocation.
+            return turn.out_of_memory(&exit.to_string()).unwrap_or(exit);
         }
         if error.is::<StacksFull>() {
             return TurnFailure::Overloaded;
@@ -147,20 +155,15 @@ impl TurnFailure {
             };
         };
         let message = told(*trap, &place, turn.words.as_ref());
-        match (trap, turn.refused) {
-            (Trap::StackOverflow, _) => TurnFailure::Stack {
+        if *trap == Trap::StackOverflow {
+            return TurnFailure::Stack {
                 message: format!("guest stack overflow{place}: reduce the recursion depth"),
-            },
-            (_, Refused::ByHost) => TurnFailure::HostMemory { message },
-            (_, Refused::ByLimit) => TurnFailure::MemoryLimit {
-                limit: turn.memory_limit,
-                message,
-            },
-            (_, Refused::No) => TurnFailure::Trap {
-                message,
-                code: code(*trap),
-            },
+            };
         }
+        turn.out_of_memory(&message).unwrap_or(TurnFailure::Trap {
+            message,
+            code: code(*trap),
+        })
     }
 }
 
@@ -170,10 +173,25 @@ pub(super) struct Circumstances {
     pub(super) refused: Refused,
     /// The longest that a memory may be, in bytes.
     pub(super) memory_limit: usize,
+    /// Whether the turn saved, loaded or checked a state.
+    pub(super) transfers_state: bool,
     /// The guest's last words.
     pub(super) words: Option<Words>,
     /// Set when the guest's stack pointer has left the stack.
     pub(super) used_up: Option<UsedUp>,
+}
+
+impl Circumstances {
+    /// The failure of a guest that ended with `message`, if it had been refused memory.
+    fn out_of_memory(&self, message: &str) -> Option<TurnFailure> {
+        let (limit, message) = (self.memory_limit, message.to_owned());
+        match self.refused {
+            Refused::No => None,
+            Refused::ByHost => Some(TurnFailure::HostMemory { message }),
+            Refused::ByLimit if self.transfers_state => Some(TurnFailure::StateMemory { limit }),
+            Refused::ByLimit => Some(TurnFailure::MemoryLimit { limit, message }),
+        }
+    }
 }
 
 /// The stack in a guest's memory is used up.

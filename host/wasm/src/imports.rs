@@ -125,6 +125,17 @@ pub(super) enum TurnKind {
     Empty,
 }
 
+impl TurnKind {
+    /// How far such a turn may grow the memory, in bytes.
+    pub(super) fn memory_limit(self, config: &WasmConfig) -> usize {
+        match self {
+            TurnKind::State => config.slot_bytes(),
+            TurnKind::Empty => config.load_memory_limit(),
+            TurnKind::Construct | TurnKind::Describe | TurnKind::Value => config.memory_limit,
+        }
+    }
+}
+
 impl Turn {
     pub(super) fn new(host: Arc<dyn TurnHost>, kind: TurnKind, arguments: Arguments) -> Turn {
         Turn {
@@ -209,12 +220,11 @@ impl ResourceLimiterAsync for GuestState {
         Self: 'b,
     {
         Box::pin(async move {
-            let is_short_enough = desired <= self.config.memory_limit;
             // An instance that is being made was charged as a whole.
             let Some(turn) = &mut self.turn else {
-                return Ok(is_short_enough);
+                return Ok(desired <= self.config.memory_limit);
             };
-            if !is_short_enough {
+            if desired > turn.kind.memory_limit(&self.config) {
                 turn.refused = Refused::ByLimit;
                 return Ok(false);
             }
@@ -298,7 +308,7 @@ fn put_buffer(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result
 fn take_result(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result<()> {
     let (memory, state) = memory_and_state(caller)?;
     let config = &state.config;
-    let (reply_limit, save_limit, describe_limit) = (config.reply_limit, config.save_limit, config.describe_limit);
+    let (reply_limit, save_limit, describe_limit) = (config.reply_limit, config.slot_bytes(), config.describe_limit);
     let turn = state.turn()?;
     let view = GuestMemory::new(memory);
     let outcome = match turn.kind {

@@ -290,7 +290,7 @@ impl Instance {
 
     /// The memory's slot in the memory file.
     pub fn slot(&self) -> u32 {
-        (self.offset / self.engine.config.memory_limit as u64) as u32
+        (self.offset / self.engine.config.slot_bytes() as u64) as u32
     }
 
     /// The instance's module.
@@ -384,7 +384,8 @@ impl Instance {
         Circumstances {
             used_up: used_up.map(|stack| UsedUp { bytes: stack.bytes() }),
             refused: turn.refused,
-            memory_limit: self.engine.config.memory_limit,
+            memory_limit: turn.kind.memory_limit(&self.engine.config),
+            transfers_state: matches!(turn.kind, TurnKind::State | TurnKind::Empty),
             words: turn.last_words(),
         }
     }
@@ -400,7 +401,7 @@ fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Re
     let most = facts
         .memory_maximum
         .unwrap_or(u64::MAX)
-        .min(engine.config.memory_limit as u64);
+        .min(engine.config.slot_bytes() as u64);
     if globals != facts.globals.len() {
         let expected = facts.globals.len();
         return Err(StartError::State(format!(

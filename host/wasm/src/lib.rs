@@ -33,5 +33,7 @@ pub use self::failure::{Fault, FaultKind, StartError, TurnFailure};
 pub use self::gate::{Growth, MemoryGate};
 pub use self::imports::{LogLevel, LogSource, Replies, TurnHost};
 pub use self::instance::{Answer, Instance};
-pub use self::module::{CheckedModule, Module, ModuleError, debug_bytes, debug_remedy};
+pub use self::module::{
+    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, without_save_check,
+};
 pub use self::slab::{KeptMemory, Slab, SlabFull};

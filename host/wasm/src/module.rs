@@ -7,6 +7,7 @@ mod command;
 mod debug;
 mod error;
 mod rewrite;
+mod save_check;
 mod stack;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use self::census::Census;
 pub use self::debug::{debug_bytes, debug_remedy};
 pub use self::error::ModuleError;
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};
+pub use self::save_check::{FAILED_SAVE_CHECK, without_save_check};
 use self::stack::{ShadowStack, StackPointer};
 use super::config::WasmConfig;
 use super::imports::GuestState;

@@ -49,7 +49,7 @@ fn serve(input: &mut impl Read) -> Result<Vec<u8>, ModuleError> {
 /// Limits this process to the resources that its task needs.
 fn limit(config: &WasmConfig) -> io::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from) as u64;
-    let memory = config.compiler.memory + config.memory_limit as u64 + OWN_MEMORY;
+    let memory = config.compiler.memory + config.slot_bytes() as u64 + OWN_MEMORY;
     let seconds = config.compiler.deadline.as_secs() * cores + 1;
     for (resource, most) in [
         (Resource::As, memory),
@@ -57,7 +57,7 @@ fn limit(config: &WasmConfig) -> io::Result<()> {
         (Resource::Core, 0),
         (Resource::Nofile, DESCRIPTORS),
         // The child writes no file. Only the memory file of its one guest is that long.
-        (Resource::Fsize, config.memory_limit as u64),
+        (Resource::Fsize, config.slot_bytes() as u64),
     ] {
         // No limit can be above the host's own.
         let most = getrlimit(resource)

@@ -281,25 +281,14 @@ fn a_state_is_saved_exactly_where_both_revisions_can() {
 }
 
 #[test]
-fn a_saved_state_has_its_own_limit() {
+fn a_saved_state_may_be_longer_than_a_reply() {
     let config = WasmConfig {
         reply_limit: 4,
-        save_limit: 8,
         ..config()
     };
-    let saved = |config: &WasmConfig| {
-        let engine = Engine::new(config).unwrap();
-        let mut guest = Guest::default().start(&engine);
-        let target = guest.module().clone();
-        run(guest.save(TestHost::new(), &target)).map_err(|failure| failure.to_string())
-    };
-    assert_eq!(saved(&config), Ok(Ok(vec![0; 8])), "longer than a reply may be");
-    let failure = saved(&WasmConfig {
-        save_limit: 7,
-        ..config
-    })
-    .unwrap_err();
-    assert!(failure.contains("8 bytes") && failure.contains('7'), "{failure}");
+    let mut guest = Guest::default().start(&Engine::new(&config).unwrap());
+    let target = guest.module().clone();
+    assert_eq!(run(guest.save(TestHost::new(), &target)), Ok(Ok(vec![0; 8])));
 }
 
 #[test]
