@@ -53,6 +53,32 @@ fn a_host_that_dies_leaves_its_share_to_the_others() {
     }
 }
 
+#[test]
+fn a_dry_run_tries_every_grain_once_whichever_hosts_have_it() {
+    // With four hosts, none has a replica of every grain.
+    let cluster = Cluster::start(4);
+    deploy(&cluster, "shape-1");
+    for number in 0..FAILING + 10 {
+        let path = format!("shape/{}/add", key(number));
+        cluster.hosts[0].client().call(&path, "[1]").expect(200);
+    }
+    let module = built::module_bytes("shape-2");
+    let request = Request::new("POST", "/v1/modules/shape/dry-run").body(module);
+    // A replica outside a commit's quorum receives it a moment later.
+    let expected = serde_json::json!([true, FAILING + 10, FAILING, []]);
+    wait::until_equal("all grains are tried", expected, || {
+        let report = cluster.hosts[1].client().send(&request).value();
+        ["complete", "checked", "failed", "drops"]
+            .iter()
+            .map(|name| report[name].clone())
+            .collect()
+    });
+    assert_eq!(
+        cluster.hosts[2].client().fetch("/v1/modules/shape").value()["revision"],
+        1
+    );
+}
+
 fn key(number: usize) -> String {
     match number {
         number if number < FAILING => format!("k{number}-{}", FAILURES[number % FAILURES.len()]),

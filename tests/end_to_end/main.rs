@@ -15,6 +15,7 @@ mod compatibility;
 mod counter;
 mod deploys;
 mod doctor;
+mod dry_runs;
 mod errors;
 mod grains;
 mod idempotency;

@@ -15,7 +15,10 @@ const FAILURES: [(&str, &str); 5] = [
     ("error", "this grain's key asks for an error"),
     ("loop", "exceeded its CPU time limit of 300 ms"),
     ("check", "this grain's key asks for a failing check"),
-    ("memory", "memory"),
+    (
+        "memory",
+        "failed: out of memory: the state needs more than the 12582912 bytes",
+    ),
 ];
 
 /// An endless loop is stopped soon.

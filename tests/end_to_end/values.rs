@@ -184,3 +184,95 @@ fn a_rollback_that_would_round_a_float_is_refused() {
     let reason = reason(&mut client, "rounded");
     assert!(reason.contains("revision 1 would change a float"), "{reason}");
 }
+
+/// Replaces every occurrence of a text in a module, padded with spaces.
+fn replaced(mut module: Vec<u8>, text: &str, by: &str) -> Vec<u8> {
+    let by = format!("{by:<0$}", text.len());
+    let find = |module: &[u8]| module.windows(text.len()).position(|bytes| bytes == text.as_bytes());
+    assert!(find(&module).is_some(), "the module contains {text:?}");
+    while let Some(at) = find(&module) {
+        module[at..at + text.len()].copy_from_slice(by.as_bytes());
+    }
+    module
+}
+
+fn state(client: &mut Client, key: &str) -> Value {
+    let status = client.fetch(&format!("/v1/grains/values/{key}?state=true"));
+    status.value()["state"].clone()
+}
+
+#[test]
+fn a_state_with_several_encodings_is_upgraded_and_shown() {
+    let host = start(&first(), &[]);
+    let mut client = host.client();
+    // Two entries keep their order half of the time, and two hundred never do.
+    let keys: Vec<(String, u8)> = (0..20)
+        .map(|key| (key.to_string(), if key < 2 { 200 } else { 2 }))
+        .collect();
+    let mut documents = Vec::new();
+    for (key, count) in &keys {
+        client
+            .call(&format!("values/{key}/put_document"), &format!("[{count}]"))
+            .expect(200);
+        assert!(state(&mut client, key)["document"].is_string());
+        documents.push(fetch(&mut client, key, "document").0);
+    }
+    client.deploy("values", &second()).expect(201);
+    for ((key, _), document) in keys.iter().zip(documents) {
+        assert_eq!(fetch(&mut client, key, "document"), (document, 2));
+    }
+}
+
+#[test]
+fn a_grain_that_fails_its_save_check_is_shown_and_moves_to_a_revision_that_skips_it() {
+    // Like the SDK of 8bdc53f, this one has that release's message and does not hand out a state that fails.
+    let released = replaced(first(), "unverified_state", "none");
+    let released = replaced(
+        released,
+        " would change when deserialized from ",
+        " would be another when read from ",
+    );
+    for module in [first(), released] {
+        let host = start(&module, &[("put_amount", "[2.5]")]);
+        let mut client = host.client();
+        assert_eq!(state(&mut client, "put_amount")["amount"], 2.5);
+        client.deploy("values", &second()).expect(201);
+        assert_eq!(fetch(&mut client, "put_amount", "look").1, 1);
+        let reason = reason(&mut client, "put_amount");
+        assert!(
+            reason.contains("skip_save_check") && !reason.contains("NaN"),
+            "{reason}"
+        );
+
+        let lenient = built::module_bytes("values-2");
+        let deploy = Request::new("PUT", "/v1/modules/values?allow_breaking=true").body(lenient);
+        client.send(&deploy).expect(201);
+        assert_eq!(fetch(&mut client, "put_amount", "amount"), (2.5.into(), 3));
+    }
+}
+
+#[test]
+fn a_grain_that_fills_its_memory_is_upgraded_again_and_again() {
+    let mut host = Host::start_with(&["--memory-limit", "4MiB"]);
+    let put = |host: &Host, count: u32| host.client().call("values/a/put_messages", &format!("[{count}]"));
+    host.client().deploy("values", &first()).expect(201);
+    let mut count = 0;
+    while put(&host, 1000).status == 200 {
+        count += 1000;
+    }
+    put(&host, 1000).problem(500, "memory_limit");
+    assert!(count > 10_000, "{count}");
+    for revision in 2..=3_u8 {
+        let module = [&first()[..], &[0, 3, 1, b'x', revision]].concat();
+        host.client().deploy("values", &module).expect(201);
+        let reply = put(&host, 1);
+        count += 1;
+        assert_eq!(reply.integer(), count);
+        let why = reason(&mut host.client(), "a");
+        assert_eq!(reply.header("granary-revision"), Some(&*revision.to_string()), "{why}");
+    }
+    host.kill();
+    host.start_again();
+    assert_eq!(put(&host, 0).integer(), count);
+    put(&host, 100_000).problem(500, "memory_limit");
+}

@@ -15,6 +15,7 @@ use granary_runtime::operations::{
     Activity, ActivityFilter, ClusterView, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage, MemoryStatus,
     MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult, TurnRecord, UpgradeStatus,
 };
+use granary_runtime::operations::{DryRun, DryRunOptions};
 use granary_runtime::restart::Checked;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
@@ -49,6 +50,12 @@ pub(super) trait Backend: Send + Sync + 'static {
         bytes: Vec<u8>,
         allow_breaking: bool,
     ) -> impl Future<Output = Result<(Deployed, bool), CallFailure>> + Send;
+    fn dry_run(
+        &self,
+        kind: GrainType,
+        bytes: Vec<u8>,
+        options: DryRunOptions,
+    ) -> impl Future<Output = Result<DryRun, CallFailure>> + Send;
     fn rollback(&self, kind: GrainType) -> impl Future<Output = Result<Deployed, CallFailure>> + Send;
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary>;
     fn upgrade(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
@@ -154,6 +161,15 @@ impl Backend for HostBackend {
     ) -> Result<(Deployed, bool), CallFailure> {
         let (deployment, new) = self.modules.deploy(kind, bytes, allow_breaking).await?;
         Ok((shown(&deployment), new))
+    }
+
+    fn dry_run(
+        &self,
+        kind: GrainType,
+        bytes: Vec<u8>,
+        options: DryRunOptions,
+    ) -> impl Future<Output = Result<DryRun, CallFailure>> + Send {
+        self.operations.dry_run(kind, bytes, options)
     }
 
     async fn rollback(&self, kind: GrainType) -> Result<Deployed, CallFailure> {

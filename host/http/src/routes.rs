@@ -9,6 +9,7 @@ mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
 mod documents;
+mod dry_run;
 pub(super) mod grains;
 pub(super) mod invoke;
 pub(super) mod logs;
@@ -30,6 +31,7 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
     Router::new()
         .route("/v1/modules", get(modules::list::<H>))
         .route("/v1/modules/{type}", get(modules::one::<H>).put(modules::put::<H>))
+        .route("/v1/modules/{type}/dry-run", post(dry_run::post::<H>))
         .route("/v1/modules/{type}/rollback", post(upgrades::rollback::<H>))
         .route(
             "/v1/modules/{type}/upgrade",

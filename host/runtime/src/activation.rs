@@ -40,6 +40,7 @@ pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]
 pub use jobs::upgrade::floats::fuzz_floats;
+pub(crate) use jobs::upgrade::trial::{Trial, try_upgrade};
 pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, MemoryUsage, Meter, default_budget};
 pub use memory::growth::GrowthGate;

@@ -31,6 +31,9 @@ pub struct Description {
     /// Whether grains have no state: each call has an instance of its own, on the host where it comes in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stateless: bool,
+    /// Whether an upgrade to this module accepts a state that fails the old module's round-trip check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_save_check: bool,
     /// The version of the state's shape, for upgrades.
     #[serde(default = "first_version")]
     pub version: u32,

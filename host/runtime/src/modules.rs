@@ -12,6 +12,7 @@ mod following;
 mod pending;
 mod revisions;
 mod table;
+mod undeployed;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +23,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::description::Contract;
 
@@ -47,6 +48,8 @@ pub struct Deployment {
     /// Methods and promises.
     pub contract: Arc<Contract>,
     code: Arc<Module>,
+    /// See [`Modules::without_save_check`].
+    without_save_check: Arc<OnceCell<Option<Arc<Module>>>>,
 }
 
 impl Deployment {
@@ -507,6 +510,7 @@ fn deployment(record: ModuleRecord, code: Arc<Module>, contract: Contract) -> De
         at_ms,
         contract: Arc::new(contract),
         code,
+        without_save_check: Arc::default(),
     }
 }
 

@@ -3,7 +3,7 @@
 //! Looking: `status`, `state`, `list`, `digest`, `logs`, `activity`, `readiness`; `query` reads all grains of a type.
 //! Migrating grains to other hosts: `migrate` one, `drain` all, `balance` some when this host has more work than others
 //! (`migrations` says which). Upgrading grains to their type's current revision: `upgrade` on all hosts, each of which
-//! does its share by `bulk_upgrade`. Cleaning up: `vacancies`. Replacing a host's program: `restart`. Asking other hosts:
+//! does its share by `bulk_upgrade`; `dry_run` tries it on copies. Cleaning up: `vacancies`. Replacing a host's program: `restart`. Asking other hosts:
 //! `peers`, who `answer`.
 //!
 //! **Not here:** calls (`calls`), deploys (`modules`).
@@ -14,6 +14,8 @@ mod balance;
 mod bulk_upgrade;
 mod digest;
 mod drain;
+mod dry_run;
+mod dry_run_report;
 mod health;
 mod list;
 mod logs;
@@ -39,6 +41,7 @@ use granary_core::query::Pace;
 
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
+pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOptions};
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};

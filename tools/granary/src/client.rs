@@ -31,6 +31,7 @@ pub(crate) struct Client {
     agent: ureq::Agent,
     /// Sends by the owner's socket, which the command line names, or a host that wants a token.
     as_owner: OnceCell<ureq::Agent>,
+    time_limit: Duration,
 }
 
 /// A host's answer.
@@ -50,7 +51,14 @@ impl Client {
                 DefaultResolver::default(),
             ),
             as_owner: target.data.as_ref().map(by_socket).unwrap_or_default(),
+            time_limit: TIME_LIMIT,
         }
+    }
+
+    /// For requests that are known to take up to `extra`.
+    pub(crate) fn waiting_longer(mut self, extra: Duration) -> Client {
+        self.time_limit = self.time_limit.saturating_add(extra);
+        self
     }
 
     /// Sends one request. An error of the host's is a [`Failure::Refused`] or [`Failure::NotNow`] in the host's own
@@ -107,7 +115,7 @@ impl Client {
         last_id: Option<&str>,
         body: Vec<u8>,
     ) -> Result<Response<ureq::Body>, Failure> {
-        let request = |host: &str| {
+        let request = |agent: &ureq::Agent, host: &str| {
             let url = format!("{}{path}", host.trim_end_matches('/'));
             let mut request = Request::builder().method(&method).uri(&url);
             if let Some(token) = &self.target.token {
@@ -119,19 +127,24 @@ impl Client {
             if let Some(id) = last_id {
                 request = request.header("last-event-id", id);
             }
-            let request = request.body(body.clone());
-            request.map_err(|error| no_url(host, &error))
+            let request = request.body(body.clone()).map_err(|error| no_url(host, &error))?;
+            Ok::<_, Failure>(
+                agent
+                    .configure_request(request)
+                    .timeout_global(Some(self.time_limit))
+                    .build(),
+            )
         };
         if let Some(agent) = self.as_owner.get() {
-            let sent = agent.run(request(owner::URL)?);
+            let sent = agent.run(request(agent, owner::URL)?);
             return sent.map_err(|error| self.unreachable_by_socket(&error));
         }
-        let sent = self.agent.run(request(&self.target.host)?);
+        let sent = self.agent.run(request(&self.agent, &self.target.host)?);
         let response = sent.map_err(|error| self.unreachable(&error))?;
         let socket = owner::socket_named(&response, &self.target.host).filter(|_| self.target.token.is_none());
         let Some(socket) = socket else { return Ok(response) };
         let agent = owner::agent(config(), socket);
-        match agent.run(request(owner::URL)?) {
+        match agent.run(request(&agent, owner::URL)?) {
             Ok(by_socket) => {
                 // The next request needs no refusal first.
                 let _ = self.as_owner.set(agent);
@@ -197,7 +210,6 @@ fn config() -> Config {
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(None)
-        .timeout_global(Some(TIME_LIMIT))
         .build()
 }
 

@@ -12,7 +12,7 @@ use crate::address::segment;
 use crate::client::{Answer, Client};
 use crate::output::{Format, note, out};
 use crate::progress::Progress;
-use crate::{Failure, Target, build, bulk_upgrade, type_name, units, workspace};
+use crate::{Failure, Target, build, bulk_upgrade, dry_run, type_name, units, workspace};
 
 /// Deploy a module file, or build and deploy the guest in this directory
 #[derive(Args, Debug)]
@@ -34,6 +34,8 @@ pub(crate) struct Deploy {
     #[arg(long)]
     allow_breaking: bool,
     #[command(flatten)]
+    dry_run: dry_run::DryRun,
+    #[command(flatten)]
     format: Format,
     #[command(flatten)]
     target: Target,
@@ -53,6 +55,7 @@ impl Deploy {
             wait: None,
             now: false,
             allow_breaking: true,
+            dry_run: dry_run::DryRun::default(),
             format: Format::default(),
             target,
             is_development: true,
@@ -99,6 +102,12 @@ impl Deploy {
         if let Some(remark) = remark {
             note!("granary: {remark}");
         }
+        if self.dry_run.is_requested {
+            return self
+                .dry_run
+                .run(&self.target, (&kind, bytes), self.allow_breaking, self.format);
+        }
+        dry_run::warn(&client, &kind, &bytes, self.allow_breaking)?;
         let query = if self.allow_breaking {
             "?allow_breaking=true"
         } else {

@@ -17,6 +17,7 @@ mod deploy;
 mod dev;
 mod doctor;
 mod drain;
+mod dry_run;
 mod early_answer;
 mod file;
 mod grain_toml;

@@ -97,6 +97,7 @@ mod tests {
             ("HEAD", "/v1/modules/cart/upgrade", Need::Describe(cart())),
             ("PUT", "/v1/modules/cart", Need::Deploy(cart())),
             ("PUT", "/v1/modules/c%61rt", Need::Deploy(cart())),
+            ("POST", "/v1/modules/cart/dry-run", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),
             ("PUT", "/v1/modules/Cart", Need::Watch),

@@ -98,6 +98,11 @@ async fn deploy<H: Backend>(
 ) -> Result<(Deployed, bool), HttpError> {
     let kind = grain_type(kind)?;
     let [allow_breaking] = query::flags(uri.query().unwrap_or_default(), ["allow_breaking"], "A deploy")?;
+    let read = read_module(api, body).await?;
+    Ok(api.backend.deploy(kind, read.bytes.into(), allow_breaking).await?)
+}
+
+pub(super) async fn read_module<H: Backend>(api: &Api<H>, body: &mut Body) -> Result<body::Read, HttpError> {
     let limits = Limits {
         bytes: api.config.module_limit,
         what: "the module",
@@ -110,5 +115,5 @@ async fn deploy<H: Backend>(
         let detail = "the body is empty: send the module's .wasm file as the body";
         return Err(HttpError::new(Code::BadModule, detail));
     }
-    Ok(api.backend.deploy(kind, read.bytes.into(), allow_breaking).await?)
+    Ok(read)
 }

@@ -21,6 +21,7 @@ use granary_runtime::operations::{
     LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
     UpgradeFailure, UpgradeStatus,
 };
+use granary_runtime::operations::{DryRun, DryRunOptions};
 use granary_runtime::restart::Checked;
 use prometheus::Registry;
 use serde_json::{Value, json};
@@ -335,6 +336,10 @@ impl Backend for Script {
         let new = all.last() != Some(&bytes);
         all.push(bytes);
         Ok((Deployed { kind, ..deployed() }, new))
+    }
+
+    async fn dry_run(&self, _: GrainType, _: Vec<u8>, _: DryRunOptions) -> Result<DryRun, CallFailure> {
+        Ok(DryRun::default())
     }
 
     async fn rollback(&self, _: GrainType) -> Result<Deployed, CallFailure> {

@@ -90,6 +90,11 @@ impl ResidentInstance {
         Ok(())
     }
 
+    /// Stops tracking the instance's changes.
+    pub(super) fn into_instance(self) -> Instance {
+        self.instance
+    }
+
     /// Ends the instance. Its memory stays.
     pub(super) fn leave(self) -> KeptMemory {
         self.instance.leave()

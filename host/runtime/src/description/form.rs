@@ -26,12 +26,13 @@ enum Form {
 /// A field: its name, its form, and whether it has to be there.
 type Field = (&'static str, Form, bool);
 
-const TYPE: [Field; 7] = [
+const TYPE: [Field; 8] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("durability", Form::Text, true),
     ("placement", Form::Text, false),
     ("stateless", Form::Flag, false),
+    ("skip_save_check", Form::Flag, false),
     ("version", Form::Version, false),
     ("methods", Form::List, true),
 ];

@@ -72,6 +72,7 @@ impl Operations {
                 self.cluster()?.note_health(self.parts().clock.time(), host, health);
                 ViewResponse::HealthNoted
             }
+            ViewRequest::DryRun(request) => self.answer_dry_run(request).await,
             ViewRequest::ListForQuery { .. } | ViewRequest::Read(_) => self.answer_query(ask).await?,
         };
         Some(encode(&told))

@@ -20,11 +20,10 @@ use granary_core::message::Work;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-pub(super) use self::shares::Division;
+pub(super) use self::shares::{Division, Share};
 use granary_base::threads;
 use granary_storage::Storage;
 
-use self::shares::Share;
 use super::{Operations, UpgradeStatus};
 use crate::modules::TypeRevisions;
 
@@ -137,7 +136,7 @@ impl Operations {
         self.share().division().clone()
     }
 
-    fn share(&self) -> Share {
+    pub(super) fn share(&self) -> Share {
         Share::of(self.parts().storage.host(), self.cluster())
     }
 
@@ -275,7 +274,7 @@ async fn go_through(
 }
 
 /// Returns the share's grains among the next keys behind `after`, which moves on.
-async fn page(
+pub(super) async fn page(
     operations: &Arc<Operations>,
     revisions: &TypeRevisions,
     share: &Share,

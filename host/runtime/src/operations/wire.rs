@@ -7,6 +7,7 @@ use granary_core::placement::Health;
 use serde::{Deserialize, Serialize};
 
 use super::bulk_upgrade::Division;
+use super::dry_run_report::{DryRun, DryRunRequest};
 use super::query::{Batch, BatchResult};
 use super::views::{HostActivity, Migration, ProgramStatus, WorkOrder};
 use super::{GrainStatus, UpgradeFailure, UpgradeStatus};
@@ -112,6 +113,8 @@ pub(super) enum ViewRequest {
         host: HostId,
         health: Health,
     },
+    /// Upgrade copies of your share of a type's grains to this module.
+    DryRun(DryRunRequest),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -147,6 +150,7 @@ pub(super) enum ViewResponse {
     /// The code and the text of why there's no answer.
     Refused(String, String),
     HealthNoted,
+    DryRun(DryRun),
 }
 
 /// Purpose of a question about a bulk upgrade.

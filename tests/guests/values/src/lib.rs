@@ -25,6 +25,11 @@ pub struct Values {
     #[serde(deserialize_with = "parse_float")]
     ratio: f64,
     touched: u32,
+    /// Stands in for a CRDT document: equal values have many encodings.
+    #[serde(with = "packed")]
+    document: HashMap<u8, u8>,
+    /// With `put_messages`, a chat room.
+    messages: Vec<(String, String)>,
 }
 
 #[grain]
@@ -56,6 +61,24 @@ impl Values {
     /// So many bytes.
     pub fn put_bytes(&mut self, count: u32) {
         self.bytes = (0..count).map(byte).collect();
+    }
+
+    /// A document of so many entries.
+    pub fn put_document(&mut self, count: u8) {
+        self.document = (0..count).map(|key| (key, !key)).collect();
+    }
+
+    /// The document's entries in order.
+    #[read]
+    pub fn document(&self) -> BTreeMap<u8, u8> {
+        self.document.clone().into_iter().collect()
+    }
+
+    /// Appends so many messages, and returns how many there are.
+    pub fn put_messages(&mut self, count: u32) -> usize {
+        let messages = (0..count).map(|number| (format!("user{}", number % 50), format!("{number:>100}")));
+        messages.for_each(|message| self.messages.push(message));
+        self.messages.len()
     }
 
     /// What `amount` is.
@@ -135,6 +158,22 @@ fn parse_float<'de, D: granary_sdk::serde::Deserializer<'de>>(deserializer: D) -
     let is_lossy = std::hint::black_box("exact float parser").starts_with("lossy");
     let bits = f64::deserialize(deserializer)?.to_bits();
     Ok(f64::from_bits(bits & !u64::from(is_lossy)))
+}
+
+/// A hash map as one base64 string, in iteration order.
+mod packed {
+    use granary_sdk::serde::{Deserializer, Serializer};
+
+    use super::{Bytes, Deserialize, HashMap, Serialize};
+
+    pub(super) fn serialize<S: Serializer>(map: &HashMap<u8, u8>, serializer: S) -> Result<S::Ok, S::Error> {
+        Bytes(map.iter().flat_map(|(key, value)| [*key, *value]).collect()).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<HashMap<u8, u8>, D::Error> {
+        let bytes = Bytes::deserialize(deserializer)?;
+        Ok(bytes.chunks(2).map(|entry| (entry[0], entry[1])).collect())
+    }
 }
 
 granary_sdk::export!(Values);

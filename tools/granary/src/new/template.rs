@@ -123,7 +123,8 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
             .iter()
             .fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
     };
-    let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), renamed(text)));
+    let strict = |text: String| text.replace("\n#[grain(name", "\n#[grain(deny_drops, name");
+    let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
     let mut files = vec![File::new(format!("{at}Cargo.toml"), manifest)];
     files.extend(sources);
     files

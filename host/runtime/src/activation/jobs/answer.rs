@@ -69,7 +69,7 @@ fn fault_end(fault: Fault) -> TurnEnd {
 pub(super) fn turn_failure(failure: &TurnFailure) -> CallFailure {
     let code = match failure {
         TurnFailure::CpuLimit { .. } => Code::TurnTimeout,
-        TurnFailure::MemoryLimit { .. } => Code::MemoryLimit,
+        TurnFailure::MemoryLimit { .. } | TurnFailure::StateMemory { .. } => Code::MemoryLimit,
         // Other grains have the memory now, and give it back.
         TurnFailure::HostMemory { .. } => Code::Overloaded,
         TurnFailure::TooLarge(_) => Code::TooLarge,

@@ -10,13 +10,13 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
 use granary_storage::Stored;
-use granary_wasm::Instance;
+use granary_wasm::{Instance, TurnHost};
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
 use super::log_only::LogOnly;
 use super::translate;
-use super::upgrade::WAIT_LIMIT;
+use super::upgrade::{WAIT_LIMIT, save_readably};
 use crate::activation::Parts;
 use crate::activation::memory::budget::Charge;
 use crate::activation::memory::reservation;
@@ -84,11 +84,11 @@ pub(crate) async fn saved_copy(
     revisions: &TypeRevisions,
     grain: &GrainName,
 ) -> Result<Option<Vec<u8>>, CallFailure> {
-    let mut copy = stored_copy(parts, revisions, grain, &parts.restores, false).await?;
+    let copy = stored_copy(parts, revisions, grain, &parts.restores, false).await?;
     if copy.seq == Seq(0) {
         return Ok(None);
     }
-    let host = Arc::new(LogOnly {
+    let host: Arc<dyn TurnHost> = Arc::new(LogOnly {
         grain: grain.clone(),
         id: RequestId([0; 16]),
         records: parts.records.clone(),
@@ -98,7 +98,7 @@ pub(crate) async fn saved_copy(
             "a grain cannot call other grains while its state is being saved",
         ),
     });
-    let saved = copy.instance.save_readably(host).await;
+    let saved = save_readably(parts, (copy.instance, &copy.deployment), &host).await;
     match saved.map_err(|failure| turn_failure(&failure))? {
         Ok(state) => Ok(Some(state)),
         Err(fault) => {

@@ -10,24 +10,31 @@
 
 pub(crate) mod floats;
 mod older_sdks;
+mod saving;
+pub(crate) mod trial;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
-use granary_core::id::RequestId;
-use granary_wasm::{Fault, TurnFailure};
+use granary_core::id::{GrainName, RequestId};
+use granary_wasm::{Fault, TurnFailure, TurnHost};
 
+pub(super) use self::saving::save_readably;
 use super::admission::admit;
 use super::answer::turn_failure;
 use super::log_only::LogOnly;
+use crate::activation::Parts;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
 
 /// How long `save` and `load` may sleep: the grain's callers wait for it.
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(1);
+
+/// The request ID that guests see during an upgrade.
+const REQUEST: RequestId = RequestId([0; 16]);
 
 /// How an upgrade went.
 pub(in crate::activation) enum UpgradeOutcome {
@@ -67,11 +74,26 @@ pub(in crate::activation) async fn upgrade(
         drop(resident);
         return go_back(grain, target, &parts);
     }
-    // The limit is for the upgrade itself, not for others that go first.
-    let _one_of_few = grain.parts.upgrades.acquire().await;
-    let limit = grain.parts.upgrade_timeout;
-    let (from, to) = (resident.deployment.revision.0, target.revision.0);
-    let convert = convert(grain, target, resident);
+    let (parts, name) = (&grain.parts, &grain.name);
+    convert_in_time(parts, name, &|| guest_host(parts, name), target, resident).await
+}
+
+/// Runs [`convert`] under the limits on concurrency and time. `host` is called when the guests are about to run.
+async fn convert_in_time(
+    parts: &Parts,
+    grain: &GrainName,
+    host: &(dyn Fn() -> Arc<dyn TurnHost> + Sync),
+    target: &Arc<Deployment>,
+    old: Box<ResidentInstance>,
+) -> UpgradeOutcome {
+    // The limit is for the upgrade itself, not for compiling or for others that go first.
+    if target.contract.description.skip_save_check {
+        parts.modules.without_save_check(&old.deployment).await;
+    }
+    let _one_of_few = parts.upgrades.acquire().await;
+    let limit = parts.upgrade_timeout;
+    let (from, to) = (old.deployment.revision.0, target.revision.0);
+    let convert = convert(parts, grain, host(), target, old);
     match tokio::time::timeout(limit, convert).await {
         Ok(outcome) => outcome,
         Err(_) => {
@@ -106,32 +128,39 @@ fn go_back(grain: &Grain, target: &Arc<Deployment>, parts: &[Delta]) -> UpgradeO
     }
 }
 
-/// Upgrades the state by `save` and `load`.
-async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentInstance>) -> UpgradeOutcome {
-    let id = RequestId([0; 16]);
-    let host = Arc::new(LogOnly {
-        grain: grain.name.clone(),
-        id,
-        records: grain.parts.records.clone(),
+fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
+    Arc::new(LogOnly {
+        grain: grain.clone(),
+        id: REQUEST,
+        records: parts.records.clone(),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,
             "a grain cannot call other grains while it is being upgraded",
         ),
-    });
-    let key = grain.name.key.as_str();
-    let request = id.to_string();
+    })
+}
+
+/// Upgrades the state by `save` and `load`.
+async fn convert(
+    parts: &Parts,
+    grain: &GrainName,
+    host: Arc<dyn TurnHost>,
+    target: &Arc<Deployment>,
+    old: Box<ResidentInstance>,
+) -> UpgradeOutcome {
+    let key = grain.key.as_str();
+    let request = REQUEST.to_string();
     let from = old.deployment.clone();
-    let budget = &grain.parts.budget;
+    let budget = &parts.budget;
     // The saved state is kept here until it's loaded. The states of many grains at a time would take the host's memory.
     let bytes = old.memory_bytes();
     let until = tokio::time::Instant::now() + budget.patience();
     let Some(mut room) = budget.reserve(bytes, until).await else {
         return UpgradeOutcome::Postponed(budget.overloaded(bytes), Some(old));
     };
-    let saved = older_sdks::save(&mut old, &host, target).await;
-    // The new instance may need the old one's room.
-    drop(old);
+    // This drops the old instance, whose room the new one may need.
+    let saved = saving::save(parts, (old.into_instance(), &from), &host, target).await;
     let step = |name: &'static str, of: &Deployment| (name, of.revision.0);
     let state = match saved {
         Ok(Ok(state)) => state,
@@ -142,7 +171,7 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
     if !room.raise(state.len() as u64 + extra) {
         return UpgradeOutcome::Postponed(budget.overloaded(state.len() as u64 + extra), None);
     }
-    let mut new = match ResidentInstance::start(&grain.parts, &grain.name, target.clone(), &[]) {
+    let mut new = match ResidentInstance::start(parts, grain, target.clone(), &[]) {
         Ok(new) => Box::new(new),
         Err(failure) => return no_instance(failure),
     };
@@ -165,7 +194,7 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
     match new.take_delta() {
         Ok(delta) => UpgradeOutcome::Done(new, delta),
         Err(error) => {
-            tracing::error!(grain = %grain.name, %error, "cannot capture an upgraded grain's changes");
+            tracing::error!(%grain, %error, "cannot capture an upgraded grain's changes");
             UpgradeOutcome::Failed(CallFailure::before(
                 Code::Internal,
                 "the upgrade could not be committed",

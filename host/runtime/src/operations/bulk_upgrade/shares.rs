@@ -20,7 +20,7 @@ pub(in crate::operations) struct Division {
 
 /// One host's share of the grains.
 #[derive(Clone)]
-pub(super) struct Share {
+pub(in crate::operations) struct Share {
     me: HostId,
     config: Option<Arc<Config>>,
     division: Division,
@@ -59,8 +59,14 @@ impl Share {
         Share { me, config, division }
     }
 
-    pub(super) fn division(&self) -> &Division {
+    pub(in crate::operations) fn division(&self) -> &Division {
         &self.division
+    }
+
+    /// Returns whether the division's hosts together have every grain.
+    pub(in crate::operations) fn covers_all_slots(&self) -> bool {
+        let hosts = self.division.hosts.iter().copied().collect();
+        self.config.as_ref().is_none_or(|config| config.is_covered_by(&hosts))
     }
 
     /// Returns whether this host is the one that upgrades a grain.

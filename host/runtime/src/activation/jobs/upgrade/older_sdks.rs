@@ -1,12 +1,13 @@
 //! Works around defects in modules compiled with earlier releases of the Rust SDK.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
-use granary_wasm::{Fault, TurnFailure};
+use granary_wasm::{Answer, FAILED_SAVE_CHECK, Instance, TurnFailure, TurnHost};
 
 use super::floats::Floats;
-use super::{Deployment, LogOnly, ResidentInstance, UpgradeOutcome, failed, refused};
+use super::{Deployment, ResidentInstance, UpgradeOutcome, failed, refused};
 
 /// How the SDK of release 8bdc53f reports that it cannot decode its own binary format. Compiled modules contain this text.
 const UNDECODABLE: &str = "can't be read from what its type writes";
@@ -14,19 +15,42 @@ const UNDECODABLE: &str = "can't be read from what its type writes";
 /// The field name that marks a `RawValue` in the binary format.
 const RAW_VALUE: &[u8] = b"$serde_json::private::RawValue";
 
-/// Saves the state for `target`, as JSON if it contains a `RawValue`: the SDK of release 8bdc53f can neither save nor
-/// load one in the binary format. This loses nothing, because the SDK refuses to save JSON that would change the state.
+/// How often to repeat a save that failed the round-trip check of release 8bdc53f.
+const SAVE_ATTEMPTS: usize = 32;
+/// How long to keep repeating it.
+const SAVE_ATTEMPTS_TIME: Duration = Duration::from_secs(1);
+
+/// Whether the SDK of release 8bdc53f found that the state changes in a round trip.
+pub(super) fn failed_save_check(saved: &Result<Answer, TurnFailure>) -> bool {
+    matches!(saved, Ok(Err(fault)) if fault.message.contains(FAILED_SAVE_CHECK))
+}
+
+/// Saves the state for `target`.
+///
+/// The round-trip check of release 8bdc53f depends on the order of hash maps, which differs in each attempt, so a small
+/// state passes when it is repeated.
+///
+/// A state with a `RawValue` is saved as JSON: that SDK can neither save nor load one in the binary format. This loses
+/// nothing, because the SDK refuses to save JSON that would change the state.
 pub(super) async fn save(
-    old: &mut ResidentInstance,
-    host: &Arc<LogOnly>,
+    old: &mut Instance,
+    host: &Arc<dyn TurnHost>,
     target: &Deployment,
-) -> Result<Result<Vec<u8>, Fault>, TurnFailure> {
-    let saved = old.instance.save(host.clone(), target.code()).await?;
+) -> Result<Answer, TurnFailure> {
+    let began = Instant::now();
+    let mut saved = old.save(host.clone(), target.code()).await;
+    for _ in 1..SAVE_ATTEMPTS {
+        if !failed_save_check(&saved) || began.elapsed() > SAVE_ATTEMPTS_TIME {
+            break;
+        }
+        saved = old.save(host.clone(), target.code()).await;
+    }
+    let saved = saved?;
     let prefers_json = match &saved {
         Ok(state) => state.starts_with(&[0xff]) && state.windows(RAW_VALUE.len()).any(|name| name == RAW_VALUE),
         Err(fault) => fault.message.contains(UNDECODABLE),
     };
-    if prefers_json && let Ok(Ok(json)) = old.instance.save_readably(host.clone()).await {
+    if prefers_json && let Ok(Ok(json)) = old.save_readably(host.clone()).await {
         return Ok(Ok(json));
     }
     Ok(saved)
@@ -47,7 +71,7 @@ pub(super) fn verification_bytes(from: &Deployment, target: &Deployment, state: 
 /// Returns the upgrade's outcome unless `new` loaded `floats` exactly.
 pub(super) async fn verify(
     new: &mut ResidentInstance,
-    host: Arc<LogOnly>,
+    host: Arc<dyn TurnHost>,
     floats: Option<Floats>,
 ) -> Option<UpgradeOutcome> {
     let floats = floats?;
