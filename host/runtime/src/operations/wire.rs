@@ -8,6 +8,7 @@ use granary_core::query::plan::Way;
 use serde::{Deserialize, Serialize};
 
 use super::bulk_upgrade::Division;
+use super::dry_run_report::{DryRun, DryRunRequest};
 use super::query::{Batch, BatchResult, Page, PlannedResult};
 use super::views::{HostActivity, Migration, ProgramStatus, WorkOrder};
 use super::{GrainStatus, UpgradeFailure, UpgradeStatus};
@@ -123,6 +124,8 @@ pub(super) enum ViewRequest {
     ReadPlanned(Batch, Vec<Way>),
     /// Where do you listen for HTTP?
     HttpAddress,
+    /// Upgrade copies of your share of a type's grains to this module.
+    DryRun(DryRunRequest),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -161,6 +164,7 @@ pub(super) enum ViewResponse {
     Heads(Page),
     ReadPlanned(PlannedResult),
     HttpAddress(String),
+    DryRun(DryRun),
 }
 
 /// Purpose of a question about a bulk upgrade.
