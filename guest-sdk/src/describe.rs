@@ -20,6 +20,9 @@ pub struct Description {
     pub durability: Durability,
     /// Which host activates a grain of this type.
     pub placement: Placement,
+    /// How long replies are stored for retries: `#[grain(idempotency_window = "24h")]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idempotency_window: Option<&'static str>,
     /// Whether grains have no state: `#[grain(stateless)]`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stateless: bool,
@@ -80,6 +83,7 @@ impl Description {
             doc: if impl_doc.is_empty() { type_doc } else { impl_doc },
             durability: G::DURABILITY,
             placement: G::PLACEMENT,
+            idempotency_window: G::IDEMPOTENCY_WINDOW,
             stateless: G::STATELESS,
             version: G::VERSION,
             methods: Vec::new(),

@@ -50,6 +50,8 @@ pub trait Grain: Sized + 'static {
     const DURABILITY: Durability;
     /// Which host activates a grain of this type.
     const PLACEMENT: Placement = Placement::Primary;
+    /// How long replies are stored for retries, such as `24h`; `None` for the host's default.
+    const IDEMPOTENCY_WINDOW: Option<&'static str> = None;
     /// Whether grains have no state: each call begins with a new one.
     const STATELESS: bool = false;
 

@@ -29,6 +29,7 @@ mod repeats;
 mod residency;
 mod restart;
 mod rights;
+mod same_calls;
 mod security;
 mod signals;
 mod starts;

@@ -85,6 +85,9 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             const STATELESS: bool = true;
         )
     });
+    let window = grain.options.idempotency_window.as_ref().map(|window| {
+        quote!(const IDEMPOTENCY_WINDOW: ::core::option::Option<&'static str> = ::core::option::Option::Some(#window);)
+    });
     let (client, calls) = client::names(ident);
     let home = client::home(grain);
     let (client, calls) = (quote!(#home::#client), quote!(#home::#calls));
@@ -97,6 +100,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             const VERSION: u32 = #version;
             const DURABILITY: ::granary_sdk::Durability = ::granary_sdk::Durability::#durability;
             const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::#placement;
+            #window
             #stateless
 
             type Client<'c> = #client<'c>;

@@ -30,6 +30,8 @@ use proc_macro::TokenStream;
 /// - `#[grain(placement = "balanced")]`: which of the hosts that keep its copies activates a grain: `"primary"`
 ///   (default: the first that answers), `"prefer-local"` (where the first call comes in), `"random"` or `"balanced"`
 ///   (the less loaded of two).
+/// - `#[grain(idempotency_window = "24h")]`: how long a retry with the same idempotency key gets the stored reply, from
+///   `"1s"` to `"30d"`; default `"10m"`.
 /// - `#[grain(stateless)]`: grains have no state. Each call has a new one, on the host where it comes in, and any number
 ///   of them runs at a time.
 /// - `#[grain(version = 2)]`: the state's version; default 1.

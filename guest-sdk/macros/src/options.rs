@@ -16,6 +16,7 @@ pub(crate) struct Options {
     pub(crate) durability: &'static str,
     /// The variant of `granary_sdk::Placement`.
     pub(crate) placement: &'static str,
+    pub(crate) idempotency_window: Option<String>,
     pub(crate) stateless: bool,
     pub(crate) version: u32,
     pub(crate) migrate: Option<Migrate>,
@@ -80,6 +81,7 @@ impl Default for Options {
             name: None,
             durability: "Committed",
             placement: "Primary",
+            idempotency_window: None,
             stateless: false,
             version: 1,
             migrate: None,
@@ -106,7 +108,7 @@ impl Options {
         });
         parser.parse2(tokens)?;
         let is_of_state = |option: &&Ident| {
-            ["durability", "placement", "version", "migrate"]
+            ["durability", "placement", "idempotency_window", "version", "migrate"]
                 .iter()
                 .any(|of| **option == of)
         };
@@ -151,6 +153,7 @@ impl Options {
             "name" => self.name = Some(name(&value(meta, NAME)?)?),
             "durability" => self.durability = durability(&value(meta, DURABILITY)?)?,
             "placement" => self.placement = placement(&value(meta, PLACEMENT)?)?,
+            "idempotency_window" => self.idempotency_window = Some(window(&value(meta, WINDOW)?)?),
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
             "version" => self.version = version(&value(meta, VERSION)?)?,
@@ -168,7 +171,7 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `stateless`, `version = N` or `migrate = path`";
+ \"...\"`, `idempotency_window = \"...\"`, `stateless`, `version = N` or `migrate = path`";
 
 const NAME: &str = "the grain type name must be a string literal: `name = \"chat-room\"`";
 
@@ -212,6 +215,21 @@ fn placement(literal: &LitStr) -> Result<&'static str> {
         "random" => Ok("Random"),
         "balanced" => Ok("Balanced"),
         _ => Err(syn::Error::new(literal.span(), PLACEMENT)),
+    }
+}
+
+const WINDOW: &str =
+    "the idempotency window must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
+
+fn window(literal: &LitStr) -> Result<String> {
+    let text = literal.value();
+    let seconds = |(name, unit): (char, u32)| text.strip_suffix(name)?.parse::<u32>().ok()?.checked_mul(unit);
+    match [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)]
+        .into_iter()
+        .find_map(seconds)
+    {
+        Some(1..=2_592_000) => Ok(text),
+        _ => Err(syn::Error::new(literal.span(), WINDOW)),
     }
 }
 

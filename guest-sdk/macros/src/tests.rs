@@ -440,7 +440,7 @@ fn a_grain_is_one_known_type() {
 #[test]
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
-     `stateless`, `version = N` or `migrate = path`";
+     `idempotency_window = \"...\"`, `stateless`, `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(
         "durability = \"eventual\"",
@@ -454,6 +454,10 @@ fn options_are_known_and_right() {
         "placement must be \"primary\" (the first replica host), \"prefer-local\" (the host that receives the \
          first call), \"random\" or \"balanced\" (the less loaded of two hosts)",
     );
+    let window = r#"the idempotency window must be from "1s" to "30d", such as "90s", "10m", "24h" or "7d""#;
+    for wrong in ["600", "\"600\"", "\"0s\"", "\"31d\"", "\"1 hour\""] {
+        refuses(&format!("idempotency_window = {wrong}"), "impl Counter {}", window);
+    }
     let name = "a grain type name must start with a letter a-z, contain only a-z, digits and `-`, and be at most 63 \
      characters long";
     for wrong in ["", "Counter", "1st", "a_b", "-a", &"a".repeat(64)] {

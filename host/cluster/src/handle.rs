@@ -310,6 +310,11 @@ impl Handle {
         transport::ask(self.transport()?, to, question, timeout).await
     }
 
+    /// Returns the version that an open connection to `host` uses.
+    pub fn wire_version(&self, host: HostId) -> Option<crate::WireVersion> {
+        self.transport.get()?.wire_version(host)
+    }
+
     fn transport(&self) -> Result<&dyn Transport, CallError> {
         let transport = self.transport.get().map(|transport| &**transport);
         transport.ok_or_else(|| CallError::NotSent("this host has not joined its cluster yet".to_owned()))

@@ -30,6 +30,11 @@ pub(crate) trait Transport: Send + Sync {
     /// Asks another host, and waits for the answer.
     fn call(&self, to: HostId, request: Bytes, patience: Duration) -> RpcFuture;
 
+    /// Returns the version that an open connection to `host` uses.
+    fn wire_version(&self, _host: HostId) -> Option<crate::WireVersion> {
+        None
+    }
+
     /// Returns whether `host` responds through a relay.
     fn is_relayed(&self, _host: HostId) -> bool {
         false

@@ -40,6 +40,7 @@ mod event;
 mod mailbox;
 mod ousting;
 mod pipeline;
+mod precondition;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -47,7 +48,7 @@ mod upgrade;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use self::answers::stored_reply;
+use self::answers::stored_replies;
 use self::backoff::Backoff;
 pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd, UpgradeEnd, Upgraded};
 use self::mailbox::Mailbox;
@@ -56,7 +57,7 @@ use self::upgrade::{FailedUpgrade, PendingUpgrade};
 use crate::api::{CallFailure, Code, Committed, Durability};
 use crate::id::{CallId, Lsn, Revision, Seq};
 use crate::message::{Caller, Once, Request, RestsOn, Token, Work};
-use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableClock, TableTime};
+use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableClock, TableTime, Window};
 use crate::time::Time;
 
 #[derive(Debug)]
@@ -230,9 +231,10 @@ impl Activation {
         &self.replies
     }
 
-    /// Time on the stored replies' clock, with the time of the newest reply; `None` when the grain keeps no replies.
-    pub fn reply_clock(&self, now: Time) -> Option<(TableTime, TableTime)> {
-        (!self.replies.is_empty()).then(|| (self.table_time(now), self.replies.newest()))
+    /// Time on the stored replies' clock, with the time of the newest reply and the window; `None` without replies.
+    pub fn reply_clock(&self, now: Time) -> Option<(TableTime, TableTime, Window)> {
+        let clock = self.reply_clock.filter(|_| !self.replies.is_empty())?;
+        Some((clock.at(now), self.replies.newest(), clock.window()))
     }
 
     fn table_time(&self, now: Time) -> TableTime {
@@ -297,6 +299,7 @@ impl Activation {
     fn loaded(&mut self, now: Now, loaded: Loaded) {
         assert!(matches!(self.phase, Phase::Loading), "loaded without having asked");
         self.phase = Phase::Idle;
+        let has_replies = self.seq == loaded.seq && !self.replies.is_empty();
         self.seq = loaded.seq;
         // Storage doesn't know of changes that no commit holds yet.
         self.exists = loaded.exists || self.unsaved.is_some();
@@ -304,10 +307,14 @@ impl Activation {
         self.durability = loaded.durability;
         // The clock goes on when the grain is loaded again after a failed turn.
         let shown = self.reply_clock.map(|clock| clock.at(now.time)).or(loaded.shown);
-        self.reply_clock = Some(TableClock::start(&loaded.replies, shown, now.time));
-        let before = std::mem::replace(&mut self.replies, loaded.replies);
-        let unsaved = before.last(self.unsaved.unwrap_or(0));
-        unsaved.for_each(|reply| self.replies.insert(reply.clone()));
+        self.reply_clock =
+            Some(TableClock::start(&loaded.replies, shown, now.time).with_window(loaded.window, now.time));
+        // After a failed turn the table is still valid, and indexing a large one again would take milliseconds.
+        if !has_replies {
+            let before = std::mem::replace(&mut self.replies, loaded.replies);
+            let unsaved = before.last(self.unsaved.unwrap_or(0));
+            unsaved.for_each(|reply| self.replies.insert(reply.clone()));
+        }
         if self.durability == Durability::Committed {
             self.horizon = self.horizon.max(loaded.lsn);
         }
@@ -343,7 +350,10 @@ impl Activation {
                 self.fail(request.token, CallFailure::deadline(Committed::No), out);
                 continue;
             }
-            if let Err(failure) = self.room_for_reply(now, &request) {
+            if let Err(failure) = self
+                .check_precondition(&request)
+                .and_then(|()| self.room_for_reply(now, &request))
+            {
                 self.forget_call(request.once);
                 self.refuse(now, &request, failure, out);
                 continue;
@@ -362,7 +372,7 @@ impl Activation {
                 token: Some(request.token),
                 caller: request.caller,
                 may_commit: request.may_commit(),
-                delete: matches!(request.work, Work::Delete | Work::Expire),
+                delete: matches!(request.work, Work::Delete | Work::DeleteIf(_) | Work::Expire),
                 once: request.once,
             };
             if !running.delete {
@@ -370,7 +380,7 @@ impl Activation {
                 out.push(Output::Run(request));
                 return;
             }
-            let may_delete = request.work == Work::Delete || self.is_left_over(now);
+            let may_delete = request.work != Work::Expire || self.is_left_over(now);
             if self.delete(now, running, may_delete, out) {
                 return;
             }
@@ -380,8 +390,8 @@ impl Activation {
     /// Deletes the grain if `may_delete`. Returns whether that takes a commit: none is needed without a state to delete
     /// or replies to keep.
     fn delete(&mut self, now: Now, running: Running, may_delete: bool, out: &mut Vec<Output>) -> bool {
-        let stored = self.stored_reply(now, &running, &Outcome::Value(b"null".to_vec()));
-        if may_delete && (self.exists || stored.is_some() || self.is_left_over(now)) {
+        let stored = self.stored_replies(now, &running, &Outcome::Value(b"null".to_vec()));
+        if may_delete && (self.exists || !stored.is_empty() || self.is_left_over(now)) {
             self.stand(now, running, Ok(b"null".to_vec()), stored, out);
             return true;
         }
@@ -395,10 +405,10 @@ impl Activation {
         !self.exists && !self.replies.is_empty() && !self.replies.is_needed(self.table_time(now.time))
     }
 
-    /// The entry that a repeat of the running call gets; `None` without [`Once`].
-    fn stored_reply(&self, now: Now, running: &Running, outcome: &Outcome) -> Option<StoredReply> {
-        let at = self.table_time(now.time);
-        running.once.map(|once| stored_reply(once, at, outcome))
+    /// The entries for a repeat of the running call; none without [`Once`].
+    fn stored_replies(&self, now: Now, running: &Running, outcome: &Outcome) -> Vec<Arc<StoredReply>> {
+        let stored = |once| stored_replies(once, self.table_time(now.time), outcome);
+        running.once.map(stored).unwrap_or_default()
     }
 
     fn ended(&mut self, now: Now, end: TurnEnd, seen: Lsn, out: &mut Vec<Output>) {
@@ -416,7 +426,7 @@ impl Activation {
         }
         let (failure, rests_on) = match end {
             TurnEnd::Done(outcome) if running.may_commit => {
-                let stored = self.stored_reply(now, &running, &outcome);
+                let stored = self.stored_replies(now, &running, &outcome);
                 return self.stand(now, running, outcome.into_result(), stored, out);
             }
             TurnEnd::Done(outcome) => match outcome.into_result() {
@@ -451,25 +461,22 @@ impl Activation {
         now: Now,
         running: Running,
         result: Result<Vec<u8>, CallFailure>,
-        stored: Option<StoredReply>,
+        stored: Vec<Arc<StoredReply>>,
         out: &mut Vec<Output>,
     ) {
-        let is_needed = stored.is_some() || self.replies.is_needed(self.table_time(now.time));
-        let stored = stored.map(Arc::new);
-        if let Some(stored) = &stored {
-            self.replies.insert(stored.clone());
-        }
+        let is_needed = !stored.is_empty() || self.replies.is_needed(self.table_time(now.time));
+        stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
         if self.durability == Durability::Volatile && !running.delete {
-            *self.unsaved.get_or_insert(0) += usize::from(stored.is_some());
+            *self.unsaved.get_or_insert(0) += stored.len();
             self.exists = true;
             out.push(Output::Keep);
             self.finish(now, running, result, RestsOn::OwnChange, 0, out);
             return;
         }
         let (makes, replies) = match running.delete {
-            false => (Makes::Changes, stored.into_iter().collect()),
+            false => (Makes::Changes, stored),
             true if is_needed => {
-                *self.unsaved.get_or_insert(0) += usize::from(stored.is_some());
+                *self.unsaved.get_or_insert(0) += stored.len();
                 (Makes::Vacancy, self.unsaved_replies())
             }
             true => (Makes::Deletion, Vec::new()),

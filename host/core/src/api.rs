@@ -120,6 +120,8 @@ codes! {
     NoRevision = "no_revision", 409, retry false;
     /// The call took place earlier under the same idempotency key, but its reply was too long to be kept.
     ReplyNotKept = "reply_not_kept", 410, retry false;
+    /// The grain does not meet the condition in `if-match`.
+    PreconditionFailed = "precondition_failed", 412, retry false;
     /// A body, argument, reply or module exceeds its limit.
     TooLarge = "too_large", 413, retry false;
     /// The module can't be hosted; the detail names the construct.

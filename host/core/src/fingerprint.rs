@@ -6,6 +6,9 @@
 //! count as absent.
 //!
 //! Numbers count as they are written. Arguments that are no JSON count byte by byte.
+//!
+//! The hash is stored with replies and names calls between grains, so it must not change. It sorts *every* list in an
+//! argument that has a set. The runtime's `description/meaning.rs` refines it by the schema.
 
 /// Deeper values aren't taken apart: no caller may use up the stack.
 const LEVELS: usize = 128;
@@ -92,12 +95,14 @@ impl Reader<'_> {
                 while !self.ends(b'}', parts.is_empty())? {
                     self.skip_space();
                     let mut part = self.text()?;
+                    let name_len = part.len();
                     self.take(b':')?;
                     part.extend(self.value(is_set, level + 1)?);
-                    parts.push(part);
+                    parts.push((name_len, part));
                 }
-                parts.sort_unstable();
-                Some(joined(b'{', parts))
+                // Stable and by name only: of a repeated name, the last value wins.
+                parts.sort_by(|(one_len, one), (other_len, other)| one[..*one_len].cmp(&other[..*other_len]));
+                Some(joined(b'{', parts.into_iter().map(|(_, part)| part).collect()))
             }
             b'"' => self.text(),
             _ => {
@@ -195,6 +200,7 @@ mod tests {
             (r#"[["a","b"]]"#, r#"[["ab"]]"#),
             (r#"["null"]"#, "[null]"),
             (r#"[{"a":"b"}]"#, r#"[["a","b"]]"#),
+            (r#"[{"a":1,"a":2}]"#, r#"[{"a":2,"a":1}]"#),
             ("[1] x", "[1]"),
             ("[1", "[1]"),
         ] {

@@ -128,12 +128,23 @@ pub enum Work {
     },
     /// Delete the grain.
     Delete,
+    /// Delete the grain if it meets a condition.
+    DeleteIf(Precondition),
     /// Delete the stored replies of a deleted grain, if nobody needs them any more. Does nothing to a grain that
     /// exists.
     Expire,
     /// Upgrade the grain to its type's current revision, also when an earlier upgrade has failed. The reply is
     /// `null`, or [`Code::UpgradeFailed`](crate::api::Code::UpgradeFailed) with the reason.
     Upgrade,
+}
+
+/// What a conditional deletion expects of its grain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Precondition {
+    /// The grain exists.
+    Exists,
+    /// The grain exists, and its state is that of one of these commits.
+    AtSeq(Vec<Seq>),
 }
 
 /// How a repeat of a call is recognised.
@@ -147,6 +158,11 @@ pub struct Once {
     pub client: u64,
     /// For a caller without a token, the prefix of the id under which release 2f1b95c stored the call's reply.
     pub legacy: Option<NonZeroU64>,
+    /// The prefix of the id that the key's other spelling has: `"abc"` for `abc`, and the reverse.
+    pub alias: Option<NonZeroU64>,
+    /// Hash of what the arguments mean by their schemas, where [`Once::fingerprint`] may be too coarse or too fine. The
+    /// grain's host sets it.
+    pub exact: Option<[u8; 16]>,
 }
 
 impl Request {
@@ -154,7 +170,8 @@ impl Request {
     pub fn cost(&self) -> usize {
         let text = match &self.work {
             Work::Call { method, args, .. } => method.len() + args.len(),
-            Work::Delete | Work::Expire | Work::Upgrade => 0,
+            Work::DeleteIf(Precondition::AtSeq(seqs)) => size_of_val(&seqs[..]),
+            Work::Delete | Work::DeleteIf(Precondition::Exists) | Work::Expire | Work::Upgrade => 0,
         };
         size_of::<Request>() + text
     }

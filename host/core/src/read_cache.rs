@@ -5,8 +5,10 @@
 //! when the reply came.
 //!
 //! **Renewal.** When a reply has reached half of its allowed age, one caller is sent to the grain, while all others
-//! still get the kept one. So a grain that is read all the time is asked about twice in that time, and nobody waits for
-//! another caller's turn. That also means no circle of waits can go through the cache.
+//! still get the kept one. So a grain that is read all the time is asked about twice in that time.
+//!
+//! **Misses.** A caller that finds no reply may wait for an identical call in flight ([`may_share`]). Otherwise many
+//! callers would queue at a cold grain, and each reply would be too old for the cache by the time it came.
 //!
 //! **Room.** Replies are kept in two generations. When the newer one has filled half of the room, the older one goes as
 //! a whole. A reply that is still asked for is renewed, and so is in the newer one again soon.
@@ -80,27 +82,19 @@ impl ReadCache {
         Some(kept.reply.clone())
     }
 
-    /// Keeps the reply of a call that began at `asked` if it tells of the grain's state, unless there is one of a later
-    /// call. Whatever it tells of must be durable.
-    pub fn keep(&mut self, key: ReadKey, reply: &Reply, asked: Time) {
-        let is_answer = reply
-            .result
-            .as_ref()
-            .map_or_else(|failure| failure.code == Code::GuestError, |_| true);
-        let bytes = cost(reply);
+    /// Keeps the [`shared`] reply of a call that began at `asked`, unless there is one of a later call. Whatever it
+    /// tells of must be durable.
+    pub fn keep(&mut self, key: ReadKey, reply: Arc<Reply>, asked: Time) {
+        let bytes = cost(&reply);
         let known = self.newer.replies.get(&key).or_else(|| self.older.replies.get(&key));
-        if !is_answer || bytes > self.room / LARGEST_SHARE || known.is_some_and(|known| known.asked > asked) {
+        if bytes > self.room / LARGEST_SHARE || known.is_some_and(|known| known.asked > asked) {
             return;
         }
         if self.newer.bytes + bytes > self.room / 2 {
             self.older = std::mem::take(&mut self.newer);
         }
         let kept = Kept {
-            reply: Arc::new(Reply {
-                rests_on: RestsOn::EarlierRead,
-                by: None,
-                ..reply.clone()
-            }),
+            reply,
             asked,
             is_renewed: false,
         };
@@ -113,6 +107,23 @@ impl ReadCache {
     pub fn bytes(&self) -> usize {
         self.newer.bytes + self.older.bytes
     }
+}
+
+/// The reply as other callers get it; `None` for a failure that says nothing about the grain's state.
+pub fn shared(reply: &Reply) -> Option<Arc<Reply>> {
+    let failure = reply.result.as_ref().err();
+    failure.is_none_or(|failure| failure.code == Code::GuestError).then(|| {
+        Arc::new(Reply {
+            rests_on: RestsOn::EarlierRead,
+            by: None,
+            ..reply.clone()
+        })
+    })
+}
+
+/// Whether a caller that arrives at `now` may take the reply of a call that began at `asked`, however late it comes.
+pub fn may_share(asked: Time, max_age: Duration, now: Time) -> bool {
+    Duration::from_nanos(now.nanos_since(asked)) <= max_age
 }
 
 /// Bytes that a reply counts for, with its key.
@@ -140,15 +151,15 @@ mod tests {
         }
     }
 
-    fn reply(value: &[u8]) -> Reply {
-        Reply {
+    fn reply(value: &[u8]) -> Arc<Reply> {
+        Arc::new(Reply {
             result: Ok(value.to_vec()),
             seq: Seq(1),
             revision: Revision(1),
             durability: Durability::Committed,
             rests_on: RestsOn::State,
             by: None,
-        }
+        })
     }
 
     fn at(ms: u64) -> Time {
@@ -165,7 +176,7 @@ mod tests {
         let mut cache = ReadCache::new(1 << 20);
         assert_eq!(found(&mut cache, 0), None);
         // The call began at 0 ms; when its reply came doesn't count.
-        cache.keep(key(1), &reply(b"1"), at(0));
+        cache.keep(key(1), reply(b"1"), at(0));
         assert_eq!(found(&mut cache, 50), Some(b"1".to_vec()));
         assert_eq!(found(&mut cache, 101), None);
         assert_eq!(cache.look(&key(2), MAX_AGE, at(0)), None, "another argument");
@@ -174,11 +185,11 @@ mod tests {
     #[test]
     fn one_caller_renews_a_reply_while_the_others_get_it() {
         let mut cache = ReadCache::new(1 << 20);
-        cache.keep(key(1), &reply(b"1"), at(0));
+        cache.keep(key(1), reply(b"1"), at(0));
         assert_eq!(found(&mut cache, 60), None);
         assert_eq!(found(&mut cache, 60), Some(b"1".to_vec()));
         assert_eq!(found(&mut cache, 100), Some(b"1".to_vec()));
-        cache.keep(key(1), &reply(b"2"), at(60));
+        cache.keep(key(1), reply(b"2"), at(60));
         assert_eq!(found(&mut cache, 110), Some(b"2".to_vec()));
         assert_eq!(found(&mut cache, 111), None, "half of the time is over again");
     }
@@ -186,8 +197,8 @@ mod tests {
     #[test]
     fn a_late_reply_of_an_early_call_changes_nothing() {
         let mut cache = ReadCache::new(1 << 20);
-        cache.keep(key(1), &reply(b"2"), at(20));
-        cache.keep(key(1), &reply(b"1"), at(10));
+        cache.keep(key(1), reply(b"2"), at(20));
+        cache.keep(key(1), reply(b"1"), at(10));
         assert_eq!(found(&mut cache, 30), Some(b"2".to_vec()));
     }
 
@@ -195,14 +206,14 @@ mod tests {
     fn the_room_is_kept_and_what_is_asked_for_stays() {
         let room = 64 << 10;
         let mut cache = ReadCache::new(room);
-        cache.keep(key(1), &reply(&[b'1'; 2 << 10]), at(0));
+        cache.keep(key(1), reply(&[b'1'; 2 << 10]), at(0));
         assert_eq!(cache.bytes(), 0, "too long a reply");
         for round in 0..200_u64 {
             // This one is renewed all the time, the others are read once.
-            cache.keep(key(1), &reply(b"1"), at(round));
+            cache.keep(key(1), reply(b"1"), at(round));
             let mut other = key(2);
             other.fingerprint[..8].copy_from_slice(&round.to_le_bytes());
-            cache.keep(other, &reply(&[b'x'; 700]), at(round));
+            cache.keep(other, reply(&[b'x'; 700]), at(round));
             assert!(cache.bytes() <= room);
             assert!(found(&mut cache, round).is_some());
         }
@@ -214,10 +225,9 @@ mod tests {
     #[test]
     fn a_guests_own_error_is_kept_and_counts_with_its_text_and_other_failures_are_not() {
         let mut cache = ReadCache::new(1 << 20);
-        cache.keep(key(1), &Reply::refused(CallFailure::stopped()), at(0));
-        assert_eq!(cache.bytes(), 0);
+        assert_eq!(shared(&Reply::refused(CallFailure::stopped())), None);
         let failure = CallFailure::before(Code::GuestError, "there's no such goods");
-        cache.keep(key(1), &Reply::refused(failure), at(0));
+        cache.keep(key(1), shared(&Reply::refused(failure)).unwrap(), at(0));
         assert!(cache.bytes() > size_of::<Reply>());
         let kept = cache.look(&key(1), MAX_AGE, at(0)).unwrap();
         assert_eq!(kept.rests_on, RestsOn::EarlierRead);

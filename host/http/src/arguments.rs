@@ -5,6 +5,7 @@
 
 pub(super) mod body;
 pub(super) mod depth;
+pub(super) mod encoding;
 pub(super) mod path;
 pub(super) mod percent;
 pub(super) mod query;
@@ -18,19 +19,11 @@ use serde_json::value::RawValue;
 
 /// Unknown arguments that an error names; the rest are only counted, since a body may hold a million of them.
 const NAMED_LIMIT: usize = 8;
-/// The character that some editors write at a file's beginning.
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Reads a body whose values are at most `depth_limit` levels deep, arguments included. A body that is empty or
 /// only white space means no arguments.
 pub(super) fn from_body(method: &Method, body: &[u8], depth_limit: usize) -> Result<Vec<u8>, CallFailure> {
-    let text = std::str::from_utf8(body).map_err(|_| bad(method, "the body is not UTF-8"))?;
-    if text.starts_with(BYTE_ORDER_MARK) {
-        return Err(bad(
-            method,
-            "the body starts with a byte order mark, which JSON does not allow: remove it",
-        ));
-    }
+    let text = encoding::text(body).map_err(|why| bad(method, why))?;
     let text = text.trim_matches([' ', '\t', '\r', '\n']);
     depth::check(method, text, depth_limit)?;
     match text.as_bytes().first() {
@@ -420,12 +413,20 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_order_mark_is_named() {
-        refuse(
-            ONE,
-            "\u{feff}[1]",
-            "the body starts with a byte order mark, which JSON does not allow: remove it. `add` takes `n`",
-        );
+    fn a_byte_order_mark_is_skipped_and_utf_16_is_named() {
+        check(ONE, "\u{feff}[1]", "[1]");
+        check(ONE, "\u{feff}{\"n\": \"\u{feff}\"}\r\n", "[\"\u{feff}\"]");
+        check(NONE, "\u{feff}", "[]");
+        for text in ["\u{feff}[1]", "[1]"] {
+            for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                let body: Vec<u8> = text.encode_utf16().flat_map(bytes).collect();
+                refuse(ONE, body, "the body is UTF-16: send it as UTF-8. `add` takes `n`");
+            }
+            for bytes in [u32::to_le_bytes, u32::to_be_bytes] {
+                let body: Vec<u8> = text.chars().map(u32::from).flat_map(bytes).collect();
+                refuse(ONE, body, "the body is UTF-32: send it as UTF-8. `add` takes `n`");
+            }
+        }
     }
 
     #[test]

@@ -248,6 +248,7 @@ fn title(code: Code) -> &'static str {
         Code::InProgress => "Request is already in progress",
         Code::BreakingChange => "Module has breaking changes",
         Code::NoRevision => "No earlier revision",
+        Code::PreconditionFailed => "Precondition failed",
         Code::ReplyNotKept => "Reply was not stored",
         Code::TooLarge => "Size limit exceeded",
         Code::BadModule => "Invalid module",

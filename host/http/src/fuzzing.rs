@@ -2,7 +2,10 @@
 //!
 //! For fuzz targets, and for this folder's own tests, which feed it seeded nonsense.
 
-use granary_runtime::description::{Method, MethodKind, Param};
+use axum::http::{HeaderValue, header};
+use granary_core::id::GrainId;
+use granary_core::idempotency;
+use granary_runtime::description::{Contract, Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
 use super::arguments;
@@ -10,11 +13,12 @@ use super::arguments::path;
 use super::arguments::path::Target;
 use super::arguments::{depth, query};
 use super::config::HttpConfig;
+use super::routes::conditions;
 
 /// Descriptions longer than this are as good as shorter ones.
 const DESCRIPTION_LIMIT: usize = 4096;
 
-/// Reads bytes as a method's description, a line end, and a caller's input: as a body, as a query and as a path. Where
+/// Reads bytes as a method's description, a line end, and a caller's input: as a body, header, query and path. Where
 /// the first line is no description, all bytes are the caller's input, to a method with parameters of each kind.
 ///
 /// # Panics
@@ -28,7 +32,17 @@ pub fn http_arguments(bytes: &[u8]) {
     if let Ok(args) = arguments::from_body(&method, sent, limit) {
         check(&method, &args, limit);
     }
+    if let Ok(value) = HeaderValue::from_bytes(sent) {
+        let _ = conditions::if_match(&[(header::IF_MATCH, value)].into_iter().collect());
+    }
     let Ok(text) = std::str::from_utf8(sent) else { return };
+    if idempotency::is_valid_key(text) {
+        let once = idempotency::once("", text, GrainId([0; 16]), [0; 16]);
+        let own = once
+            .alias
+            .is_some_and(|alias| once.call.0.starts_with(&alias.get().to_be_bytes()));
+        assert!(!own, "a key's other spelling differs from it");
+    }
     if let Ok(args) = query::from_query(&method, text, limit) {
         check(&method, &args, limit);
     }
@@ -78,6 +92,11 @@ fn check(method: &Method, args: &[u8], limit: usize) {
     let values: Vec<&RawValue> = serde_json::from_slice(args).expect("arguments are a JSON array");
     assert_eq!(values.len(), method.params.len(), "each parameter has its value");
     assert!(depth::of(args) <= limit, "depth is bounded");
+    let description = serde_json::json!({ "name": "t", "durability": "committed", "methods": [method] });
+    if let Ok(contract) = Contract::read(description.to_string().as_bytes()) {
+        let exact = |args: &[u8]| contract.exact_fingerprint(&method.name, args);
+        assert_eq!(exact(args), exact(args), "a retry matches");
+    }
 }
 
 #[cfg(test)]

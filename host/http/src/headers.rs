@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use granary_base::spans::TraceParent;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::RequestId;
-use granary_core::idempotency::address_scope;
+use granary_core::idempotency::{KEY_LIMIT, address_scope, is_valid_key};
 use granary_core::message::Reply;
 use granary_runtime::calls::{Freshness, IdempotencyKey};
 
@@ -35,9 +35,6 @@ pub(super) const HOST: HeaderName = HeaderName::from_static("granary-host");
 /// Where the data folder's owner gets in without a token: in the refusal of a request from the same machine.
 /// Percent-encoded.
 pub(super) const OWNER_SOCKET: HeaderName = HeaderName::from_static("granary-owner-socket");
-
-/// The longest `idempotency-key`: it is hashed, so this only stops nonsense.
-const IDEMPOTENCY_KEY_LIMIT: usize = 255;
 
 /// The caller: a token's name, or the peer's address where no tokens are asked for.
 #[derive(Clone, Debug)]
@@ -80,16 +77,14 @@ pub(super) fn idempotency(headers: &HeaderMap, client: &Client) -> Result<Option
     let Some(value) = single(headers, &IDEMPOTENCY_KEY)? else {
         return Ok(None);
     };
-    let bytes = value.as_bytes();
-    let visible = bytes.iter().all(|byte| (0x21..=0x7e).contains(byte));
-    match std::str::from_utf8(bytes) {
-        Ok(key) if visible && (1..=IDEMPOTENCY_KEY_LIMIT).contains(&key.len()) => Ok(Some(IdempotencyKey {
+    match value.to_str() {
+        Ok(key) if is_valid_key(key) => Ok(Some(IdempotencyKey {
             scope: client.key_scope(),
             key: key.to_owned(),
         })),
         _ => Err(bad(format!(
-            "the header idempotency-key must be 1 to {IDEMPOTENCY_KEY_LIMIT} visible ASCII characters \
-             without spaces"
+            "the header idempotency-key must be 1 to {KEY_LIMIT} visible ASCII characters, in double quotes if \
+             it has spaces"
         ))),
     }
 }
@@ -292,7 +287,7 @@ mod tests {
     #[test]
     fn idempotency_keys_are_visible_ascii() {
         let read = |value: &[u8]| idempotency(&one(IDEMPOTENCY_KEY, value), &client()).map(|key| key.unwrap().key);
-        for good in ["k", "a-b_c.d:e/f", &"k".repeat(255), "\"quoted\""] {
+        for good in ["k", "a-b_c.d:e/f", &"k".repeat(255), "\"quoted\"", "\"a b\""] {
             assert_eq!(read(good.as_bytes()).as_deref(), Ok(good));
         }
         for bad in ["", "a b", "a\tb", "ü", &"k".repeat(256)] {

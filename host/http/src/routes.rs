@@ -8,6 +8,7 @@
 mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
+pub(crate) mod conditions;
 mod documents;
 pub(super) mod grains;
 pub(super) mod invoke;

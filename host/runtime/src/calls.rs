@@ -41,7 +41,6 @@ use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::balance::CallGraph;
 use granary_core::id::{GrainId, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
-use granary_core::read_cache::ReadCache;
 use granary_core::time::Time;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;
@@ -52,7 +51,7 @@ pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
 use self::local::Pending;
 pub use self::migrating::Migrations;
-use self::read_cache::Lookup;
+use self::read_cache::{Lookup, Reads};
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 pub use self::waits::Wait;
 use crate::activation::{CallRouter, Catalog, Parts, Replies};
@@ -71,7 +70,7 @@ pub struct Calls {
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
     /// Replies of reads whose method allows old ones.
-    read_cache: Mutex<ReadCache>,
+    read_cache: Mutex<Reads>,
     /// Held for reading while a request is handed to a grain on a host alone, for writing while the host gets into a
     /// cluster.
     alone: RwLock<()>,
@@ -100,12 +99,14 @@ impl Calls {
     /// Brings a request to its grain, wherever that is, and waits for the reply. The turn goes on when this future is
     /// dropped.
     pub(crate) async fn serve(&self, envelope: Envelope) -> Reply {
-        let place = match self.look_up(&envelope) {
+        let miss = match self.look_up(&envelope, true).await {
             Lookup::Found(reply) => return reply,
-            Lookup::Ask(place) => place,
+            Lookup::Ask(miss) => miss,
         };
         let reply = self.ask_grain(envelope).await;
-        self.keep(place, &reply);
+        if let Some(miss) = miss {
+            miss.keep(&reply);
+        }
         reply
     }
 
@@ -151,7 +152,7 @@ impl Calls {
 
     /// Makes a turn's calls on a host alone: all are on their way before the first reply is waited for.
     async fn call_here(&self, calls: Vec<Envelope>) -> Vec<(Reply, Lsn)> {
-        let deliver = |call: Envelope| match self.look_up(&call) {
+        let deliver = |call: Envelope, found| match found {
             Lookup::Found(reply) => Err(reply),
             Lookup::Ask(place) => {
                 // A kept reply may go to callers outside, and a call of a type without state has no commit that could
@@ -166,13 +167,19 @@ impl Calls {
                 Ok((attempts, self.deliver(call, caller), again, place))
             }
         };
-        let sent: Vec<_> = calls.into_iter().map(deliver).collect();
+        let (is_alone, mut sent) = (calls.len() == 1, Vec::with_capacity(calls.len()));
+        for call in calls {
+            let found = self.look_up(&call, is_alone).await;
+            sent.push(deliver(call, found));
+        }
         let mut replies = Vec::with_capacity(sent.len());
         for sent in sent {
             replies.push(match sent {
                 Ok((attempts, pending, again, place)) => {
                     let (reply, seen) = self.outcome_here(attempts, pending, again).await;
-                    self.keep(place, &reply);
+                    if let Some(miss) = place {
+                        miss.keep(&reply);
+                    }
                     (reply, seen)
                 }
                 Err(reply) => (reply, Lsn(0)),

@@ -4,6 +4,8 @@
 
 mod bounds;
 mod form;
+mod meaning;
+pub mod spelling;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use granary_core::api::Durability;
 use granary_core::fingerprint::fingerprint;
 use granary_core::placement::Policy;
+use granary_core::reply_table::Window;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -24,6 +27,9 @@ pub struct Description {
     pub doc: String,
     /// How sure a reply is: `committed`, `relaxed` or `volatile`.
     pub durability: String,
+    /// How long replies are stored for retries, such as `1h`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub idempotency_window: Option<String>,
     /// On which of the hosts that keep its copies a grain is activated: `primary`, `prefer-local`, `random` or
     /// `balanced`.
     #[serde(default = "usual_placement")]
@@ -104,11 +110,15 @@ pub struct Contract {
     pub description: Description,
     /// How sure a reply is.
     pub durability: Durability,
+    /// How long replies are stored for retries.
+    pub window: Window,
     /// Where grains are activated.
     pub placement: Policy,
     by_name: BTreeMap<Arc<str>, usize>,
     /// For each method, which parameters have lists that are sets.
     sets: Vec<Vec<bool>>,
+    /// For each method, whether a parameter has floats.
+    floats: Vec<bool>,
 }
 
 impl Contract {
@@ -142,19 +152,33 @@ impl Contract {
                 description.placement
             )
         })?;
+        let window = match &description.idempotency_window {
+            None => Window::default(),
+            Some(text) => Window::from_text(text).ok_or_else(|| {
+                format!("invalid idempotency_window `{text:.60}`: expected 1s to 30d, such as 90s, 10m, 24h or 7d")
+            })?,
+        };
         let mut by_name = BTreeMap::new();
         for (index, method) in description.methods.iter().enumerate() {
             if by_name.insert(method.name.as_str().into(), index).is_some() {
                 return Err(format!("`describe` lists the method `{}` twice", method.name));
             }
         }
-        let has_sets = |param: &Param| has_sets(&param.schema);
+        let has_sets = |param: &Param| mentions(&param.schema, meaning::is_set);
+        let has_floats = |method: &Method| {
+            method
+                .params
+                .iter()
+                .any(|param| mentions(&param.schema, meaning::is_float))
+        };
         let methods = description.methods.iter();
         let sets = methods
             .map(|method| method.params.iter().map(has_sets).collect())
             .collect();
         Ok(Contract {
             sets,
+            floats: description.methods.iter().map(has_floats).collect(),
+            window,
             description,
             durability,
             placement,
@@ -169,18 +193,27 @@ impl Contract {
             .map(|(name, &index)| (name, &self.description.methods[index]))
     }
 
-    /// A hash that is equal for calls that say the same.
+    /// The hash of a call that all releases since 8bdc53f agree on. See also [`Contract::exact_fingerprint`].
     pub fn fingerprint(&self, method: &str, args: &[u8]) -> [u8; 16] {
         let sets = self.by_name.get(method).map(|&index| &self.sets[index][..]);
         fingerprint(method, args, sets.unwrap_or_default())
     }
+
+    /// A hash that is equal only for calls whose arguments mean the same; `None` if [`Contract::fingerprint`] is one
+    /// already, because the method takes neither sets nor floats.
+    pub fn exact_fingerprint(&self, method: &str, args: &[u8]) -> Option<[u8; 16]> {
+        let index = *self.by_name.get(method)?;
+        let (params, sets) = (&self.description.methods[index].params, &self.sets[index]);
+        (self.floats[index] || sets.contains(&true))
+            .then(|| fingerprint(method, &meaning::rewrite(params, sets, args), sets))
+    }
 }
 
-/// Whether a schema has a list without an order: a hash set comes in another one from each run of a guest.
-fn has_sets(schema: &Value) -> bool {
+/// Whether any part of a schema has a property.
+fn mentions(schema: &Value, has: fn(&Value) -> bool) -> bool {
     match schema {
-        Value::Object(words) => words.get("uniqueItems") == Some(&Value::Bool(true)) || words.values().any(has_sets),
-        Value::Array(schemas) => schemas.iter().any(has_sets),
+        Value::Object(words) => has(schema) || words.values().any(|part| mentions(part, has)),
+        Value::Array(schemas) => schemas.iter().any(|part| mentions(part, has)),
         _ => false,
     }
 }

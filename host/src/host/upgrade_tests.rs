@@ -415,7 +415,7 @@ fn what_a_deleted_grain_keeps_for_repeats_is_ended_when_it_is_too_old() {
         assert!(stored().is_vacant() && stored().replies.len() == 1, "a repeat may come");
         assert!(!world.operations.status(&grain("a")).await.unwrap().exists);
         // The grain seems to have left memory when the host started.
-        let clock = (TableTime::default(), TableTime::default());
+        let clock = (TableTime::default(), TableTime::default(), Default::default());
         let parts = &world.catalog.parts;
         let left = |absent: &mut AbsentTables| absent.leave(&grain("a"), stored().head.hash, clock, true, Time(0));
         left(&mut parts.absent.lock().unwrap());

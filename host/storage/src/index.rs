@@ -54,6 +54,8 @@ struct Chain {
     /// The head after the last entry.
     last: Head,
     bytes: u64,
+    /// Below this many bytes the chain is not too long, whatever the limits say.
+    least_bytes: u32,
     /// Whether the chain was reported as too long and not checkpointed since.
     reported: bool,
 }
@@ -185,6 +187,7 @@ impl Index {
                         entries: Vec::new(),
                         last: link.head,
                         bytes: 0,
+                        least_bytes: 0,
                         reported: false,
                     },
                 )
@@ -193,7 +196,15 @@ impl Index {
         chain.entries.push(entry);
         chain.bytes += u64::from(entry.position.len);
         let long = chain.entries.len() >= self.chain_limit_commits || chain.bytes >= self.chain_limit_bytes;
-        Ok(long && !std::mem::replace(&mut chain.reported, true))
+        Ok(long && chain.bytes >= chain.least_bytes.into() && !std::mem::replace(&mut chain.reported, true))
+    }
+
+    /// Notes the size of the stored replies in a grain's image. Each checkpoint rewrites them, so the next one waits
+    /// for a chain of a quarter of that size, which keeps the cost per commit constant.
+    pub(crate) fn note_replies(&self, grain: &GrainName, bytes: usize) {
+        if let Some(chain) = self.shard(grain).chains.get_mut(grain) {
+            chain.least_bytes = u32::try_from(bytes / 4).unwrap_or(u32::MAX);
+        }
     }
 
     /// Whether a grain has commits since its image.
@@ -405,6 +416,15 @@ mod tests {
             .map(|seq| bytes.push(&grain("a"), entry(seq, 1), link(seq)).unwrap())
             .collect();
         assert_eq!(reports, [false, false, true, false]);
+    }
+
+    #[test]
+    fn a_grain_with_many_stored_replies_is_checkpointed_less_often() {
+        let index = Index::new(2, 1 << 20);
+        let push = |seq| index.push(&grain("a"), entry(seq, 1), link(seq)).unwrap();
+        push(1);
+        index.note_replies(&grain("a"), 4 * 5 * entry(1, 1).position.len as usize);
+        assert_eq!((2..=5).map(push).collect::<Vec<_>>(), [false, false, false, true]);
     }
 
     #[test]

@@ -57,7 +57,7 @@ const ADD: &[(&str, &str)] = &[
     ("true", "must be a JSON object"),
     ("n=5", "must be a JSON object"),
     ("<n>5</n>", "must be a JSON object"),
-    ("\u{feff}[1]", "byte order mark"),
+    ("\u{feff}\u{feff}[1]", "must be a JSON object"),
 ];
 
 #[test]

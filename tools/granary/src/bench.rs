@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use self::load::Load;
 use self::tally::Tally;
-use crate::address::{Address, segment};
-use crate::call::body;
+use crate::address::Address;
+use crate::call::{body, described};
 use crate::client::Client;
 use crate::output::{Format, note};
 use crate::{Failure, Target, owner};
@@ -45,11 +45,11 @@ impl Bench {
         let load = Load {
             grain: self.grain.clone(),
             method: self.method.clone(),
-            body: body(&self.arguments).map_err(Failure::Usage)?,
+            body: body(&self.arguments, || self.described()).map_err(Failure::Usage)?,
             keys: self.keys,
             target: self.target.clone(),
         };
-        if self.writes() {
+        if self.described()["kind"] == "write" {
             note!(
                 "granary: `{}` is a write method: its changes are permanent",
                 self.method
@@ -69,13 +69,8 @@ impl Bench {
         }
     }
 
-    /// Whether the method's description says that it writes. Who may call a method may not be allowed to read that.
-    fn writes(&self) -> bool {
-        let (kind, _) = self.grain.parts();
-        let about = Client::new(&self.target).value(&format!("/v1/modules/{}", segment(kind)));
-        let methods = about.map(|mut about| about["methods"].take()).unwrap_or_default();
-        let mut methods = methods.as_array().into_iter().flatten();
-        methods.any(|method| method["name"] == self.method.as_str() && method["kind"] == "write")
+    fn described(&self) -> Value {
+        described(&Client::new(&self.target), self.grain.parts().0, &self.method)
     }
 }
 

@@ -1,13 +1,16 @@
 //! `granary call`: one call from the command line.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::io::Read;
 
 use clap::Args;
+use granary_host::description::spelling::{Form, Reading, reading};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use ureq::http::Method;
 
-use crate::address::Address;
+use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::output::{Format, out};
 use crate::{Failure, Target};
@@ -19,7 +22,7 @@ pub(crate) struct Call {
     grain: Address,
     /// Method to call
     method: String,
-    /// `name=value` pairs (non-JSON values are strings), one JSON object or array, or `-` to read JSON from stdin
+    /// `name=value` pairs (text for a string parameter, otherwise JSON), one JSON object or array, or `-` to read JSON from stdin
     arguments: Vec<String>,
     #[command(flatten)]
     format: Format,
@@ -29,8 +32,9 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let body = body(&self.arguments).map_err(Failure::Usage)?;
         let client = Client::new(&self.target);
+        let method = || described(&client, self.grain.parts().0, &self.method);
+        let body = body(&self.arguments, method).map_err(Failure::Usage)?;
         let answer = client.answer(Method::POST, &self.grain.method_path(&self.method), body)?;
         // A value is JSON anyway. Whoever reads it by a program wants an error in the same form.
         if answer.status.is_success() || self.format.is_json() {
@@ -43,8 +47,20 @@ impl Call {
     }
 }
 
-/// The request's body.
-pub(crate) fn body(arguments: &[String]) -> Result<Vec<u8>, String> {
+/// A method's description; null if it cannot be fetched, in which case the call itself reports why.
+pub(crate) fn described(client: &Client, kind: &str, method: &str) -> Value {
+    let about = client
+        .value(&format!("/v1/modules/{}", segment(kind)))
+        .unwrap_or_default();
+    by_name(&about["methods"], method).cloned().unwrap_or_default()
+}
+
+fn by_name<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {
+    list.as_array()?.iter().find(|item| item["name"] == name)
+}
+
+/// The request's body. `method` fetches the method's description, and is called only if a value depends on it.
+pub(crate) fn body(arguments: &[String], method: impl FnOnce() -> Value) -> Result<Vec<u8>, String> {
     match arguments {
         [] => Ok(Vec::new()),
         [dash] if dash == "-" => {
@@ -58,28 +74,38 @@ pub(crate) fn body(arguments: &[String]) -> Result<Vec<u8>, String> {
             serde_json::from_str::<&RawValue>(json).map_err(|error| format!("invalid JSON `{json}`: {error}"))?;
             Ok(json.clone().into_bytes())
         }
-        pairs => named(pairs),
+        pairs => named(pairs, method),
     }
 }
 
-fn named(pairs: &[String]) -> Result<Vec<u8>, String> {
+fn named(pairs: &[String], method: impl FnOnce() -> Value) -> Result<Vec<u8>, String> {
+    let method = LazyCell::new(method);
     let mut object = BTreeMap::new();
     for pair in pairs {
         let (name, value) = pair.split_once('=').ok_or_else(|| {
             format!("invalid argument `{pair}`: expected name=value pairs, or a single JSON object or array")
         })?;
-        if object.insert(name, json(value)).is_some() {
+        if object
+            .insert(name, json(value, || by_name(&method["params"], name)))
+            .is_some()
+        {
             return Err(format!("the argument `{name}` is given twice"));
         }
     }
     Ok(serde_json::to_vec(&object).expect("texts by their names have a JSON form"))
 }
 
-/// An argument's value. JSON stays as written: a number keeps all its digits, whatever the method takes it for. Any
-/// other text is a string.
-fn json(value: &str) -> Box<RawValue> {
-    serde_json::from_str(value)
-        .unwrap_or_else(|_| serde_json::value::to_raw_value(value).expect("a text has a JSON form"))
+/// An argument's value. Text that is not JSON is a string, and so is any unquoted text for a string parameter. Other
+/// JSON stays as written: a number keeps all its digits, whatever the method takes it for.
+fn json<'a>(value: &str, param: impl FnOnce() -> Option<&'a Value>) -> Box<RawValue> {
+    let is_text = |param: &Value| {
+        let is_none = value == "null" && param["required"] == false;
+        !is_none && reading(&param["schema"]) == Reading::One(Form::Text)
+    };
+    match serde_json::from_str::<Box<RawValue>>(value) {
+        Ok(json) if json.get().starts_with('"') || !param().is_some_and(is_text) => json,
+        _ => serde_json::value::to_raw_value(value).expect("a text has a JSON form"),
+    }
 }
 
 #[cfg(test)]
@@ -88,7 +114,29 @@ mod tests {
 
     fn text(arguments: &[&str]) -> Result<String, String> {
         let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        body(&arguments).map(|bytes| String::from_utf8(bytes).unwrap())
+        let method = || {
+            serde_json::json!({ "params": [
+                { "name": "sku", "schema": { "type": "string" }, "required": true },
+                { "name": "note", "schema": { "type": ["string", "null"] }, "required": false },
+                { "name": "n", "schema": { "type": "integer" }, "required": true },
+            ] })
+        };
+        body(&arguments, method).map(|bytes| String::from_utf8(bytes).unwrap())
+    }
+
+    #[test]
+    fn a_string_parameter_takes_any_text() {
+        for (argument, expected) in [
+            ("sku=12345", r#"{"sku":"12345"}"#),
+            ("sku=1.50", r#"{"sku":"1.50"}"#),
+            ("sku=null", r#"{"sku":"null"}"#),
+            ("sku=[1]", r#"{"sku":"[1]"}"#),
+            ("sku=\"5\"", r#"{"sku":"5"}"#),
+            ("note=true", r#"{"note":"true"}"#),
+            ("note=null", r#"{"note":null}"#),
+        ] {
+            assert_eq!(text(&[argument]).as_deref(), Ok(expected));
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::address::segment;
-use crate::call::body;
+use crate::call::{body, described};
 use crate::client::Client;
 use crate::output::{Format, note};
 use crate::{Failure, Target};
@@ -65,7 +65,8 @@ struct Line<'a> {
 
 impl Query {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let arguments = body(&self.arguments).map_err(Failure::Usage)?;
+        let method = || described(&Client::new(&self.target), &self.kind, &self.method);
+        let arguments = body(&self.arguments, method).map_err(Failure::Usage)?;
         let format = self.format;
         ask(&Client::new(&self.target), &self.url(), arguments, |text, line| {
             if format.is_json() || line.completeness.is_none() {

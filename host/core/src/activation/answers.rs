@@ -1,14 +1,14 @@
 //! When a reply leaves, and what a repeated call gets.
 
+use std::sync::Arc;
+
 use super::pipeline::Pending;
 use super::{Activation, Now, Output, Phase};
 use crate::api::{CallFailure, Code, Committed};
 use crate::id::Lsn;
-use crate::idempotency::{Mismatch, look_up};
+use crate::idempotency::{Mismatch, companion, look_up};
 use crate::message::{Caller, Once, Reply, Request, RestsOn, Token};
-use crate::reply_table::{
-    AGE_LIMIT_MS, BYTE_LIMIT, CLIENT_LIMIT, ENTRY_LIMIT, NoRoom, Outcome, REPLY_LIMIT, StoredReply, TableTime,
-};
+use crate::reply_table::{BYTE_LIMIT, CLIENT_LIMIT, ENTRY_LIMIT, NoRoom, Outcome, REPLY_LIMIT, StoredReply, TableTime};
 
 impl Activation {
     /// Answers a repeated call from its stored reply. Returns whether the grain had one.
@@ -43,16 +43,16 @@ impl Activation {
             return Ok(());
         };
         let full = |detail: String| Err(CallFailure::before(Code::IdempotencyFull, detail));
-        let minutes = AGE_LIMIT_MS / 60_000;
+        let window = self.reply_clock.unwrap_or_default().window();
         match self.replies.room(once.client, self.table_time(now.time)) {
             Ok(()) => Ok(()),
             Err(NoRoom::Table) => full(format!(
                 "the grain's idempotency table is full ({ENTRY_LIMIT} replies or {BYTE_LIMIT} bytes, each \
-                 stored for {minutes} minutes): retry later, or without an idempotency-key"
+                 stored for {window}): retry later, or without an idempotency-key"
             )),
             Err(NoRoom::Client) => full(format!(
                 "the grain's idempotency table is full for this caller ({CLIENT_LIMIT} replies, each \
-                 stored for {minutes} minutes): retry later, or without an idempotency-key"
+                 stored for {window}): retry later, or without an idempotency-key"
             )),
         }
     }
@@ -139,7 +139,8 @@ impl Activation {
     /// failure that rests on there being none: only then may its caller conclude that the call never committed.
     pub(super) fn refuse(&mut self, now: Now, request: &Request, failure: CallFailure, out: &mut Vec<Output>) {
         let has_replies = self.reply_clock.is_some();
-        if !(has_replies && request.once.is_some() && request.may_commit()) {
+        let rests_on_state = request.once.is_some() && request.may_commit() || failure.code == Code::PreconditionFailed;
+        if !(has_replies && rests_on_state) {
             self.fail(request.token, failure, out);
         } else if !self.repeat(now, request, out) {
             let whom = (Some(request.token), request.caller);
@@ -165,9 +166,9 @@ impl Activation {
     }
 }
 
-/// The entry that a repeat of this call gets, without the outcome when that's too long.
-pub(super) fn stored_reply(once: Once, at: TableTime, outcome: &Outcome) -> StoredReply {
-    let stored = StoredReply {
+/// The entries for a repeat of this call, without the outcome when that's too long.
+pub(super) fn stored_replies(once: Once, at: TableTime, outcome: &Outcome) -> Vec<Arc<StoredReply>> {
+    let mut stored = StoredReply {
         call: once.call,
         fingerprint: once.fingerprint,
         client: once.client,
@@ -175,11 +176,7 @@ pub(super) fn stored_reply(once: Once, at: TableTime, outcome: &Outcome) -> Stor
         outcome: Some(outcome.clone()),
     };
     if stored.cost() > REPLY_LIMIT {
-        StoredReply {
-            outcome: None,
-            ..stored
-        }
-    } else {
-        stored
+        stored.outcome = None;
     }
+    [stored].into_iter().chain(companion(&once, at)).map(Arc::new).collect()
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::api::{CallFailure, Durability};
 use crate::id::{Lsn, Revision, Seq};
 use crate::message::{Reply, Request, Token};
-use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableTime};
+use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableTime, Window};
 use crate::time::Time;
 
 /// How much an activation takes in and lets run ahead.
@@ -107,6 +107,8 @@ pub struct Loaded {
     pub revision: Revision,
     /// The revision's durability.
     pub durability: Durability,
+    /// How long the revision keeps replies.
+    pub window: Window,
     /// The grain's stored replies.
     pub replies: ReplyTable,
     /// Time on the stored replies' clock, if this host has kept it since the grain was last in memory.
@@ -151,6 +153,8 @@ pub struct Upgraded {
     pub revision: Revision,
     /// The revision's durability.
     pub durability: Durability,
+    /// How long the revision keeps replies.
+    pub window: Window,
 }
 
 /// An action for the activation's driver.

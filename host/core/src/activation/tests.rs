@@ -158,6 +158,8 @@ fn once(token: u64, call: u8, fingerprint: u8) -> Request {
         fingerprint: [fingerprint; 16],
         client: 1,
         legacy: None,
+        alias: None,
+        exact: None,
     };
     Request {
         once: Some(once),

@@ -39,7 +39,7 @@ impl Activation {
             Work::Call { .. } => is_away && !self.postponed && !has_failed(),
             Work::Upgrade => is_away,
             // A deleted grain needs no new form.
-            Work::Delete | Work::Expire => false,
+            Work::Delete | Work::DeleteIf(_) | Work::Expire => false,
         }
     }
 
@@ -76,7 +76,7 @@ impl Activation {
                 self.phase = Phase::Switching(order, upgraded);
             }
             UpgradeEnd::Unwritten(upgraded) => {
-                self.adopt(&upgraded);
+                self.adopt(now, &upgraded);
                 self.answer_upgrade(now, order, Ok(b"null".to_vec()), out);
             }
             UpgradeEnd::Failed(failure) => {
@@ -109,7 +109,7 @@ impl Activation {
         bytes: usize,
         out: &mut Vec<Output>,
     ) {
-        self.adopt(upgraded);
+        self.adopt(now, upgraded);
         // Replies wait even where the type promises less: the state from before may have been acknowledged as durable.
         // The caller that asked for the upgrade has to hear of one that lasts.
         self.horizon = self.horizon.max(lsn);
@@ -123,7 +123,10 @@ impl Activation {
         self.answer_upgrade(now, order, Ok(b"null".to_vec()), out);
     }
 
-    fn adopt(&mut self, upgraded: &Upgraded) {
+    fn adopt(&mut self, now: Now, upgraded: &Upgraded) {
+        self.reply_clock = self
+            .reply_clock
+            .map(|clock| clock.with_window(upgraded.window, now.time));
         self.revision = upgraded.revision;
         self.durability = upgraded.durability;
         self.refusal = None;

@@ -26,14 +26,13 @@ pub fn address_scope(address: IpAddr) -> String {
 }
 
 /// Returns the scope under which a key is stored today, and the first 64 bits of the call's legacy id if that differs
-/// from today's. A forwarded request has no room for more; the chance that they match another entry of a full table is
-/// 2^-50.
+/// from today's. A forwarded request has no room for more.
 pub(super) fn resolve<'a>(scope: &'a str, key: &str, grain: GrainId) -> (&'a str, Option<NonZeroU64>) {
     if !scope.starts_with(ADDRESS) {
         return (scope, None);
     }
-    let id = u128::from_be_bytes(CallRoot::new(scope, key).sent_to(grain).seed);
-    (super::SHARED_SCOPE, NonZeroU64::new((id >> 64) as u64))
+    let id = CallRoot::new(scope, key).sent_to(grain).call_id();
+    (super::SHARED_SCOPE, super::prefix(id))
 }
 
 /// Whether 2f1b95c gave `work` this fingerprint. It stored replies of method calls only.

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{AGE_LIMIT_MS, TableTime};
+use super::{AGE_LIMIT_MS, TableTime, Window};
 use crate::id::{GrainId, GrainName};
 use crate::time::Time;
 
@@ -70,16 +70,17 @@ impl AbsentTables {
         &mut self,
         grain: &GrainName,
         state: LastCommit,
-        (shown, newest): (TableTime, TableTime),
+        (shown, newest, window): (TableTime, TableTime, Window),
         is_vacant: bool,
         now: Time,
     ) {
         let age = shown.0.saturating_sub(newest.0);
-        let due = is_vacant.then(|| after_ms(now, TOO_OLD_MS.saturating_sub(age)));
+        let due = is_vacant.then(|| after_ms(now, window.real_ms(TOO_OLD_MS.saturating_sub(age))));
         self.insert(grain, state, Some(shown), due, now);
     }
 
-    /// Storage has a vacancy in this state. No reply in it is newer than now.
+    /// Storage has a vacancy in this state. No reply in it is newer than now. Its window is unknown: if it turns out
+    /// to be longer than the default, the grain leaves again with the right due time.
     pub fn find(&mut self, grain: &GrainName, state: LastCommit, now: Time) {
         if self.tables.get(&grain.id()).is_none_or(|known| known.state != state) {
             self.insert(grain, state, None, Some(after_ms(now, TOO_OLD_MS)), now);
@@ -120,9 +121,15 @@ impl AbsentTables {
     }
 
     /// A grain is loaded in this state, with its newest reply from `newest`. Returns its table's time, if that's known.
-    pub fn resume(&mut self, grain: &GrainName, state: LastCommit, newest: TableTime, now: Time) -> Option<TableTime> {
+    pub fn resume(
+        &mut self,
+        grain: &GrainName,
+        state: LastCommit,
+        (newest, window): (TableTime, Window),
+        now: Time,
+    ) -> Option<TableTime> {
         let absent = self.forget(grain.id()).filter(|absent| absent.state == state)?;
-        Some(absent.shown.unwrap_or(newest).goes_on(absent.at, now))
+        Some(absent.shown.unwrap_or(newest).goes_on(absent.at, now, window))
     }
 
     /// A vacancy to delete, since all its replies are too old, with the entry's number. The vacancy is due again in a
@@ -183,13 +190,19 @@ mod tests {
     #[test]
     fn a_clock_goes_on_while_its_grain_is_not_in_memory() {
         let mut absent = AbsentTables::new(10);
-        absent.leave(&name("a"), A, (TableTime(100), TableTime(40)), false, ms(1000));
+        absent.leave(
+            &name("a"),
+            A,
+            (TableTime(100), TableTime(40), Window::default()),
+            false,
+            ms(1000),
+        );
         assert_eq!(
-            absent.resume(&name("a"), A, TableTime(40), ms(1500)),
+            absent.resume(&name("a"), A, (TableTime(40), Window::default()), ms(1500)),
             Some(TableTime(600))
         );
         assert_eq!(
-            absent.resume(&name("a"), A, TableTime(40), ms(1500)),
+            absent.resume(&name("a"), A, (TableTime(40), Window::default()), ms(1500)),
             None,
             "it's in memory"
         );
@@ -198,15 +211,36 @@ mod tests {
     #[test]
     fn what_another_host_has_committed_since_has_a_clock_of_its_own() {
         let mut absent = AbsentTables::new(10);
-        absent.leave(&name("a"), A, (TableTime(100), TableTime(40)), false, ms(1000));
-        assert_eq!(absent.resume(&name("a"), B, TableTime(40), ms(1500)), None);
+        absent.leave(
+            &name("a"),
+            A,
+            (TableTime(100), TableTime(40), Window::default()),
+            false,
+            ms(1000),
+        );
+        assert_eq!(
+            absent.resume(&name("a"), B, (TableTime(40), Window::default()), ms(1500)),
+            None
+        );
     }
 
     #[test]
     fn a_vacancy_is_due_when_its_newest_reply_is_too_old() {
         let mut absent = AbsentTables::new(10);
-        absent.leave(&name("a"), A, (TableTime(100), TableTime(40)), true, ms(0));
-        absent.leave(&name("b"), A, (TableTime(100), TableTime(40)), false, ms(0));
+        absent.leave(
+            &name("a"),
+            A,
+            (TableTime(100), TableTime(40), Window::default()),
+            true,
+            ms(0),
+        );
+        absent.leave(
+            &name("b"),
+            A,
+            (TableTime(100), TableTime(40), Window::default()),
+            false,
+            ms(0),
+        );
         assert_eq!(due(&mut absent, ms(AGE_LIMIT_MS - 60)), None);
         assert_eq!(due(&mut absent, ms(AGE_LIMIT_MS - 59)), Some("a".to_owned()));
         assert_eq!(due(&mut absent, ms(AGE_LIMIT_MS - 59)), None, "it's being deleted");
@@ -216,7 +250,9 @@ mod tests {
             "that has failed"
         );
         let newest = TableTime(40);
-        let shown = absent.resume(&name("a"), A, newest, ms(AGE_LIMIT_MS - 59)).unwrap();
+        let shown = absent
+            .resume(&name("a"), A, (newest, Window::default()), ms(AGE_LIMIT_MS - 59))
+            .unwrap();
         assert!(shown.0 - newest.0 > AGE_LIMIT_MS, "no repeat gets any of them");
         assert_eq!(due(&mut absent, ms(10 * AGE_LIMIT_MS)), None);
     }
@@ -226,7 +262,13 @@ mod tests {
         let mut absent = AbsentTables::new(10);
         absent.find(&name("a"), A, ms(0));
         let (_, number) = absent.due(ms(TOO_OLD_MS)).unwrap();
-        absent.leave(&name("a"), B, (TableTime(50), TableTime(50)), true, ms(TOO_OLD_MS));
+        absent.leave(
+            &name("a"),
+            B,
+            (TableTime(50), TableTime(50), Window::default()),
+            true,
+            ms(TOO_OLD_MS),
+        );
         absent.end(name("a").id(), number);
         let (_, number) = absent.due(ms(3 * TOO_OLD_MS)).unwrap();
         absent.end(name("a").id(), number);
@@ -242,7 +284,9 @@ mod tests {
         absent.find(&name("a"), A, ms(500));
         assert_eq!(due(&mut absent, ms(AGE_LIMIT_MS + 6)), Some("a".to_owned()));
         let newest = TableTime(70);
-        let shown = absent.resume(&name("a"), A, newest, ms(AGE_LIMIT_MS + 6)).unwrap();
+        let shown = absent
+            .resume(&name("a"), A, (newest, Window::default()), ms(AGE_LIMIT_MS + 6))
+            .unwrap();
         assert!(shown.0 - newest.0 > AGE_LIMIT_MS);
     }
 
@@ -251,12 +295,18 @@ mod tests {
         let mut absent = AbsentTables::new(2);
         assert!(absent.wants_search(), "there may be some from before");
         assert!(!absent.wants_search());
-        let left = (TableTime(0), TableTime(0));
+        let left = (TableTime(0), TableTime(0), Window::default());
         for key in ["a", "b", "c"] {
             absent.leave(&name(key), A, left, key == "b", ms(0));
         }
-        assert_eq!(absent.resume(&name("a"), A, TableTime(0), ms(9)), None);
-        assert_eq!(absent.resume(&name("c"), A, TableTime(0), ms(9)), Some(TableTime(9)));
+        assert_eq!(
+            absent.resume(&name("a"), A, (TableTime(0), Window::default()), ms(9)),
+            None
+        );
+        assert_eq!(
+            absent.resume(&name("c"), A, (TableTime(0), Window::default()), ms(9)),
+            Some(TableTime(9))
+        );
         absent.leave(&name("d"), A, left, false, ms(0));
         assert!(!absent.wants_search());
         absent.leave(&name("e"), A, left, false, ms(0));

@@ -1,23 +1,22 @@
 //! Query strings: a call's arguments by GET, read by their parameters' schemas, and the options of lists.
 //!
 //! A parameter that is a string takes the text as it is; a list repeats its name, once for each item; anything else is
-//! JSON. The guest checks the rest of the schema.
+//! JSON, and so is any parameter under its name with [`AS_JSON`]. The guest checks the rest of the schema.
 
 use std::borrow::Cow;
 
 use axum::http::Uri;
 use granary_core::api::{CallFailure, Code};
 use granary_runtime::description::Method;
+use granary_runtime::description::spelling::{Form, Reading, reading};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{Surplus, bad, gather};
 use super::{depth, percent};
 
-/// How deep references between schemas are followed: a schema may refer to itself.
-const REFERENCE_LIMIT: usize = 8;
-/// How many schemas are looked at: alternatives of alternatives multiply.
-const STEP_LIMIT: usize = 1_000;
+/// Ends the name of a parameter whose whole value is given as JSON: `?tags.json=[]`.
+pub(crate) const AS_JSON: &str = ".json";
 
 /// The decoded `name=value` pairs of a query. A name without `=` has an empty value.
 pub(crate) fn pairs(query: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, Cow<'_, str>), CallFailure>> {
@@ -76,11 +75,14 @@ pub(crate) fn from_query(method: &Method, query: &str, depth_limit: usize) -> Re
     let mut surplus = Surplus::default();
     for pair in pairs(query) {
         let (name, text) = pair?;
-        let Some(index) = method.params.iter().position(|param| param.name == name) else {
+        let position = |name: &str| method.params.iter().position(|param| param.name == name);
+        let by_schema = position(&name).map(|index| (index, reading(&method.params[index].schema)));
+        let as_json = || Some((position(name.strip_suffix(AS_JSON)?)?, Reading::One(Form::Json)));
+        let Some((index, reading)) = by_schema.or_else(as_json) else {
             surplus.add(&name);
             continue;
         };
-        match reading(&method.params[index].schema) {
+        match reading {
             Reading::List(items) => {
                 let item = value(method, &name, &text, items, depth_limit.saturating_sub(2))?;
                 let list = lists[index].get_or_insert_default();
@@ -95,13 +97,20 @@ pub(crate) fn from_query(method: &Method, query: &str, depth_limit: usize) -> Re
             }
         }
     }
-    for (place, list) in values.iter_mut().zip(lists) {
-        if let Some(mut list) = list {
-            list.push(']');
-            *place = Some(list.into());
+    for ((place, list), param) in values.iter_mut().zip(lists).zip(&method.params) {
+        match (&place, list) {
+            (None, Some(list)) => *place = Some((list + "]").into()),
+            (Some(_), Some(_)) => return Err(bad(method, &format!("`{}` is given twice", param.name))),
+            // Clients send an empty list by not sending its name.
+            (None, None) if param.required && may_be_empty_list(&param.schema) => *place = Some("[]".into()),
+            (_, None) => {}
         }
     }
     gather(method, values, &surplus)
+}
+
+fn may_be_empty_list(schema: &Value) -> bool {
+    matches!(reading(schema), Reading::List(_)) && schema["minItems"].as_u64().unwrap_or(0) == 0
 }
 
 /// One value's JSON.
@@ -113,91 +122,6 @@ fn value(method: &Method, name: &str, text: &str, form: Form, depth_limit: usize
     match serde_json::from_str::<&RawValue>(text) {
         Ok(json) => Ok(json.get().to_owned()),
         Err(error) => Err(bad(method, &format!("`{name}` in the query is not JSON: {error}"))),
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
-    Text,
-    Json,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reading {
-    One(Form),
-    List(Form),
-}
-
-fn reading(schema: &Value) -> Reading {
-    let mut kinds = Kinds::default();
-    kinds.collect(schema, schema, 0);
-    match kinds {
-        Kinds { other: true, .. } => Reading::One(Form::Json),
-        Kinds {
-            text: true, list: None, ..
-        } => Reading::One(Form::Text),
-        Kinds {
-            text: false,
-            list: Some(items),
-            ..
-        } => Reading::List(items),
-        _ => Reading::One(Form::Json),
-    }
-}
-
-/// The kinds of values that a schema's alternatives allow, null aside.
-#[derive(Debug, Default)]
-struct Kinds {
-    text: bool,
-    list: Option<Form>,
-    other: bool,
-    steps: usize,
-}
-
-impl Kinds {
-    fn collect(&mut self, root: &Value, schema: &Value, depth: usize) {
-        self.steps += 1;
-        if depth > REFERENCE_LIMIT || self.steps > STEP_LIMIT {
-            self.other = true;
-            return;
-        }
-        if let Some(to) = schema.get("$ref").and_then(Value::as_str) {
-            let target = to.strip_prefix('#').and_then(|pointer| root.pointer(pointer));
-            return self.collect(root, target.unwrap_or(&Value::Null), depth + 1);
-        }
-        for word in ["anyOf", "oneOf"] {
-            if let Some(alternatives) = schema.get(word).and_then(Value::as_array) {
-                return alternatives.iter().for_each(|one| self.collect(root, one, depth + 1));
-            }
-        }
-        match (schema.get("type"), schema.get("const")) {
-            (Some(Value::Array(kinds)), _) => kinds.iter().for_each(|kind| self.kind(root, schema, kind, depth)),
-            (Some(kind), _) => self.kind(root, schema, kind, depth),
-            (None, Some(Value::String(_))) => self.text = true,
-            (None, Some(Value::Null)) => {}
-            _ => self.other = true,
-        }
-    }
-
-    fn kind(&mut self, root: &Value, schema: &Value, kind: &Value, depth: usize) {
-        match kind.as_str() {
-            Some("null") => {}
-            Some("string") => self.text = true,
-            Some("array") => {
-                let mut items = Kinds {
-                    steps: self.steps,
-                    ..Kinds::default()
-                };
-                match schema.get("items") {
-                    Some(schema) => items.collect(root, schema, depth + 1),
-                    None => items.other = true,
-                }
-                self.steps = items.steps;
-                let text = items.text && !items.other && items.list.is_none();
-                self.list = Some(if text { Form::Text } else { Form::Json });
-            }
-            _ => self.other = true,
-        }
     }
 }
 
@@ -312,6 +236,18 @@ mod tests {
         );
         check(json!({"type": "array"}), "v=1&v=%22x%22", r#"[[1,"x"]]"#);
         refuse(numbers, "v=1&v=x", "`v` in the query is not JSON");
+    }
+
+    #[test]
+    fn any_value_can_be_given_as_json_and_an_absent_list_is_empty() {
+        let lists = json!({"type": "array", "items": {"type": "array"}});
+        check(lists.clone(), "v=[]", "[[[]]]");
+        check(lists.clone(), "v.json=[]", "[[]]");
+        check(lists.clone(), "", "[[]]");
+        check(json!({"type": ["string", "null"]}), "v.json=null", "[null]");
+        refuse(lists.clone(), "v=[]&v.json=[]", "`v` is given twice");
+        refuse(lists, "v.json=x", "`v.json` in the query is not JSON");
+        refuse(json!({"type": "array", "minItems": 2}), "", "missing: `v`");
     }
 
     #[test]

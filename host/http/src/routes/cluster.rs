@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use crate::access::{About, Principal};
 use crate::api::{Api, Caller, refuse};
+use crate::arguments::encoding;
 use crate::arguments::query;
 use crate::backend::Backend;
 use crate::error::HttpError;
@@ -162,7 +163,7 @@ fn holds(body: &[u8]) -> Result<Duration, HttpError> {
         return Ok(TOKEN_HOLDS);
     }
     let bad = |why: String| HttpError::new(Code::BadArguments, why);
-    let options: Options = serde_json::from_slice(body)
+    let options: Options = encoding::parse(body)
         .map_err(|error| bad(format!("invalid body, expected {{\"valid_s\": SECONDS}}: {error}")))?;
     let holds = Duration::from_secs(options.valid_s);
     if holds.is_zero() || holds > TOKEN_HOLDS_MOST {
@@ -296,7 +297,7 @@ async fn restarted<H: Backend>(
     }
     let options: Options = match body {
         [] => Options::default(),
-        body => serde_json::from_slice(body).map_err(|error| {
+        body => encoding::parse(body).map_err(|error| {
             HttpError::new(
                 Code::BadArguments,
                 format!("invalid body, expected {{\"host\": ID, \"binary\": FILE}} (both optional): {error}"),
@@ -320,7 +321,7 @@ async fn migrated<H: Backend>(api: &Api<H>, body: &[u8]) -> Result<(GrainName, H
         host: String,
     }
     let bad = |why: &dyn std::fmt::Display| HttpError::new(Code::BadArguments, why.to_string());
-    let options: Options = serde_json::from_slice(body).map_err(|error| {
+    let options: Options = encoding::parse(body).map_err(|error| {
         bad(&format!(
             "invalid body, expected {{\"type\", \"key\", \"host\"}}: {error}"
         ))

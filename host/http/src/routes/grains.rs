@@ -12,8 +12,8 @@ use granary_runtime::operations::TurnRecord;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::documents;
 use super::invoke::deployed;
+use super::{conditions, documents};
 use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::query;
@@ -100,7 +100,12 @@ async fn status<H: Backend>(
         document += &format!(r#","state":{}}}"#, state.map_or("null".into(), readable));
     }
     let refusal = "the host has no memory available for the status response; retry later";
-    Ok(json_response(api.keep(document, refusal).await?))
+    let mut response = json_response(api.keep(document, refusal).await?);
+    if status.exists {
+        let tag = conditions::entity_tag(status.seq);
+        response.headers_mut().insert(http::header::ETAG, tag);
+    }
+    Ok(response)
 }
 
 fn turn(turn: &TurnRecord) -> Value {
@@ -134,6 +139,7 @@ async fn delete<H: Backend>(
         grain,
         timeout: headers::timeout(&parts.headers, &api.config)?,
         idempotency: headers::idempotency(&parts.headers, &caller.client)?,
+        precondition: conditions::if_match(&parts.headers)?,
     };
     let _place = api.place()?;
     let mut reply = api.backend.delete(deletion).await;

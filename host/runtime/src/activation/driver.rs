@@ -491,6 +491,7 @@ impl Driver {
         let upgraded = Upgraded {
             revision: target.revision,
             durability: target.contract.durability,
+            window: target.contract.window,
         };
         let outcome = upgrade(&self.grain, &target, resident, exists, unsaved).await;
         let mut state = self.lock();

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_core::id::GrainId;
-use granary_core::reply_table::TableTime;
+use granary_core::reply_table::{TableTime, Window};
 use granary_core::resident::{EncodedGrain, ResidentGrain};
 use granary_core::time::Time;
 use granary_wasm::KeptMemory;
@@ -42,8 +42,8 @@ pub(super) struct Left {
 
 impl Left {
     /// The time now on the clock of the grain's stored replies.
-    pub(super) fn reply_time(&self, now: Time) -> TableTime {
-        self.grain.reply_time.goes_on(self.at, now)
+    pub(super) fn reply_time(&self, now: Time, window: Window) -> TableTime {
+        self.grain.reply_time.goes_on(self.at, now, window)
     }
 }
 
@@ -86,7 +86,8 @@ impl HandedOver {
         grains.are_handed_on = true;
         let left = grains.by_id.values();
         let aged = left.map(|left| ResidentGrain {
-            reply_time: left.reply_time(now),
+            // The type's window is not known here, and the longest one expires no reply early.
+            reply_time: left.reply_time(now, Window::LONGEST),
             ..left.grain.clone()
         });
         aged.map(|grain| grain.encode()).collect()

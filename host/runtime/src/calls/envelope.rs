@@ -9,7 +9,7 @@ use granary_cluster::{Topic, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
-use granary_core::message::{Envelope, Once, Reply, RestsOn, Token, Work};
+use granary_core::message::{Envelope, Once, Precondition, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
@@ -23,12 +23,15 @@ pub(super) enum GrainRequest<T> {
     ProbeDeadlock(GrainId, GrainId, u8),
     /// Cancel the asker's call of this number: it's part of a circle.
     Cancel(u64),
+    /// Serve this request, which has this [`Once::alias`]. Since wire version 6.
+    InvokeWithAlias(T, u64),
 }
 
 impl GrainRequest<&SentEnvelope> {
     /// Encodes a request that is sent on.
-    pub(super) fn invoke(sent: &SentEnvelope) -> Bytes {
-        encode_request(Topic::Grains, &GrainRequest::Invoke(sent))
+    pub(super) fn invoke(sent: &SentEnvelope, alias: Option<NonZeroU64>) -> Bytes {
+        let with_alias = |alias: NonZeroU64| GrainRequest::InvokeWithAlias(sent, alias.get());
+        encode_request(Topic::Grains, &alias.map_or(GrainRequest::Invoke(sent), with_alias))
     }
 }
 
@@ -88,6 +91,8 @@ enum SentWork {
     Delete,
     Upgrade,
     Expire,
+    /// The sequence numbers that match, or `None` for any. Since wire version 6.
+    DeleteIf(Option<Vec<u64>>),
 }
 
 impl SentEnvelope {
@@ -109,6 +114,10 @@ impl SentEnvelope {
                     revision: revision.0,
                 },
                 Work::Delete => SentWork::Delete,
+                Work::DeleteIf(Precondition::Exists) => SentWork::DeleteIf(None),
+                Work::DeleteIf(Precondition::AtSeq(seqs)) => {
+                    SentWork::DeleteIf(Some(seqs.iter().map(|seq| seq.0).collect()))
+                }
                 Work::Upgrade => SentWork::Upgrade,
                 Work::Expire => SentWork::Expire,
             },
@@ -129,7 +138,7 @@ impl SentEnvelope {
     }
 
     /// Returns the envelope from this host and how it has travelled; `None` when a peer has sent names that there can't be.
-    pub(super) fn open(self, from: HostId, now: Time) -> Option<(Envelope, ForwardState)> {
+    pub(super) fn open(self, from: HostId, alias: Option<NonZeroU64>, now: Time) -> Option<(Envelope, ForwardState)> {
         let grain = GrainName::new(GrainType::new(&self.kind).ok()?, GrainKey::new(&self.key).ok()?);
         let work = match self.work {
             SentWork::Call {
@@ -144,6 +153,8 @@ impl SentEnvelope {
                 revision: Revision(revision),
             },
             SentWork::Delete => Work::Delete,
+            SentWork::DeleteIf(None) => Work::DeleteIf(Precondition::Exists),
+            SentWork::DeleteIf(Some(seqs)) => Work::DeleteIf(Precondition::AtSeq(seqs.into_iter().map(Seq).collect())),
             SentWork::Upgrade => Work::Upgrade,
             SentWork::Expire => Work::Expire,
         };
@@ -153,6 +164,8 @@ impl SentEnvelope {
             fingerprint,
             client: if has_legacy_id { client_of(SHARED_SCOPE) } else { client },
             legacy: NonZeroU64::new(client).filter(|_| has_legacy_id),
+            alias,
+            exact: None,
         });
         let envelope = Envelope {
             id: RequestId(self.id),
@@ -275,7 +288,7 @@ mod tests {
             };
             let number = number_of(&envelope, Token(3));
             let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
-            let (opened, _) = sent.open(HostId([4; 16]), Time(0)).unwrap();
+            let (opened, _) = sent.open(HostId([4; 16]), once.alias, Time(0)).unwrap();
             assert_eq!((opened.once, opened.span), (Some(once), None));
         }
     }

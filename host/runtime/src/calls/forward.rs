@@ -6,7 +6,7 @@
 //! **Not here:** finding a grain's host (`granary_core::routing`), carrying bytes (`cluster::transport`).
 
 use granary_base::timeout;
-use granary_cluster::{CallError, Handle, Route, decode};
+use granary_cluster::{CallError, Handle, Route, WireVersion, decode};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainType, HostId};
@@ -18,7 +18,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::Calls;
 use super::admission::is_from_outside;
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
+use super::local::refine_fingerprint;
 use crate::activation::adapt_to_host;
+
+/// Longer arguments are not parsed on the network thread, where they would hold up frames and probes.
+const SHORT_ARGUMENTS: usize = 16 << 10;
 
 /// The host that has sent a request here, and its number for the request.
 pub(super) type Sender = (HostId, u64);
@@ -161,6 +165,14 @@ impl Calls {
         if matches!(envelope.work, Work::Call { revision, .. } if revisions.is_pending(revision)) {
             Box::pin(adapt_to_host(modules, &revisions, &mut envelope.work)).await?;
         }
+        if envelope.once.is_some() && matches!(&envelope.work, Work::Call { args, .. } if args.len() > SHORT_ARGUMENTS)
+        {
+            let refined = tokio::spawn(async move {
+                refine_fingerprint(&revisions, &mut envelope);
+                envelope
+            });
+            return refined.await.map_err(|_| CallFailure::stopped());
+        }
         Ok(envelope)
     }
 
@@ -216,6 +228,17 @@ impl Calls {
         sender: Option<Sender>,
         (to, forward_state): (HostId, ForwardState),
     ) -> Result<Reply, CallError> {
+        let is_older = || {
+            cluster
+                .wire_version(to)
+                .is_some_and(|version| version < WireVersion::V6)
+        };
+        if matches!(envelope.work, Work::DeleteIf(_)) && is_older() {
+            let detail = "the grain's host runs a release that cannot check if-match: finish upgrading the cluster";
+            return Ok(Reply::refused(CallFailure::before(Code::NotImplemented, detail)));
+        }
+        let alias = envelope.once.and_then(|once| once.alias);
+        let alias = alias.filter(|_| cluster.wire_version(to) >= Some(WireVersion::V6));
         let number = number_of(envelope, self.parts().token());
         let sent = SentEnvelope::new(envelope, forward_state, number, self.parts().clock.time());
         let callee = envelope.grain.id();
@@ -231,7 +254,11 @@ impl Calls {
             .parts()
             .spans
             .begin_message(envelope.id, envelope.span, (here, number), name);
-        let answer = cluster.call(to, GrainRequest::invoke(&sent), self.time_left(envelope.deadline));
+        let answer = cluster.call(
+            to,
+            GrainRequest::invoke(&sent, alias),
+            self.time_left(envelope.deadline),
+        );
         // The search for a circle begins where the call was sent to first.
         let within_a_turn = sender.filter(|_| !envelope.chain.is_empty());
         let _passed = within_a_turn.map(|call| self.remote_calls.pass_on(call, callee, (to, number)));

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::Calls;
 use crate::activation::{CopyRead, Driver, WaitEdge, Waiter, run_stateless};
+use crate::modules::TypeRevisions;
 
 /// A request that was handed over, and its answer's channel.
 pub(super) struct Pending {
@@ -30,6 +31,7 @@ impl Calls {
     pub(super) fn deliver(&self, mut envelope: Envelope, caller: Caller) -> Result<Pending, CallFailure> {
         let parts = self.parts();
         let revisions = parts.modules.revisions(&envelope.grain.kind)?;
+        refine_fingerprint(&revisions, &mut envelope);
         let (token, deadline, stateless) = (parts.token(), envelope.deadline, envelope.stateless);
         let id = if stateless {
             GrainId::of_stateless_call(parts.storage.host(), token.0)
@@ -132,6 +134,15 @@ impl Calls {
             );
             CallFailure::before(Code::Deadlock, detail)
         })
+    }
+}
+
+/// Sets the exact fingerprint of a keyed call. The grain's host does this, since the caller's may be of an older release.
+pub(super) fn refine_fingerprint(revisions: &TypeRevisions, envelope: &mut Envelope) {
+    if let (Some(once), Work::Call { method, args, .. }) = (&mut envelope.once, &envelope.work)
+        && once.exact.is_none()
+    {
+        once.exact = revisions.current().contract.exact_fingerprint(method, args);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Answers the questions that other hosts ask about calls to grains.
 
+use std::num::NonZeroU64;
+
 use bytes::Bytes;
 use granary_cluster::{Handle, decode, encode};
 use granary_core::admission::Source;
@@ -18,31 +20,37 @@ const SHORT_REPLY: usize = 16 << 10;
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
     pub async fn handle_rpc(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
-        match decode::<GrainRequest<SentEnvelope>>(&asked)? {
-            GrainRequest::Invoke(sent) => {
-                let reply = self.invoke_sent(cluster, from, sent).await;
-                let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
-                let encoded = async { encode(&SentReply::new(reply)) };
-                match is_long {
-                    true => tokio::spawn(encoded).await.ok(),
-                    false => Some(encoded.await),
-                }
-            }
+        let (sent, alias) = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
+            GrainRequest::Invoke(sent) => (sent, None),
+            GrainRequest::InvokeWithAlias(sent, alias) => (sent, NonZeroU64::new(alias)),
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
-                Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await))
+                return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));
             }
             GrainRequest::Cancel(number) => {
                 self.cancel(cluster, from, number).await;
-                Some(encode(&true))
+                return Some(encode(&true));
             }
+        };
+        let reply = self.invoke_sent(cluster, from, sent, alias).await;
+        let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
+        let encoded = async { encode(&SentReply::new(reply)) };
+        match is_long {
+            true => tokio::spawn(encoded).await.ok(),
+            false => Some(encoded.await),
         }
     }
 
     /// Serves a request that another host has sent here, unless admission control refuses it.
-    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope) -> Reply {
+    async fn invoke_sent(
+        &self,
+        cluster: &Handle,
+        from: HostId,
+        sent: SentEnvelope,
+        alias: Option<NonZeroU64>,
+    ) -> Reply {
         let sender = (from, sent.number());
-        let Some((envelope, forward_state)) = sent.open(from, self.parts().clock.time()) else {
+        let Some((envelope, forward_state)) = sent.open(from, alias, self.parts().clock.time()) else {
             return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));
         };
         let admitted = if is_from_outside(&envelope) {

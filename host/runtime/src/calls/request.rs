@@ -6,7 +6,7 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
-use granary_core::message::{Envelope, Once, Reply, Work};
+use granary_core::message::{Envelope, Once, Precondition, Reply, Work};
 
 use super::Calls;
 use crate::activation::{CopyRead, cohort};
@@ -51,7 +51,7 @@ pub struct IdempotencyKey {
     /// `token:NAME`, or for a caller without a token an [`idempotency::address_scope`] or the empty string. All callers
     /// without a token share their keys.
     pub scope: String,
-    /// The header's value, 1 to 255 bytes.
+    /// The header's value as it was sent, bare or quoted.
     pub key: String,
 }
 
@@ -76,6 +76,8 @@ pub struct Deletion {
     pub timeout: Duration,
     /// Client and idempotency key, when the caller sent one.
     pub idempotency: Option<IdempotencyKey>,
+    /// The condition in `if-match`, when the caller sent one.
+    pub precondition: Option<Precondition>,
 }
 
 impl Calls {
@@ -124,7 +126,8 @@ impl Calls {
     pub async fn delete(&self, deletion: Deletion) -> Reply {
         let grain = deletion.grain;
         let once = deletion.idempotency.map(|key| key.once(&grain, DELETION));
-        let envelope = self.envelope(deletion.id, grain, Work::Delete, once, deletion.timeout);
+        let work = deletion.precondition.map_or(Work::Delete, Work::DeleteIf);
+        let envelope = self.envelope(deletion.id, grain, work, once, deletion.timeout);
         self.serve(envelope).await
     }
 

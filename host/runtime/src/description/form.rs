@@ -26,10 +26,11 @@ enum Form {
 /// A field: its name, its form, and whether it has to be there.
 type Field = (&'static str, Form, bool);
 
-const TYPE: [Field; 7] = [
+const TYPE: [Field; 8] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("durability", Form::Text, true),
+    ("idempotency_window", Form::Text, false),
     ("placement", Form::Text, false),
     ("stateless", Form::Flag, false),
     ("version", Form::Version, false),

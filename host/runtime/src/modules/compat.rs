@@ -33,6 +33,10 @@ pub(crate) fn differences(old: &Contract, new: &Contract) -> Vec<String> {
             new.durability.as_str()
         ));
     }
+    if new.window < old.window {
+        let (before, now) = (old.window, new.window);
+        found.push(format!("the idempotency window was shortened from {before} to {now}"));
+    }
     if new.description.stateless && !old.description.stateless {
         found.push("the type changed from stateful to stateless".to_owned());
     }

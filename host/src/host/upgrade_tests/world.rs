@@ -233,6 +233,7 @@ impl World {
     /// Deletes a grain, under a key if there is one.
     pub(super) async fn delete(&self, key: &str, idempotency: Option<&str>) {
         let deletion = Deletion {
+            precondition: None,
             id: RequestId([1; 16]),
             grain: grain(key),
             timeout: Duration::from_secs(10),

@@ -44,6 +44,8 @@ pub(crate) fn repeated(rounds: u64) -> u64 {
             // Several clients: each has a share of the table.
             client: round % 32,
             legacy: None,
+            alias: None,
+            exact: None,
         };
         for token in [2 * round, 2 * round + 1] {
             world.arrive(token, Some(once));

@@ -465,6 +465,10 @@ impl Transport for Quic {
         });
     }
 
+    fn wire_version(&self, host: HostId) -> Option<WireVersion> {
+        self.peers.lock().expect("no panic under this lock").wire_version(host)
+    }
+
     fn call(&self, to: HostId, question: Bytes, patience: Duration) -> RpcFuture {
         let peer_connection = self.peer_connection(to, Lane::of(question.len()));
         Box::pin(async move {

@@ -26,7 +26,7 @@ use super::redial::Redial;
 use super::send_budget::{Queued, SendBudget};
 use super::tls::wire_version;
 use crate::transport::CallError;
-use crate::wire::to_peer;
+use crate::wire::{WireVersion, to_peer};
 
 /// How many frames may wait for a peer.
 const FRAMES_MOST: usize = 4096;
@@ -143,6 +143,16 @@ impl PeerConnection {
             RpcOutcome::Lost => Err(CallError::Unknown(
                 "the peer failed while handling the request".to_owned(),
             )),
+        }
+    }
+
+    /// The version in use, if the connection is open.
+    pub(super) fn wire_version(&self) -> Option<WireVersion> {
+        match &*self.shared.state.borrow() {
+            ConnectionState::Up(link) if link.connection.close_reason().is_none() => {
+                Some(wire_version(&link.connection))
+            }
+            _ => None,
         }
     }
 

@@ -56,6 +56,12 @@ impl Peers {
         self.all.get(&host)?.address
     }
 
+    /// Returns the version that an open connection to a host uses.
+    pub(super) fn wire_version(&self, host: HostId) -> Option<crate::WireVersion> {
+        let mut connections = self.all.get(&host)?.lanes.iter().flatten();
+        connections.find_map(|connection| connection.wire_version())
+    }
+
     /// Returns the connection to a host, opened when there is none.
     pub(super) fn peer_connection(
         &mut self,

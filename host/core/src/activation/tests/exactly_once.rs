@@ -102,12 +102,15 @@ impl World {
             Output::Load => {
                 let (replies, state, time) = (self.table(), self.state(), self.now().time);
                 let loaded = Loaded {
+                    window: Default::default(),
                     seq: Seq(self.log.len() as u64),
                     exists: self.exists(),
                     lsn: Lsn(self.log.len() as u64),
                     revision: self.revision,
                     durability: Durability::Committed,
-                    shown: self.absent.resume(&grain(), state, replies.newest(), time),
+                    shown: self
+                        .absent
+                        .resume(&grain(), state, (replies.newest(), Default::default()), time),
                     replies,
                 };
                 self.input(Input::Loaded(loaded));
@@ -115,6 +118,7 @@ impl World {
             Output::Run(request) => self.running = Some(request),
             Output::Upgrade => {
                 let upgraded = Upgraded {
+                    window: Default::default(),
                     revision: self.revision,
                     durability: Durability::Committed,
                 };
@@ -214,6 +218,8 @@ impl World {
                 fingerprint: [key as u8; 16],
                 client: 1,
                 legacy: None,
+                alias: None,
+                exact: None,
             }),
             deadline: Time(u64::MAX),
             ..request(self.tokens)

@@ -1,6 +1,7 @@
 //! Calls that may come again have one effect and one reply.
 
 use super::*;
+use crate::message::Precondition;
 use crate::reply_table::{CLIENT_LIMIT, REPLY_LIMIT};
 
 #[test]
@@ -43,13 +44,19 @@ fn a_failure_that_was_passed_on_stands_and_is_what_a_repeat_gets() {
 fn a_call_whose_reply_would_not_be_kept_is_not_begun() {
     let mut world = World::new(Durability::Volatile);
     // None of these replies is dropped for a later one.
-    let mut call = 0;
-    while call < CLIENT_LIMIT as u64 {
-        let mut request = once(call, 0, 5);
-        request.once.as_mut().unwrap().call.0[..8].copy_from_slice(&call.to_le_bytes());
-        world.input(Input::Arrive(request));
-        world.end_well();
-        call += 1;
+    world.input(Input::Arrive(once(0, 0, 5)));
+    world.end_well();
+    let (first, call) = (
+        world.machine.replies.iter().next().unwrap().clone(),
+        CLIENT_LIMIT as u64,
+    );
+    for call in 1..call {
+        let call = CallId(u128::from(call).to_be_bytes());
+        let reply = StoredReply {
+            call,
+            ..(*first).clone()
+        };
+        world.machine.replies.insert(Arc::new(reply));
     }
     world.log.clear();
     let mut request = once(call, 1, 5);
@@ -144,4 +151,36 @@ fn a_reply_too_long_to_keep_is_said_to_be_so() {
     world.log.clear();
     world.input(Input::Arrive(once(2, 5, 5)));
     world.expect(&["answer 2 reply_not_kept yes"]);
+}
+
+#[test]
+fn a_conditional_deletion_sees_the_turns_before_it_and_a_repeat_gets_its_reply() {
+    let delete = |request: Request, precondition| {
+        Input::Arrive(Request {
+            work: Work::DeleteIf(precondition),
+            ..request
+        })
+    };
+    let at = |seq| Precondition::AtSeq(vec![Seq(9), Seq(seq)]);
+    let mut world = World::new(Durability::Committed);
+    world.input(delete(request(1), Precondition::Exists));
+    world.expect(&["load", "answer 1 precondition_failed no"]);
+    world.call(2);
+    world.input(delete(request(3), at(0)));
+    world.end_well();
+    world.expect(&["run 2", "commit 1"]);
+    world.durable(1);
+    world.expect(&["answer 2 ok", "answer 3 precondition_failed no"]);
+    assert_eq!(world.rests_on.last(), Some(&RestsOn::State), "a quorum confirms it");
+    world.input(delete(once(4, 5, 0), at(1)));
+    world.durable(2);
+    world.input(delete(once(5, 5, 0), at(1)));
+    world.expect(&["commit 2", "drop", "answer 4 null", "answer 5 null"]);
+
+    let mut world = World::new(Durability::Volatile);
+    world.call(1);
+    world.end_well();
+    world.log.clear();
+    world.input(delete(request(2), at(0)));
+    world.expect(&["answer 2 precondition_failed no"]);
 }

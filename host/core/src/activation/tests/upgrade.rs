@@ -28,6 +28,7 @@ impl World {
     fn done(&mut self, revision: u32) {
         let durability = self.durability;
         self.upgraded(UpgradeEnd::Done(Upgraded {
+            window: Default::default(),
             revision: Revision(revision),
             durability,
         }));
@@ -195,6 +196,7 @@ fn what_has_no_state_or_the_same_module_is_upgraded_without_a_commit() {
     world.deploy(2);
     world.input(Input::Arrive(read(2)));
     world.upgraded(UpgradeEnd::Unwritten(Upgraded {
+        window: Default::default(),
         revision: Revision(2),
         durability: Durability::Relaxed,
     }));
@@ -212,6 +214,7 @@ fn a_volatile_grain_takes_its_unsaved_replies_into_the_commit() {
     let mut out = Vec::new();
     world.ask(2);
     let upgraded = Upgraded {
+        window: Default::default(),
         revision: Revision(2),
         durability: Durability::Volatile,
     };

@@ -57,7 +57,7 @@ impl Driver {
             hash: last.hash,
             uncommitted: uncommitted.ok()?,
             replies,
-            reply_time: reply_time.map(|(shown, _)| shown).unwrap_or_default(),
+            reply_time: reply_time.map(|(shown, ..)| shown).unwrap_or_default(),
         })
     }
 

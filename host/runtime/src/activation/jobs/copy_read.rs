@@ -67,7 +67,7 @@ async fn stored_copy(
         None => revisions.current(),
     };
     let deltas = stored.map(|stored| stored.parts).unwrap_or_default();
-    reservation::charge(&mut room, &deltas)?;
+    reservation::charge(&mut room, &deltas, 0)?;
     let (seq, revision) = head.map_or((Seq(0), Revision(0)), |head| (head.seq, head.revision));
     Ok(StoredCopy {
         instance: start_copy(parts, grain, &deployment, &deltas)?,

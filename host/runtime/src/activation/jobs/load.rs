@@ -17,7 +17,7 @@ use granary_core::activation::Loaded;
 use granary_core::api::CallFailure;
 use granary_core::commit::Delta;
 use granary_core::id::Ballot;
-use granary_core::reply_table::TableTime;
+use granary_core::reply_table::{TableTime, Window};
 use granary_storage::Stored;
 use tokio::time::Instant;
 
@@ -77,16 +77,16 @@ pub(in crate::activation) async fn load<B: Before + 'static>(
 /// Goes on with the memory that an earlier activation has left.
 async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
     let parts = &grain.parts;
-    let shown = Some(left.reply_time(parts.clock.time()));
-    let Left {
-        grain: left, memory, ..
-    } = left;
     let unusable = |why: &dyn std::fmt::Display| tracing::error!(grain = %grain.name, %why, "cannot reuse a grain's memory from before the restart");
     let deployment = parts
         .modules
-        .revision(&grain.revisions, left.revision, left.module)
+        .revision(&grain.revisions, left.grain.revision, left.grain.module)
         .await;
     let deployment = deployment.inspect_err(|why| unusable(why)).ok()?;
+    let shown = Some(left.reply_time(parts.clock.time(), deployment.contract.window));
+    let Left {
+        grain: left, memory, ..
+    } = left;
     let resident = ResidentInstance::resume(parts, deployment.clone(), memory, &left.globals, left.uncommitted);
     let resident = resident.inspect_err(|why| unusable(why)).ok()?;
     parts.metrics.resumed.inc();
@@ -97,6 +97,7 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
             exists: true,
             revision: deployment.revision,
             durability: deployment.contract.durability,
+            window: deployment.contract.window,
             replies: left.replies,
             shown,
             ..Loaded::default()
@@ -143,20 +144,21 @@ async fn restore<B: Before + 'static>(
         seq,
         revision: deployment.revision,
         durability: deployment.contract.durability,
+        window: deployment.contract.window,
         ..Loaded::default()
     };
     let mut deltas = Vec::new();
     if let Some(stored) = stored {
         loaded.exists = stored.exists();
         loaded.lsn = stored.lsn;
-        loaded.shown = reply_clock(grain, &stored);
+        loaded.shown = reply_clock(grain, &stored, loaded.window);
         loaded.replies = stored.replies;
         if loaded.exists {
             deltas = stored.parts;
         }
     }
     deltas.extend(unsaved.map(|(_, delta)| delta));
-    charge(reservation, &deltas)?;
+    charge(reservation, &deltas, loaded.replies.bytes())?;
     // More restores at a time would take more memory than was charged.
     let _one_of_few = parts.restores.acquire().await;
     let resident = ResidentInstance::start(parts, &grain.name, deployment.clone(), &deltas)?;
@@ -172,13 +174,13 @@ async fn restore<B: Before + 'static>(
 }
 
 /// The clock of the grain's stored replies, if this host has kept it.
-fn reply_clock(grain: &Grain, stored: &Stored) -> Option<TableTime> {
+fn reply_clock(grain: &Grain, stored: &Stored, window: Window) -> Option<TableTime> {
     let parts = &grain.parts;
     let mut absent = parts.absent.lock().expect("no panic under this lock");
     absent.resume(
         &grain.name,
         stored.head.hash,
-        stored.replies.newest(),
+        (stored.replies.newest(), window),
         parts.clock.time(),
     )
 }

@@ -134,6 +134,8 @@ impl TurnCalls {
                 fingerprint,
                 client: client_of(self.grain.name.id()),
                 legacy: None,
+                alias: None,
+                exact: None,
             }
         });
         Ok(Envelope {

@@ -24,12 +24,17 @@ pub(in crate::activation) async fn of_instance(budget: &Arc<Budget>) -> Result<C
     room.ok_or_else(|| budget.overloaded(INSTANCE_BYTES))
 }
 
-/// Charges what the state `parts` takes, twice: as it was read, and as memory.
-pub(in crate::activation) fn charge(reservation: &mut Charge, parts: &[Delta]) -> Result<(), CallFailure> {
+/// Charges what the state `parts` takes, twice: as it was read, and as memory. `replies` are the bytes of stored
+/// replies that stay in memory with it.
+pub(in crate::activation) fn charge(
+    reservation: &mut Charge,
+    parts: &[Delta],
+    replies: usize,
+) -> Result<(), CallFailure> {
     let read: usize = parts.iter().map(|part| part.patches.as_bytes().len()).sum();
     let pages: usize = parts.iter().map(|part| part.patches.iter().count()).sum();
     let longest = parts.last().map_or(0, |last| last.memory_len);
-    let bytes = read as u64 + longest.min((pages * PAGE_SIZE) as u64);
+    let bytes = (read + replies) as u64 + longest.min((pages * PAGE_SIZE) as u64);
     if reservation.raise(INSTANCE_BYTES + bytes) {
         return Ok(());
     }
