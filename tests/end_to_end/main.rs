@@ -20,6 +20,7 @@ mod grains;
 mod idempotency;
 mod logs;
 mod metrics;
+mod openapi;
 mod own_crate;
 mod own_log;
 mod pipes;

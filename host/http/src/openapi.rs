@@ -4,6 +4,7 @@
 //! are in `docs/reference/http.md` only.
 
 mod components;
+mod query;
 mod schema;
 
 use granary_runtime::description::{Method, MethodKind};
@@ -92,14 +93,8 @@ impl<'a> Operations<'a> {
     }
 
     fn by_query(&self) -> Value {
-        let query = self.method.params.iter().zip(&self.params).map(|(param, schema)| {
-            let mut shown = json!({ "name": param.name, "in": "query", "required": param.required });
-            match schema::is_plain(&param.schema) {
-                true => shown["schema"] = schema.clone(),
-                false => shown["content"] = json!({ "application/json": { "schema": schema } }),
-            }
-            shown
-        });
+        let params = self.method.params.iter().zip(&self.params);
+        let query = params.map(|(param, schema)| query::parameter(param, schema));
         self.call("get", query.collect())
     }
 
@@ -121,25 +116,14 @@ impl<'a> Operations<'a> {
         })
     }
 
-    /// All arguments, by name or by position.
+    /// All arguments by name. The host also takes an array, but generators would wrap every body in a union.
     fn arguments(&self) -> Value {
         let params = &self.method.params;
         let names = params.iter().map(|param| param.name.clone());
         let by_name: Map<String, Value> = names.zip(self.params.iter().cloned()).collect();
         let required = params.iter().filter(|param| param.required);
         let required: Vec<&str> = required.map(|param| param.name.as_str()).collect();
-        let last = params.iter().rposition(|param| param.required);
-        let least = last.map_or(0, |last| last + 1);
-        let mut by_position = json!({ "type": "array", "minItems": least, "maxItems": params.len() });
-        if !params.is_empty() {
-            by_position["prefixItems"] = json!(self.params);
-        }
-        json!({
-            "anyOf": [
-                { "type": "object", "properties": by_name, "required": required, "additionalProperties": false },
-                by_position,
-            ],
-        })
+        json!({ "type": "object", "properties": by_name, "required": required, "additionalProperties": false })
     }
 }
 

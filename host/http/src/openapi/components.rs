@@ -38,12 +38,17 @@ fn parameters() -> Value {
         "granary-read": {
             "name": "granary-read", "in": "header",
             "description": "`fresh`: the reply reflects every acknowledged write. `stale`: an out-of-date replica may answer",
-            "schema": { "enum": ["fresh", "stale"] },
+            "schema": { "type": "string", "enum": ["fresh", "stale"] },
         },
         "idempotency-key": {
             "name": "idempotency-key", "in": "header",
             "description": "A retry with the same key returns the original reply without running again. Use a long random value",
-            "schema": { "type": "string", "pattern": "^[!-~]{1,255}$" },
+            "schema": { "type": "string", "pattern": r#"^([!-~]{1,255}|"[ !#-\[\]-~]{1,255}")$"# },
+        },
+        "if-match": {
+            "name": "if-match", "in": "header",
+            "description": "Delete only if the grain exists (`*`), or if its `seq` is this number in double quotes",
+            "schema": { "type": "string", "pattern": r#"^(\*|"[0-9]+")$"# },
         },
     })
 }
@@ -58,7 +63,7 @@ fn headers() -> Value {
         "granary-revision": header("The module revision that handled the call", json!({ "type": "integer" })),
         "granary-durability": header(
             "Durability of the call's effect: on disk, on disk within 100 ms, or in memory only",
-            json!({ "enum": ["committed", "relaxed", "volatile"] }),
+            json!({ "type": "string", "enum": ["committed", "relaxed", "volatile"] }),
         ),
     })
 }
@@ -112,10 +117,10 @@ fn problem_document() -> Value {
             "type": { "type": "string" },
             "title": { "type": "string" },
             "status": { "type": "integer" },
-            "code": { "enum": codes },
+            "code": { "type": "string", "enum": codes },
             "detail": { "type": "string" },
             "request_id": { "type": "string" },
-            "committed": { "enum": ["yes", "no", "unknown"], "description": "Whether the call took effect" },
+            "committed": { "type": "string", "enum": ["yes", "no", "unknown"], "description": "Whether the call took effect" },
             "retryable": { "type": "boolean", "description": "Whether the same request may succeed later" },
             "error": { "description": "For `guest_error`, the error that the method returned" },
         },
@@ -170,7 +175,7 @@ pub(super) fn grain(kind: &str) -> Value {
             "operationId": format!("delete_{kind}"),
             "tags": [kind],
             "summary": "Delete a grain; its next call starts from the initial state",
-            "parameters": [parameter("granary-timeout"), parameter("idempotency-key")],
+            "parameters": [parameter("granary-timeout"), parameter("idempotency-key"), parameter("if-match")],
             "responses": {
                 "204": { "description": "The grain was deleted", "headers": named(&OF_TURNS) },
                 "default": problem(None),
@@ -205,7 +210,7 @@ fn status() -> Value {
             "memory_bytes": number(),
             "idle_ms": { "type": ["integer", "null"] },
             "queued": number(),
-            "durability": { "enum": ["committed", "relaxed", "volatile"] },
+            "durability": { "type": "string", "enum": ["committed", "relaxed", "volatile"] },
             "last_error": { "type": ["string", "null"] },
             "upgrade_failure": { "type": ["object", "null"] },
             "digest": { "type": ["string", "null"] },

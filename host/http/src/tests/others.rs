@@ -187,7 +187,7 @@ async fn an_openapi_document_has_all_types_or_one() {
         .problem(404, "unknown_type");
     let add = &all["paths"]["/v1/grains/counter/{key}/add"];
     let arguments = &add["post"]["requestBody"]["content"]["application/json"]["schema"];
-    assert_eq!(arguments["anyOf"][0]["properties"]["n"]["type"], "integer");
+    assert_eq!(arguments["properties"]["n"]["type"], "integer");
     assert!(add["get"].is_null(), "it writes");
     assert!(all["paths"]["/v1/grains/counter/{key}/get"]["get"].is_object());
     assert!(all["security"].is_null(), "nobody needs a token here");
