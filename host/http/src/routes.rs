@@ -8,6 +8,7 @@
 mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
+pub(crate) mod conditions;
 mod documents;
 mod dry_run;
 pub(super) mod grains;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::address::segment;
-use crate::call::body;
+use crate::call::{body, described};
 use crate::client::Client;
 use crate::output::{Format, note};
 use crate::{Failure, Target};
@@ -76,7 +76,8 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de Raw
 
 impl Query {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let arguments = body(&self.arguments).map_err(Failure::Usage)?;
+        let method = || described(&Client::new(&self.target), &self.kind, &self.method);
+        let arguments = body(&self.arguments, method).map_err(Failure::Usage)?;
         let format = self.format;
         let mut is_complete = false;
         ask(&Client::new(&self.target), &self.url(), arguments, |text, line| {

@@ -30,6 +30,7 @@ const TYPE: [Field; 8] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("durability", Form::Text, true),
+    ("idempotency_window", Form::Text, false),
     ("placement", Form::Text, false),
     ("stateless", Form::Flag, false),
     ("skip_save_check", Form::Flag, false),

@@ -12,7 +12,7 @@ use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
 use granary_core::replication::messages::CommitHash;
 use granary_storage::Stored;
-use granary_wasm::{Instance, TurnHost};
+use granary_wasm::{GuestCall, Instance, LogLevel, LogSource, Replies, TurnHost};
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
@@ -70,7 +70,7 @@ async fn stored_copy(
         None => revisions.current(),
     };
     let deltas = stored.map(|stored| stored.parts).unwrap_or_default();
-    reservation::charge(&mut room, &deltas)?;
+    reservation::charge(&mut room, &deltas, 0)?;
     let hash = head.as_ref().map(|head| head.hash);
     let (seq, revision) = head.map_or((Seq(0), Revision(0)), |head| (head.seq, head.revision));
     Ok(StoredCopy {
