@@ -369,6 +369,7 @@ fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()>
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
     tasks.spawn(threads::task("vacancies", operations.clone().end_vacancies()));
+    tasks.spawn(threads::task("deleted types", operations.clone().sweep_deleted_types()));
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
         tasks.spawn(threads::task("balance", operations.clone().balance()));
     }

@@ -50,6 +50,7 @@ pub(super) trait Backend: Send + Sync + 'static {
         allow_breaking: bool,
     ) -> impl Future<Output = Result<(Deployed, bool), CallFailure>> + Send;
     fn rollback(&self, kind: GrainType) -> impl Future<Output = Result<Deployed, CallFailure>> + Send;
+    fn delete_type(&self, kind: &GrainType) -> impl Future<Output = Result<bool, CallFailure>> + Send;
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary>;
     fn upgrade(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
     fn upgrade_status(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
@@ -152,12 +153,17 @@ impl Backend for HostBackend {
         bytes: Vec<u8>,
         allow_breaking: bool,
     ) -> Result<(Deployed, bool), CallFailure> {
+        self.operations.finish_deletion(&kind).await?;
         let (deployment, new) = self.modules.deploy(kind, bytes, allow_breaking).await?;
         Ok((shown(&deployment), new))
     }
 
     async fn rollback(&self, kind: GrainType) -> Result<Deployed, CallFailure> {
         Ok(shown(&*self.modules.rollback(kind).await?))
+    }
+
+    fn delete_type(&self, kind: &GrainType) -> impl Future<Output = Result<bool, CallFailure>> + Send {
+        self.operations.delete_type(kind)
     }
 
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary> {
@@ -181,11 +187,12 @@ impl Backend for HostBackend {
 
     async fn find(&self, kind: &GrainType) -> Result<Deployed, CallFailure> {
         let revisions = self.modules.find(kind).await?;
-        Ok(shown(&revisions.current()))
+        Ok(shown(&*revisions.deployed()?))
     }
 
     fn all(&self) -> Vec<Deployed> {
-        self.modules.all().iter().map(|deployment| shown(deployment)).collect()
+        let deployed = self.modules.all().into_iter().filter(|current| !current.is_tombstone());
+        deployed.map(|deployment| shown(&deployment)).collect()
     }
 
     fn memory(&self) -> MemoryStatus {

@@ -8,6 +8,7 @@
 mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
+mod delete_type;
 mod documents;
 pub(super) mod grains;
 pub(super) mod invoke;
@@ -29,7 +30,12 @@ use super::backend::Backend;
 pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
     Router::new()
         .route("/v1/modules", get(modules::list::<H>))
-        .route("/v1/modules/{type}", get(modules::one::<H>).put(modules::put::<H>))
+        .route(
+            "/v1/modules/{type}",
+            get(modules::one::<H>)
+                .put(modules::put::<H>)
+                .delete(delete_type::delete::<H>),
+        )
         .route("/v1/modules/{type}/rollback", post(upgrades::rollback::<H>))
         .route(
             "/v1/modules/{type}/upgrade",

@@ -12,6 +12,7 @@ mod following;
 mod pending;
 mod revisions;
 mod table;
+mod tombstone;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,6 +32,7 @@ use self::following::Following;
 use self::pending::Pending;
 pub(crate) use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
+use self::revisions::unknown_type;
 pub use self::table::{Agreed, Consensus, ConsensusFuture, Table, TableEdit};
 
 /// A deployed revision of a type.
@@ -50,6 +52,11 @@ pub struct Deployment {
 }
 
 impl Deployment {
+    /// Whether this revision marks its type as deleted.
+    pub fn is_tombstone(&self) -> bool {
+        self.module == *tombstone::HASH
+    }
+
     pub(crate) fn code(&self) -> &Arc<Module> {
         &self.code
     }
@@ -200,6 +207,13 @@ impl Modules {
                 "the rollback failed; see the host's log",
             ))
         })
+    }
+
+    /// Marks a type as deleted, unless it already is. Returns the revision that does so.
+    pub(crate) async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
+        self.find(kind).await?;
+        let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
+        Ok(tombstone.revision)
     }
 
     /// All revisions of a type, oldest first; none when the type isn't deployed.
@@ -420,7 +434,7 @@ impl Shared {
         // A grain that has moved on elsewhere is served by its own module also where the type can't follow.
         let followed = self.catch_up(revisions, revision).await;
         let current = revisions.current();
-        if current.module == module {
+        if current.module == module && !revisions.was_deleted(revision) {
             return Ok(current);
         }
         // Held while the code is made ready: all callers wait for one.
@@ -472,7 +486,7 @@ impl Shared {
 /// Checks that a new module offers its callers all that the current one does.
 fn agree(current: &Deployment, new: &Contract) -> Result<(), CallFailure> {
     let differences = compat::differences(&current.contract, new);
-    if differences.is_empty() {
+    if differences.is_empty() || current.is_tombstone() {
         return Ok(());
     }
     let detail = format!(
@@ -485,11 +499,6 @@ fn agree(current: &Deployment, new: &Contract) -> Result<(), CallFailure> {
         error: serde_json::to_vec(&differences).ok(),
         ..CallFailure::before(Code::BreakingChange, detail)
     })
-}
-
-fn unknown_type(kind: &GrainType) -> CallFailure {
-    let detail = format!("no module of type `{kind}` is deployed: run `granary deploy`");
-    CallFailure::before(Code::UnknownType, detail)
 }
 
 fn deployment(record: ModuleRecord, code: Arc<Module>, contract: Contract) -> Deployment {

@@ -12,6 +12,7 @@ mod activity;
 mod answer;
 mod balance;
 mod bulk_upgrade;
+mod delete_type;
 mod digest;
 mod drain;
 mod health;

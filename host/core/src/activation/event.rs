@@ -133,6 +133,8 @@ pub enum UpgradeEnd {
     Done(Upgraded),
     /// The instance runs the other revision, and there is nothing to commit: no state, or the same module.
     Unwritten(Upgraded),
+    /// The grain's type was deleted after the grain's revision, so the grain is deleted instead; there is no instance.
+    TypeDeleted,
     /// Old code, new code or a limit refuses; there is no instance. The grain stays as it is.
     Failed(CallFailure),
     /// The host has no room for an upgrade now: a turn goes first, then another try.

@@ -6,7 +6,7 @@
 //! **Not here:** how state gets from code to code (the driver), which revision is current.
 
 use super::pipeline::Pending;
-use super::{Activation, Makes, Now, Output, Phase, UpgradeEnd, Upgraded};
+use super::{Activation, Makes, Now, Output, Phase, Running, UpgradeEnd, Upgraded};
 use crate::api::{CallFailure, Code};
 use crate::id::{Lsn, Revision};
 use crate::message::{Caller, Request, RestsOn, Token, Work};
@@ -79,6 +79,7 @@ impl Activation {
                 self.adopt(&upgraded);
                 self.answer_upgrade(now, order, Ok(b"null".to_vec()), out);
             }
+            UpgradeEnd::TypeDeleted => self.delete_with_type(&order, out),
             UpgradeEnd::Failed(failure) => {
                 let told = CallFailure::before(Code::UpgradeFailed, failure.detail.clone());
                 self.refusal = Some(FailedUpgrade {
@@ -97,6 +98,21 @@ impl Activation {
                 self.answer_upgrade(now, order, Err(failure), out);
             }
         }
+    }
+
+    /// Deletes the grain with its stored replies, which a later type of the same name must not return.
+    fn delete_with_type(&mut self, order: &PendingUpgrade, out: &mut Vec<Output>) {
+        let running = Running {
+            token: order.asked.map(|(token, _)| token),
+            caller: order.asked.map_or(Caller::Outside, |(_, caller)| caller),
+            may_commit: true,
+            delete: true,
+            once: None,
+        };
+        // The reply's revision confirms that this host knew of the deletion.
+        self.revision = order.target;
+        self.order_commit(Makes::Deletion, Vec::new(), out);
+        self.phase = Phase::Committing(running, Makes::Deletion, Ok(b"null".to_vec()));
     }
 
     /// Switches the grain to the other revision, since the upgrade's commit is in the log.

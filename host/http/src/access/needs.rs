@@ -96,6 +96,7 @@ mod tests {
             ("GET", "/v1/modules/cart", Need::Describe(cart())),
             ("HEAD", "/v1/modules/cart/upgrade", Need::Describe(cart())),
             ("PUT", "/v1/modules/cart", Need::Deploy(cart())),
+            ("DELETE", "/v1/modules/cart", Need::Deploy(cart())),
             ("PUT", "/v1/modules/c%61rt", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),

@@ -167,7 +167,7 @@ async fn modules_are_deployed_and_shown() {
     wire.ask("GET", "/v1/modules/nothing", "", "")
         .await
         .problem(404, "unknown_type");
-    let got = wire.ask("DELETE", "/v1/modules/counter", "", "").await;
+    let got = wire.ask("PATCH", "/v1/modules/counter", "", "").await;
     got.problem(405, "read_only_verb");
     let allow = got.header("allow").unwrap();
     assert!(allow.contains("GET") && allow.contains("PUT"), "{allow}");

@@ -337,6 +337,10 @@ impl Backend for Script {
         Ok((Deployed { kind, ..deployed() }, new))
     }
 
+    async fn delete_type(&self, _: &GrainType) -> Result<bool, CallFailure> {
+        Ok(false)
+    }
+
     async fn rollback(&self, _: GrainType) -> Result<Deployed, CallFailure> {
         let mut back = self.back.lock().unwrap();
         if std::mem::replace(&mut *back, true) {

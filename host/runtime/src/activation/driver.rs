@@ -488,6 +488,11 @@ impl Driver {
         };
         let resident = resident.expect("a grain is upgraded from an instance that was loaded");
         let (from, target) = (resident.deployment.revision, revisions.current());
+        if exists && revisions.was_deleted(from) {
+            drop(resident);
+            self.step(self.lock(), Input::Upgraded(UpgradeEnd::TypeDeleted));
+            return;
+        }
         let upgraded = Upgraded {
             revision: target.revision,
             durability: target.contract.durability,

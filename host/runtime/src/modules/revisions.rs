@@ -17,7 +17,7 @@ use granary_core::message::Work;
 use granary_storage::ModuleRecord;
 
 use super::failed_upgrades::FailedUpgrades;
-use super::{Deployment, RevisionSummary};
+use super::{Deployment, RevisionSummary, tombstone};
 use crate::description::MethodKind;
 
 /// How many older revisions keep their code although no grain in memory has it. The next grain of a bulk upgrade will
@@ -100,6 +100,19 @@ impl TypeRevisions {
         self.current.read().expect("no panic under this lock").clone()
     }
 
+    /// The current revision, unless the type is deleted.
+    pub fn deployed(&self) -> Result<Arc<Deployment>, CallFailure> {
+        let current = Some(self.current()).filter(|current| !current.is_tombstone());
+        current.ok_or_else(|| unknown_type(&self.kind))
+    }
+
+    /// Whether the type was deleted with or after this revision.
+    pub(crate) fn was_deleted(&self, revision: Revision) -> bool {
+        let since = revision..=self.current().revision;
+        let is_deletion = |record: &ModuleRecord| since.contains(&record.revision) && record.module == *tombstone::HASH;
+        self.records().iter().any(is_deletion)
+    }
+
     /// The revision that grains are upgraded to: the current one's number, or 0 while in doubt. While this host was
     /// away, others may have deployed a newer one or gone back to an older one. A grain mustn't leave its revision for
     /// one that is current here only.
@@ -148,6 +161,9 @@ impl TypeRevisions {
         let current = self.current();
         let contract = &current.contract;
         let (method, found) = contract.method(name).ok_or_else(|| {
+            if current.is_tombstone() {
+                return unknown_type(&self.kind);
+            }
             let methods = contract.description.methods.iter();
             let names: Vec<_> = methods.map(|method| method.name.as_str()).collect();
             let detail = format!(
@@ -210,7 +226,8 @@ impl TypeRevisions {
 
     /// The revision that `revision` followed.
     pub(super) fn before(&self, revision: Revision) -> Option<ModuleRecord> {
-        self.record(revision).and_then(|record| self.record(record.follows))
+        let before = self.record(revision).and_then(|record| self.record(record.follows));
+        before.filter(|before| !self.was_deleted(before.revision))
     }
 
     /// Whether `revision` is newer than all that this host has.
@@ -232,9 +249,13 @@ impl TypeRevisions {
             module: record.module,
             at_ms: record.at_ms,
             is_current: record.revision == current,
-            follows: record.follows,
+            follows: Some(record.follows)
+                .filter(|follows| !self.was_deleted(*follows))
+                .unwrap_or(Revision(0)),
         };
-        self.records().iter().map(summary).collect()
+        let mut records = self.records().clone();
+        records.retain(|record| !self.was_deleted(record.revision));
+        records.iter().map(summary).collect()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Arc<Deployment>> {
@@ -244,6 +265,11 @@ impl TypeRevisions {
     fn records(&self) -> std::sync::MutexGuard<'_, Vec<ModuleRecord>> {
         self.records.lock().expect("no panic under this lock")
     }
+}
+
+pub(super) fn unknown_type(kind: &GrainType) -> CallFailure {
+    let detail = format!("no module of type `{kind}` is deployed: run `granary deploy`");
+    CallFailure::before(Code::UnknownType, detail)
 }
 
 impl std::fmt::Debug for TypeRevisions {

@@ -67,6 +67,17 @@ fn a_grain_is_upgraded_before_its_next_turn_and_in_one_commit() {
 }
 
 #[test]
+fn a_grain_of_a_deleted_type_is_deleted_before_its_next_turn() {
+    let mut world = World::with_state(Durability::Committed);
+    world.deploy(3);
+    world.call(1);
+    world.expect(&["upgrade"]);
+    world.revision = Revision(3);
+    world.upgraded(UpgradeEnd::TypeDeleted);
+    world.expect(&["commit 2", "drop", "load", "run 1"]);
+}
+
+#[test]
 fn a_grain_that_is_not_in_memory_is_loaded_as_it_was_and_then_upgraded() {
     let mut world = World::new(Durability::Committed);
     world.deploy(2);
