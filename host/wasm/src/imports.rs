@@ -5,6 +5,7 @@
 
 mod arguments;
 mod calls;
+mod ids;
 mod last_words;
 mod log;
 mod log_rate;
@@ -17,6 +18,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::id::CallId;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
@@ -38,6 +40,11 @@ pub type Replies = Pin<Box<dyn Future<Output = Vec<Result<Vec<u8>, GuestCallErro
 pub trait TurnHost: Send + Sync {
     /// Makes these calls at the same time and answers all of them, in their order.
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies;
+
+    /// The ID of the turn's call, if a repeat of the call would have the same one.
+    fn call_id(&self) -> Option<CallId> {
+        None
+    }
 
     /// How long the turn may still wait. A longer wait ends the turn.
     fn time_left(&self) -> Duration;
@@ -259,6 +266,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
         take_result(&mut caller, ptr)
     })?;
     calls::add_to_linker(linker)?;
+    ids::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;
     poll::add_to_linker(linker)

@@ -10,6 +10,7 @@
 
 pub(super) mod admission;
 mod answer;
+mod callee_statuses;
 pub(super) mod copy_read;
 pub(super) mod load;
 mod log_only;

@@ -18,9 +18,10 @@ const EXACT: &str = "granary:grain/exact@0.1.0#save";
 /// Prefix of names that are the host's own.
 pub(super) const RESERVED: &str = "granary:host/";
 /// The imports of the world and how many i32 they take; none returns anything in the canonical ABI.
-pub(super) const IMPORTS: [(&str, &str, usize); 3] = [
+pub(super) const IMPORTS: [(&str, &str, usize); 4] = [
     ("granary:grain/calls@0.1.0", "invoke", 9),
     ("granary:grain/calls@0.1.0", "invoke-all", 3),
+    ("granary:grain/ids@0.1.0", "get", 2),
     ("granary:grain/log@0.1.0", "write", 3),
 ];
 /// WASI preview 1.

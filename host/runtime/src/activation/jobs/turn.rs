@@ -82,7 +82,7 @@ pub(super) async fn call(grain: &Grain, calls: &Arc<TurnCalls>, instance: &mut I
     let host = calls.clone();
     let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
     match turn_end(answer) {
-        Ok(end) => end,
+        Ok(end) => calls.callee_statuses.restore(end),
         Err(failure) if failure.did_not_run() => {
             TurnEnd::Refused(CallFailure::before(Code::Overloaded, failure.to_string()))
         }

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
-use granary_core::id::{CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
+use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Request};
 use granary_core::time::Time;
 use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
+use super::callee_statuses::CalleeStatuses;
 use crate::activation::grain::Grain;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
@@ -33,6 +34,8 @@ pub(super) struct TurnCalls {
     chain: OnceLock<Arc<[GrainId]>>,
     /// The turn's calls, if a repeat of the turn has to be recognised by them.
     children: Option<Mutex<ChildCalls>>,
+    call_id: Option<CallId>,
+    pub(super) callee_statuses: CalleeStatuses,
     seen: AtomicU64,
     /// The turn's span, if it's traced: its calls are parts of it.
     span: Option<SpanId>,
@@ -53,6 +56,8 @@ impl TurnCalls {
                 // Not the id: a repeated call of a type without state has another one.
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
+            call_id: request.once.map(|once| once.call),
+            callee_statuses: CalleeStatuses::default(),
             seen: AtomicU64::new(0),
             span: request.span,
         })
@@ -173,8 +178,13 @@ impl TurnHost for TurnCalls {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
         Box::pin(async move {
             let results = self.call_all(calls).await;
+            self.callee_statuses.note(&results);
             results.into_iter().map(|result| result.map_err(call_error)).collect()
         })
+    }
+
+    fn call_id(&self) -> Option<CallId> {
+        self.call_id
     }
 
     fn time_left(&self) -> Duration {

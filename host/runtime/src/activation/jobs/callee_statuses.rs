@@ -1,0 +1,62 @@
+//! Keeps the HTTP status of a callee's error when the caller passes that error on.
+//!
+//! `calls.call-error` carries no status, so a guest that does not know the callee's error type returns the error without
+//! one. The host remembers the status by the error's message and restores it at the end of the turn.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+
+use granary_core::activation::TurnEnd;
+use granary_core::api::{CallFailure, Code, PROPAGATED};
+use granary_core::reply_table::Outcome;
+
+/// How the Rust SDK serializes a callee's error inside a `#[from]` variant. Quotes in JSON strings are escaped, so no
+/// text matches it.
+const WRAPPED: &[u8] = br#""Guest":{"value":"#;
+
+/// The statuses of the errors that one turn's callees returned, by the hash of the message. There is at most one entry
+/// for each call of the turn.
+#[derive(Default)]
+pub(super) struct CalleeStatuses(Mutex<BTreeMap<[u8; 32], u16>>);
+
+impl CalleeStatuses {
+    pub(super) fn note(&self, results: &[Result<Vec<u8>, CallFailure>]) {
+        for failure in results.iter().filter_map(|result| result.as_ref().err()) {
+            if failure.code == Code::GuestError {
+                match failure.status {
+                    Some(status) => self.lock().insert(key(&failure.detail), status),
+                    None => self.lock().remove(&key(&failure.detail)),
+                };
+            }
+        }
+    }
+
+    /// Gives a passed-on error without a status the one that its callee chose.
+    pub(super) fn restore(&self, mut end: TurnEnd) -> TurnEnd {
+        let TurnEnd::Done(outcome) = &mut end else { return end };
+        let (message, status) = match outcome {
+            Outcome::PassedOn {
+                code: Code::GuestError,
+                message,
+                status,
+                ..
+            } => (message, status),
+            Outcome::GuestError {
+                error: Some(error),
+                message,
+                status,
+            } if error.windows(WRAPPED.len()).any(|part| part == WRAPPED) => (message, status),
+            _ => return end,
+        };
+        *status = status.or_else(|| self.lock().get(&key(message)).copied());
+        end
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<[u8; 32], u16>> {
+        self.0.lock().expect("no panic under this lock")
+    }
+}
+
+fn key(message: &str) -> [u8; 32] {
+    blake3::hash(message.trim_start_matches(PROPAGATED).as_bytes()).into()
+}
