@@ -41,6 +41,11 @@ pub use generated::*;
 pub(crate) struct Link;
 
 impl Link {
+    pub(crate) fn id(&self, number: u32) -> u128 {
+        let (high, low) = generated::granary::grain::ids::get(number);
+        u128::from(high) << 64 | u128::from(low)
+    }
+
     pub(crate) fn invoke(&self, _: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
         calls::invoke(&call.into()).map_err(Failure::from)
     }
@@ -127,6 +132,21 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
         None => format!("panicked: {message}"),
     };
     write_log(log::Level::Error, &record);
+}
+
+/// Lists a type in the custom section from which `granary build` learns what else to build.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __list {
+    ($grain:ty) => {
+        const _: () = {
+            #[allow(dead_code, reason = "read from the module file")]
+            // SAFETY: the section's name means nothing to the linker, and the host doesn't run what is in it.
+            #[unsafe(link_section = "granary:grain/crate-types")]
+            static LINE: [u8; <$grain as $crate::Grain>::NAME.len() + 1] =
+                $crate::__private::name_line(<$grain as $crate::Grain>::NAME);
+        };
+    };
 }
 
 /// Makes the symbols. [`export!`](crate::export) is what people write.

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use crate::call::Failure;
+use crate::id_counter::IdCounter;
 use crate::{AnyError, Call, CallError, CallList, CalleeError, Grain, RawCall};
 use serde::de::DeserializeOwned;
 
@@ -18,11 +19,17 @@ pub struct Context {
     key: String,
     request_id: String,
     link: outside::Link,
+    pub(crate) ids: IdCounter,
 }
 
 impl Context {
     pub(crate) fn new(key: String, request_id: String, link: outside::Link) -> Self {
-        Self { key, request_id, link }
+        Self {
+            key,
+            request_id,
+            link,
+            ids: IdCounter::new(),
+        }
     }
 
     /// This grain's key.
@@ -33,6 +40,10 @@ impl Context {
     /// The request's id, the same in the logs, replies and errors of every grain that the request reaches.
     pub fn request_id(&self) -> &str {
         &self.request_id
+    }
+
+    pub(crate) fn next_id_bits(&self) -> u128 {
+        self.link.id(self.ids.next())
     }
 
     /// The time now: the host's clock, which may be set, also backwards. In a test it stands still until

@@ -36,7 +36,8 @@ use crate::{Fault, describe};
 ///
 /// `#[from]` on a variant that wraps a [`CallError`] makes `?` work and passes a failed call on unchanged: a `deadlock`
 /// stays a `deadlock`. A callee's own error arrives inside the variant, with the callee's sentence and status. If the
-/// callee has this very error type, `?` makes its error this grain's own.
+/// callee has this very error type, `?` makes its error this grain's own. Outside a `#[grain]` block, a callee with
+/// another error type needs `.map_err(<CallError>::from)?`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid grain error type",
     label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",

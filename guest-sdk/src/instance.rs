@@ -49,6 +49,7 @@ impl<G: Grain> Instance<G> {
             Some(state) => state,
             none => none.insert(G::activate_first(ctx)?),
         };
+        ctx.ids.begin_method();
         state.dispatch(ctx, method, args)
     }
 

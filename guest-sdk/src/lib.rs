@@ -61,14 +61,19 @@ mod context;
 pub mod describe;
 mod error;
 mod fault;
+mod features;
 mod form;
 mod grain;
+mod id_counter;
+mod ids;
 mod instance;
 pub mod log;
+mod propagate;
 mod records;
 mod reply;
 mod saved;
 mod saving;
+mod selection;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
 mod typed;
@@ -111,19 +116,26 @@ pub mod __private {
     pub use crate::call::CallTo;
     pub use crate::describe::{Description, Method};
     pub use crate::error::{guest_error, passed_on};
+    pub use crate::features::{HasSchema, Serializable, UuidFeature, has_schema, is_serializable};
     pub use crate::grain::{Checked, Undocumented};
     pub use crate::instance::Instance;
+    pub use crate::propagate::{AnyOperand, Operand, TypedCallError, Unchanged, Untyped};
     pub use crate::saved::{FromSaved, Migrated, migrate_older, migrate_one, migrate_other};
     pub use crate::saving::Passage;
+    pub use crate::selection::{If, Select, check_exports, is_selected, name_line};
     pub use crate::typed::{
         FirstState, Mistaken, MistakenCall, NoFirstState, NotSaved, NotSent, Required, Saved, Sent, SpelledOut, Typed,
         Underived, Value,
     };
 }
 
-/// Exports one grain type from a module: the one line of a `cdylib` that makes symbols. `#[grain]` makes none.
+/// Exports a crate's grain types: the one line of a `cdylib` that makes symbols. `#[grain]` makes none.
 ///
-/// A module has one grain type. A crate that another guest depends on for its typed client must leave its own export
+/// A module has one grain type. With `export!(Order, Stock)`, `granary build` makes a module for each, and the types
+/// can call each other in both directions. Plain `cargo build` makes the module of the type named in the environment
+/// variable `GRANARY_EXPORT`, or of the first.
+///
+/// A crate that another guest depends on for its typed client must leave its own export
 /// out of that guest's module: `#[cfg(feature = "export")] granary_sdk::export!(Counter);` with a default feature
 /// `export`, which the other guest turns off. Exports of two crates in one module are a linker error (`duplicate
 /// symbol`).
@@ -136,7 +148,7 @@ macro_rules! export {
             non_camel_case_types,
             reason = "the name is for the compiler's message"
         )]
-        enum a_module_exports_one_grain {}
+        enum list_all_types_in_one_export {}
         const _: () = {
             const fn is_a_grain<G: $crate::Grain>() {}
             is_a_grain::<$grain>();
@@ -144,7 +156,18 @@ macro_rules! export {
         #[cfg(target_arch = "wasm32")]
         $crate::__export!($grain);
     };
+    ($($grain:ty),+ $(,)?) => {
+        $crate::export!($crate::__selected!($($grain),+));
+        const _: () = $crate::__private::check_exports(
+            &[$(<$grain as $crate::Grain>::NAME),+],
+            ::core::option_env!("GRANARY_EXPORT"),
+        );
+        $(
+            #[cfg(target_arch = "wasm32")]
+            $crate::__list!($grain);
+        )+
+    };
     ($($other:tt)*) => {
-        ::core::compile_error!("expected exactly one grain type: `granary_sdk::export!(Counter);`");
+        ::core::compile_error!("expected a list of grain types: `granary_sdk::export!(Order, Stock);`");
     };
 }

@@ -30,6 +30,7 @@ mod caller;
 mod catalog;
 mod fail;
 mod host;
+mod ids;
 mod journal;
 mod kind;
 mod link;

@@ -180,6 +180,8 @@ pub trait NotSent<T> {
     message = "`{Self}` cannot be an argument or return type of a grain method",
     label = "missing `Serialize`, `Deserialize` or `JsonSchema`",
     note = "derive them: `#[derive(Serialize, Deserialize, JsonSchema)]`",
+    note = "for types of uuid, chrono, jiff or rust_decimal, enable granary-sdk's feature `uuid`, `chrono`, `jiff` or \
+     `decimal`",
     note = "for a type from another crate, define your own type with the same fields"
 )]
 pub trait Sent {}

@@ -9,6 +9,7 @@
 //!
 //! Type parameters get the trait as a bound, each of them. A type that wants other bounds takes serde's own derive.
 
+mod features;
 mod readable;
 mod remote;
 
@@ -40,6 +41,7 @@ pub(crate) fn serialize(input: &DeriveInput) -> TokenStream {
     let (ident, copy_ident) = (&input.ident, &copy.ident);
     let underived = underived(input);
     let doc = docs::text(&input.attrs);
+    let features = features::checks(input, &quote!(is_serializable));
     let implementation = match remote::of(input) {
         Some(remote) => remote::serialize(input, copy_ident, &remote, &generics),
         None => quote! {
@@ -62,6 +64,7 @@ pub(crate) fn serialize(input: &DeriveInput) -> TokenStream {
             reason = "a copy for serde's derive"
         )]
         const _: () = {
+            #features
             #copy
             #implementation
 
@@ -129,6 +132,7 @@ pub(crate) fn json_schema(input: &DeriveInput) -> TokenStream {
     copy.attrs
         .insert(0, parse_quote!(#[derive(::granary_sdk::schemars::JsonSchema)]));
     let default = default_of_copy(input, &copy);
+    let features = features::checks(input, &quote!(has_schema));
     let generics = bounded(&input.generics, &parse_quote!(::granary_sdk::schemars::JsonSchema));
     let (impl_generics, _, where_clause) = generics.split_for_impl();
     let (_, ty_generics, _) = input.generics.split_for_impl();
@@ -140,6 +144,7 @@ pub(crate) fn json_schema(input: &DeriveInput) -> TokenStream {
             reason = "a copy for schemars' derive"
         )]
         const _: () = {
+            #features
             #copy
             #default
 

@@ -36,7 +36,8 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let grain = GrainBlock::parse(options, block, &mut mistakes)?;
     let implementation = implementation(&grain, mistakes.any());
     let mistakes = mistakes.all().map(Error::into_compile_error);
-    let block = &grain.block;
+    let mut block = grain.block.clone();
+    crate::propagate::rewrite(&mut block);
     let client = client::expand(&grain);
     Ok(quote! {
         #block

@@ -14,6 +14,7 @@ mod expand;
 mod log_write;
 mod options;
 mod parse;
+mod propagate;
 mod signature;
 #[cfg(test)]
 mod tests;

@@ -481,6 +481,43 @@ pub mod granary {
                 }
             }
         }
+        /// Unique IDs that survive a retry.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod ids {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            #[allow(unused_unsafe, clippy::all)]
+            /// The 128 bits of the turn's ID with this number. A turn should ask for each number once.
+            ///
+            /// In a call that has an idempotency key, directly or through its callers, the bits depend only on the call and the
+            /// number: a repeat gets the same ones on any host. Otherwise they are random.
+            #[allow(async_fn_in_trait)]
+            pub fn get(number: u32) -> (u64, u64) {
+                unsafe {
+                    #[repr(align(8))]
+                    struct RetArea([::core::mem::MaybeUninit<u8>; 16]);
+                    let mut ret_area = RetArea([::core::mem::MaybeUninit::uninit(); 16]);
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/ids@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "get"]
+                        fn wit_import1(_: i32, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: i32, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(_rt::as_i32(&number), ptr0);
+                    let l2 = *ptr0.add(0).cast::<i64>();
+                    let l3 = *ptr0.add(8).cast::<i64>();
+                    let result4 = (l2 as u64, l3 as u64);
+                    result4
+                }
+            }
+        }
         /// Plain data that several interfaces share.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod types {
@@ -1721,10 +1758,6 @@ mod _rt {
             alloc::dealloc(ptr, layout);
         }
     }
-    #[cfg(target_arch = "wasm32")]
-    pub fn run_ctors_once() {
-        wit_bindgen::rt::run_ctors_once();
-    }
     pub fn as_i32<T: AsI32>(t: T) -> i32 {
         t.as_i32()
     }
@@ -1784,6 +1817,10 @@ mod _rt {
             self as i32
         }
     }
+    #[cfg(target_arch = "wasm32")]
+    pub fn run_ctors_once() {
+        wit_bindgen::rt::run_ctors_once();
+    }
     extern crate alloc as alloc_crate;
 }
 /// Generates `#[unsafe(no_mangle)]` functions to export the specified type as
@@ -1820,31 +1857,32 @@ macro_rules! __export_exact_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:exact-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 970] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1027] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc8\x06\x01A\x02\x01\
-A\x0c\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x81\x07\x01A\x02\x01\
+A\x0e\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
 \0\x19granary:grain/calls@0.1.0\x05\0\x01B\x04\x01m\x05\x05trace\x05debug\x04inf\
 o\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\
-\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x01\x01B\x0a\x01r\x02\
-\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\x0dbad-arguments\x0eun\
-known-method\x0bguest-error\x0bcall-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01\
-k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04\
-code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x02\x02\
-\x03\0\x02\x05fault\x01B\x06\x02\x03\x02\x01\x03\x04\0\x05fault\x03\0\0\x01p}\x01\
-j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\x04\0\x19granary:grain/exac\
-t@0.1.0\x05\x04\x02\x03\0\x02\x07context\x01B\x11\x02\x03\x02\x01\x05\x04\0\x07c\
-ontext\x03\0\0\x02\x03\x02\x01\x03\x04\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\
-\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\x01@\x03\x07context\x01\x06methods\x04\
-args\x04\0\x06\x04\0\x04call\x01\x07\x01@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\
-\x03\x01@\x03\x07context\x01\x07versiony\x05state\x04\0\x09\x04\0\x04load\x01\x0a\
-\x01@\x01\x07context\x01\0\x09\x04\0\x05check\x01\x0b\x04\0\x1bgranary:grain/han\
-dler@0.1.0\x05\x06\x04\0\x1fgranary:grain/exact-grain@0.1.0\x04\0\x0b\x11\x01\0\x0b\
-exact-grain\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x07\
-0.258.3\x10wit-bindgen-rust\x060.61.1";
+\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x01\x01B\x03\x01o\x02\
+ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\
+\x05\x02\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\
+\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0afault\
+-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05e\
+rror\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:gra\
+in/types@0.1.0\x05\x03\x02\x03\0\x03\x05fault\x01B\x06\x02\x03\x02\x01\x04\x04\0\
+\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\x04\
+\0\x19granary:grain/exact@0.1.0\x05\x05\x02\x03\0\x03\x07context\x01B\x11\x02\x03\
+\x02\x01\x06\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x04\x04\0\x05fault\x03\0\x02\
+\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\x01@\x03\x07c\
+ontext\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01@\0\0\x06\x04\0\
+\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versiony\x05state\x04\
+\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05check\x01\x0b\
+\x04\0\x1bgranary:grain/handler@0.1.0\x05\x07\x04\0\x1fgranary:grain/exact-grain\
+@0.1.0\x04\0\x0b\x11\x01\0\x0bexact-grain\x03\0\0\0G\x09producers\x01\x0cprocess\
+ed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -1857,22 +1895,24 @@ pub use __export_exact_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 725] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb3\x04\x01A\x02\x01\
-A\x06\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 782] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xec\x04\x01A\x02\x01\
+A\x08\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
 \0\x19granary:grain/calls@0.1.0\x05\0\x01B\x04\x01m\x05\x05trace\x05debug\x04inf\
 o\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\
-\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x01\x01B\x0a\x01r\x02\
-\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\x0dbad-arguments\x0eun\
-known-method\x0bguest-error\x0bcall-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01\
-k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04\
-code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x02\x04\
-\0?granary:grain/exact-grain-with-all-of-its-exports-removed@0.1.0\x04\0\x0b1\x01\
-\0+exact-grain-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cpr\
-ocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x01\x01B\x03\x01o\x02\
+ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\
+\x05\x02\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\
+\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0afault\
+-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05e\
+rror\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:gra\
+in/types@0.1.0\x05\x03\x04\0?granary:grain/exact-grain-with-all-of-its-exports-r\
+emoved@0.1.0\x04\0\x0b1\x01\0+exact-grain-with-all-of-its-exports-removed\x03\0\0\
+\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bind\
+gen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

@@ -12,6 +12,7 @@ use crate::call::Failure;
 
 use super::catalog::Catalog;
 use super::fail::Fail;
+use super::ids;
 use super::kind::AnyInstance;
 use super::name::GrainName;
 use super::overlap::overlap;
@@ -24,6 +25,8 @@ pub(super) type Resident = Rc<RefCell<BTreeMap<GrainName, Box<dyn AnyInstance>>>
 
 pub(super) struct Caller {
     pub(super) place: Place,
+    /// The grain whose turn this is; `None` for the test itself.
+    grain: Option<GrainName>,
     depth: usize,
     /// The idempotency key that its calls come under.
     once: Option<String>,
@@ -46,6 +49,7 @@ impl Caller {
     fn at(place: Place) -> Self {
         Self {
             place,
+            grain: None,
             depth: 0,
             once: None,
             made: RefCell::default(),
@@ -71,11 +75,22 @@ impl Caller {
             die();
         }
         Self {
+            grain: Some(GrainName::from(&request.call)),
             depth: request.depth,
             once: request.once.clone(),
             calls_left: Cell::new(calls_left),
             ..Self::at(place)
         }
+    }
+
+    /// The ID with this number.
+    pub(super) fn id(&self, number: u32) -> u128 {
+        if let (Some(once), Some(grain)) = (&self.once, &self.grain) {
+            return ids::derive((once, grain.to_string(), number));
+        }
+        let mut known = self.place.catalog.known();
+        known.unkeyed_ids += 1;
+        ids::derive(known.unkeyed_ids)
     }
 
     pub(super) fn now(&self) -> SystemTime {
@@ -134,7 +149,8 @@ impl Caller {
             return once.to_owned();
         }
         let args = String::from_utf8_lossy(&call.args);
-        let key = format!("{once} {}/{} {} {args}", call.grain_type, call.key, call.method);
+        let (caller, callee) = (&self.grain, GrainName::from(call));
+        let key = format!("{once} {caller:?} {callee} {} {args}", call.method);
         let mut made = self.made.borrow_mut();
         let count = made.entry(key.clone()).or_default();
         *count += 1;

@@ -30,6 +30,8 @@ pub(super) struct Known {
     pub(super) grains: BTreeMap<GrainName, Kept>,
     pub(super) failures: BTreeMap<GrainName, Fail>,
     pub(super) journal: Journal,
+    /// How many IDs were given to calls without a key. A count, so that a seed reproduces them.
+    pub(super) unkeyed_ids: u64,
     pub(super) now: SystemTime,
 }
 
@@ -59,6 +61,7 @@ impl Catalog {
                 grains: BTreeMap::new(),
                 failures: BTreeMap::new(),
                 journal: Journal::default(),
+                unkeyed_ids: 0,
                 now: UNIX_EPOCH + BEGINNING,
             }),
         }

@@ -1,6 +1,7 @@
 //! A context's way to a host: the test's own, or one elsewhere.
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::time::SystemTime;
 
@@ -57,6 +58,13 @@ impl Link {
                 let replies = transport.call_all(&calls).into_iter();
                 replies.map(|reply| reply.map_err(written)).collect()
             }
+        }
+    }
+
+    pub(crate) fn id(&self, number: u32) -> u128 {
+        match &self.0 {
+            Way::Here(caller) => caller.id(number),
+            Way::Elsewhere(_) => super::ids::derive(RandomState::new().hash_one(number)),
         }
     }
 
