@@ -5,6 +5,7 @@
     reason = "a panic is how a test fails; what it prints is shown then"
 )]
 
+mod applications;
 mod authority;
 mod balance;
 mod bankers;

@@ -90,7 +90,7 @@ fn the_stack_is_small_beside_flags_of_others_and_theirs_holds() {
 }
 
 #[test]
-fn a_workspace_builds_the_guest_that_is_named() {
+fn a_workspace_builds_all_its_guests_or_the_one_that_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();
     fs::write(
@@ -100,13 +100,9 @@ fn a_workspace_builds_the_guest_that_is_named() {
     .unwrap();
     write_guest(&root.join("cart"), "cart", "");
     write_guest(&root.join("user"), "user", "");
-    let asked = build(root, &[], None);
-    asked.expect(2);
-    assert!(
-        asked.stderr.contains("`--package NAME`; available guests: cart, user"),
-        "{}",
-        asked.stderr
-    );
+    let all = build(root, &[], None);
+    let files: Vec<&str> = all.ok().lines().filter_map(|path| path.rsplit('/').next()).collect();
+    assert_eq!(files, ["cart.wasm", "user.wasm"]);
     for name in ["cart", "user"] {
         let file = format!("{name}.wasm");
         let named = build(root, &["--package", name], None);

@@ -6,6 +6,7 @@
 )]
 
 mod admin;
+mod applications;
 mod arguments;
 mod bank;
 mod bench;
@@ -13,6 +14,7 @@ mod builds;
 mod command_line;
 mod compatibility;
 mod counter;
+mod deleted_types;
 mod deploys;
 mod doctor;
 mod errors;

@@ -8,8 +8,10 @@ use std::process::{Child, Command, Stdio};
 
 use granary_tests::cli::{granary_in, run};
 use granary_tests::host::signal;
-use granary_tests::{Host, built, soak};
+use granary_tests::{Client, Host, Request, built, soak};
 use tempfile::TempDir;
+
+const ORIGIN: &str = "http://localhost:5173";
 
 /// The block of the README that is a whole grain: newcomers copy the text that is tested.
 fn grain_of_the_readme() -> String {
@@ -49,7 +51,9 @@ struct Dev {
 impl Dev {
     fn start(folder: &Path) -> Dev {
         let mut command = Command::new(built::granary());
-        command.args(["dev", "--listen", "127.0.0.1:0"]).current_dir(folder);
+        command
+            .args(["dev", "--listen", "127.0.0.1:0", "--allow-origin", ORIGIN])
+            .current_dir(folder);
         let mut child = command
             .env("CARGO_TARGET_DIR", target())
             .stdout(Stdio::piped())
@@ -91,6 +95,9 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     dev.says("counter revision 1 deployed");
     dev.says("deployed in");
     assert_eq!(call(&["counter/alice", "add", "n=5"]).ok(), "5");
+    let mut browser = Client::new(url.trim_start_matches("http://").parse().unwrap());
+    let allowed = browser.send(&Request::new("GET", "/v1/grains/counter/alice/get").header("origin", ORIGIN));
+    assert_eq!(allowed.header("access-control-allow-origin"), Some(ORIGIN));
 
     fs::write(counter.join("src/lib.rs"), "no Rust").unwrap();
     fs::write(
@@ -119,13 +126,12 @@ fn each_template_deploys() {
             cargo.args(["test", "--workspace"]).current_dir(&shop).envs(environment);
             run(&mut cargo).ok();
         }
-        for package in packages {
-            let deployed = granary_in(&shop, &host, &["deploy", "-p", package], &environment);
-            assert!(
-                deployed.ok().starts_with(&format!("{package} revision 1 deployed")),
-                "{deployed:?}"
-            );
-        }
+        let deployed = granary_in(&shop, &host, &["deploy"], &environment);
+        let types = deployed
+            .ok()
+            .lines()
+            .filter_map(|line| line.split_once(" revision 1 deployed"));
+        assert_eq!(types.map(|(kind, _)| kind).collect::<Vec<_>>(), packages);
     }
     let shop = host.scratch();
     assert_eq!(
@@ -138,6 +144,53 @@ fn each_template_deploys() {
         granary_in(shop, &host, &["call", "shop-player/alice", "presence"], &[]).ok(),
         r#"{"session":"valhalla","score":7}"#
     );
+}
+
+#[test]
+fn types_of_one_crate_call_each_other_and_get_revisions_separately() {
+    let host = Host::start();
+    let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
+    let store = new(
+        folder.path(),
+        &["store", "--template", "shop", "--sdk", sdk.to_str().unwrap()],
+    );
+    let deploy = || granary_in(&store, &host, &["deploy"], &[("CARGO_TARGET_DIR", &target())]);
+    assert_eq!(deploy().ok().matches("revision 1 deployed").count(), 2);
+
+    let mut client = host.client();
+    client
+        .call("store-order/1/place", r#"["tea", 2]"#)
+        .problem(409, "guest_error");
+    assert_eq!(client.call("store-stock/tea/restock", "[5]").integer(), 5);
+    let status = client.call("store-order/1/status", "[]").value();
+    assert_eq!(status["BackInStock"]["product"], "tea");
+    client.call("store-order/1/place", r#"["tea", 2]"#).expect(200);
+    let overflow = client.call("store-stock/tea/restock", &format!("[{}]", u32::MAX));
+    assert!(
+        overflow.problem(500, "trap")["detail"]
+            .as_str()
+            .unwrap()
+            .contains("overflow")
+    );
+
+    let stock = store.join("src/stock.rs");
+    let added = "impl Stock {\n    pub fn shrink(&mut self, pieces: u32) {\n        self.free -= pieces;\n    }\n";
+    fs::write(
+        &stock,
+        fs::read_to_string(&stock).unwrap().replace("impl Stock {\n", added),
+    )
+    .unwrap();
+    let deployed = deploy();
+    assert!(
+        deployed.ok().contains("store-order revision 1 is already current"),
+        "{deployed:?}"
+    );
+    assert!(
+        deployed.ok().contains("store-stock revision 2 deployed"),
+        "{deployed:?}"
+    );
+    client.call("store-stock/tea/shrink", "[4]").problem(500, "trap");
+    assert_eq!(client.call("store-stock/tea/free", "[]").integer(), 3);
 }
 
 #[test]

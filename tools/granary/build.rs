@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const EMBEDDED: [&str; 15] = [
+const EMBEDDED: [&str; 16] = [
     "Cargo.lock",
     "guest-sdk/Cargo.toml",
     "guest-sdk/src",
@@ -23,6 +23,7 @@ const EMBEDDED: [&str; 15] = [
     "examples/bank/src",
     "examples/presence-player/src",
     "examples/presence-session/src",
+    "examples/shop/src",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,14 +1,17 @@
 //! `granary build`: a guest becomes a module.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
+use granary_core::id::GrainType;
 use serde_json::Value;
 
-use crate::Failure;
 use crate::output::out;
 use crate::workspace::{self, Builder, Guest};
+use crate::{Failure, crate_types, type_name};
 
 const TARGET: &str = "wasm32-wasip1";
 /// Linker flags of a module, whatever flags the environment or a configuration gives. A guest has a small stack of its
@@ -38,7 +41,7 @@ pub(crate) enum Aim {
     ShortBuild,
 }
 
-/// Build the guest in this directory
+/// Build the guests in this directory
 #[derive(Args, Debug)]
 pub(crate) struct Build {
     /// Guest project directory
@@ -51,7 +54,7 @@ pub(crate) struct Build {
 /// Which crate, where a folder has several.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Choice {
-    /// Guest crate to build, if the workspace has several
+    /// Build only this crate of the workspace
     #[arg(short, long, value_name = "NAME")]
     package: Option<String>,
 }
@@ -65,22 +68,77 @@ impl Choice {
 
 impl Build {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let guest = workspace::guest(&self.folder, self.choice.name())?;
-        out!("{}", module(&guest, Aim::SmallGrains)?.display());
+        let guests = workspace::guests(&self.folder, self.choice.name())?;
+        for module in modules(&guests, Aim::SmallGrains)? {
+            out!("{}", module.display());
+        }
         Ok(())
     }
 }
 
-/// Builds a guest and returns where its module is.
-pub(crate) fn module(guest: &Guest, aim: Aim) -> Result<PathBuf, Failure> {
-    match &guest.builder {
-        Builder::Cargo { id } => module_of_crate(guest, id, aim),
-        Builder::Command(settings) => settings.build(&guest.folder),
+/// Builds guests and returns where their modules are, one for each grain type.
+pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failure> {
+    let (mut all, mut owners) = (Vec::new(), BTreeMap::new());
+    for guest in guests {
+        let modules = match &guest.builder {
+            Builder::Cargo { id } => modules_of_crate(guest, id, aim)?,
+            Builder::Command(settings) => vec![settings.build(&guest.folder)?],
+        };
+        for module in &modules {
+            if let Some(kind) = type_name::written(&read(module)?)
+                && let Some(other) = owners.insert(kind.clone(), &guest.name)
+            {
+                return Err(Failure::Usage(format!(
+                    "`{other}` and `{}` both export the type `{kind}`: rename one, or select one with --package",
+                    guest.name
+                )));
+            }
+        }
+        all.extend(modules);
     }
+    Ok(all)
 }
 
-fn module_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<PathBuf, Failure> {
+/// Builds a crate once for each type that it exports.
+fn modules_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<Vec<PathBuf>, Failure> {
+    let built = module_of_crate(guest, id, aim, None)?;
+    let mut first = read(&built)?;
+    let kinds = crate_types::take_list(&mut first);
+    if kinds.is_empty() {
+        return Ok(vec![built]);
+    }
+    if let Some([kind, _]) = kinds.windows(2).find(|pair| pair[0] == pair[1]) {
+        let what = format!("`{}` exports two types named `{kind}`: rename one", guest.name);
+        return Err(Failure::Usage(what));
+    }
+    // cargo writes each build to the same file, so the modules are copied to a directory beside it.
+    let folder = built.with_extension("types");
+    let build = |kind: &String| {
+        GrainType::new(kind).map_err(|error| Failure::Refused(format!("invalid grain type name `{kind}`: {error}")))?;
+        let mut module = match type_name::written(&first).as_ref() == Some(kind) {
+            true => first.clone(),
+            false => read(&module_of_crate(guest, id, aim, Some(kind))?)?,
+        };
+        crate_types::take_list(&mut module);
+        let file = folder.join(format!("{kind}.wasm"));
+        let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, module));
+        written.map_err(|error| Failure::Refused(format!("cannot write {}: {error}", file.display())))?;
+        Ok(file)
+    };
+    kinds.iter().map(build).collect()
+}
+
+fn read(module: &Path) -> Result<Vec<u8>, Failure> {
+    fs::read(module).map_err(|error| Failure::Refused(format!("cannot read {}: {error}", module.display())))
+}
+
+/// Builds the module of the crate's type `kind`, or of its first.
+fn module_of_crate(guest: &Guest, id: &str, aim: Aim, kind: Option<&str>) -> Result<PathBuf, Failure> {
     let mut cargo = cargo(&guest.folder);
+    match kind {
+        Some(kind) => cargo.env(crate_types::SELECTOR, kind),
+        None => cargo.env_remove(crate_types::SELECTOR),
+    };
     // These flags reach the module alone: dependencies are compiled as any other build has them.
     cargo.args(["rustc", "--release", "--lib", "--target", TARGET, "--package", id]);
     if aim == Aim::SmallGrains {

@@ -14,14 +14,15 @@ use crate::output::{Format, note, out};
 use crate::progress::Progress;
 use crate::{Failure, Target, build, bulk_upgrade, type_name, units, workspace};
 
-/// Deploy a module file, or build and deploy the guest in this directory
-#[derive(Args, Debug)]
+/// Deploy a module file, or build and deploy the guests in this directory
+#[derive(Args, Clone, Debug)]
 pub(crate) struct Deploy {
-    /// Module file [default: build the guest in this directory]
+    /// Module file [default: build the guests in this directory]
     file: Option<PathBuf>,
     #[command(flatten)]
     choice: build::Choice,
-    /// Grain type [default: the name that the module declares, or the file name if only that type exists]
+    /// Grain type [default: the name that the module declares, or the file name if only that type exists]. If the
+    /// directory has several types, deploy only this one
     #[arg(long = "type", value_name = "NAME")]
     kind: Option<String>,
     /// How long to wait for the host to become ready
@@ -60,17 +61,46 @@ impl Deploy {
     }
 
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let file = match self.file {
+        match self.file.clone() {
             Some(_) if self.choice.name().is_some() => {
                 let what = "pass a module file or --package, not both";
-                return Err(Failure::Usage(what.to_owned()));
+                Err(Failure::Usage(what.to_owned()))
             }
-            Some(file) => file,
-            None => build::module(
-                &workspace::guest(Path::new("."), self.choice.name())?,
-                build::Aim::SmallGrains,
-            )?,
-        };
+            Some(file) => self.deploy_file(file),
+            None => self.deploy_directory(),
+        }
+    }
+
+    /// Builds every type before it deploys any, so that a compile error changes nothing.
+    fn deploy_directory(self) -> Result<(), Failure> {
+        let guests = workspace::guests(Path::new("."), self.choice.name())?;
+        let mut modules = build::modules(&guests, build::Aim::SmallGrains)?;
+        if let Some(kind) = self.kind.as_ref().filter(|_| modules.len() > 1) {
+            let kinds: Vec<String> = modules.iter().map(|module| declared_type(module)).collect();
+            let at = kinds.iter().position(|declared| declared == kind).ok_or_else(|| {
+                Failure::Usage(format!(
+                    "--type `{kind}` is not one of this directory's types: {}",
+                    kinds.join(", ")
+                ))
+            })?;
+            modules = vec![modules.swap_remove(at)];
+        }
+        for (at, module) in modules.iter().enumerate() {
+            self.clone().deploy_file(module.clone()).inspect_err(|_| {
+                let skipped: Vec<String> = modules[at + 1..].iter().map(|module| declared_type(module)).collect();
+                if !skipped.is_empty() {
+                    note!(
+                        "granary: stopped at {}; not deployed: {}",
+                        declared_type(module),
+                        skipped.join(", ")
+                    );
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn deploy_file(self, file: PathBuf) -> Result<(), Failure> {
         if file.is_dir() {
             let folder = file.display();
             let what = format!(
@@ -219,6 +249,12 @@ fn name(
             Ok((kind, None))
         }
     }
+}
+
+/// The type that a built module declares, or else the one that its file is named for.
+fn declared_type(file: &Path) -> String {
+    let written = std::fs::read(file).ok().and_then(|module| type_name::written(&module));
+    written.or_else(|| type_of(file)).unwrap_or_default()
 }
 
 /// The type that a module's file is named for.

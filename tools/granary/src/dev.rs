@@ -17,7 +17,7 @@ use crate::output::{note, out};
 use crate::up::Up;
 use crate::{Failure, Target, build, serving, workspace};
 
-/// Serve the guest in this directory and redeploy it on every change
+/// Serve the guests in this directory and redeploy them on every change
 #[derive(Args, Debug)]
 pub(crate) struct Dev {
     #[command(flatten)]
@@ -28,6 +28,9 @@ pub(crate) struct Dev {
     /// Data directory
     #[arg(long, value_name = "DIR", default_value = "target/granary")]
     data: PathBuf,
+    /// Origin allowed to make cross-origin (CORS) requests
+    #[arg(long, env = "GRANARY_ALLOW_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
+    allow_origin: Vec<String>,
 }
 
 impl Dev {
@@ -35,9 +38,16 @@ impl Dev {
         // Refuses before a host is there.
         workspace::guests(Path::new("."), self.choice.name())?;
         let changes = Changes::new()?;
-        let Dev { choice, listen, data } = self;
+        let Dev {
+            choice,
+            listen,
+            data,
+            allow_origin,
+        } = self;
         let settings = |config_text| {
-            let mut settings = Up::alone(&listen, &data).settings_with(config_text)?;
+            let mut settings = Up::alone(&listen, &data)
+                .allowing_origins(allow_origin)
+                .settings_with(config_text)?;
             settings.log = Form::Short;
             Ok(settings)
         };
@@ -68,11 +78,16 @@ fn follow(mut changes: Changes, choice: &build::Choice, target: &Target) {
 /// Builds and deploys all guests of the workspace, or the chosen one.
 fn round(changes: &mut Changes, choice: &build::Choice, target: &Target) -> Result<(), Failure> {
     let guests = workspace::guests(Path::new("."), choice.name())?;
-    for guest in &guests {
-        changes.watch(&guest.folder)?;
+    // The current directory may be a workspace's root, whose manifest belongs to no guest.
+    changes.watch(Path::new("."))?;
+    for folder in guests
+        .iter()
+        .flat_map(|guest| guest.dependencies.iter().chain([&guest.folder]))
+    {
+        changes.watch(folder)?;
     }
-    for guest in &guests {
-        Deploy::in_development(build::module(guest, build::Aim::ShortBuild)?, target.clone()).run()?;
+    for module in build::modules(&guests, build::Aim::ShortBuild)? {
+        Deploy::in_development(module, target.clone()).run()?;
     }
     Ok(())
 }

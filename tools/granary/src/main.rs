@@ -13,6 +13,7 @@ mod bulk_upgrade;
 mod call;
 mod client;
 mod completions;
+mod crate_types;
 mod deploy;
 mod dev;
 mod doctor;
@@ -68,15 +69,15 @@ struct Cli {
 enum Verb {
     /// Create a guest project in Rust or another language
     New(new::New),
-    /// Serve the guest in this directory and redeploy it on every change
+    /// Serve the guests in this directory and redeploy them on every change
     Dev(dev::Dev),
     /// Start a host
     Up(Box<up::Up>),
     /// Check that this machine can run a host and suggest improvements
     Doctor(doctor::Doctor),
-    /// Build the guest in this directory
+    /// Build the guests in this directory
     Build(build::Build),
-    /// Deploy a module file, or build and deploy the guest in this directory
+    /// Deploy a module file, or build and deploy the guests in this directory
     Deploy(deploy::Deploy),
     /// Roll a grain type back to its previous revision
     Rollback(rollback::Rollback),
@@ -100,7 +101,7 @@ enum Verb {
     Restart(restart::Restart),
     /// Restart the cluster one host at a time, stopping at the first failure
     Rollout(rollout::Rollout),
-    /// Delete a grain
+    /// Delete a grain, or a type with all its grains
     Rm(rm::Rm),
     /// Show the status of a host, its cluster and the deployed types
     Status(status::Status),

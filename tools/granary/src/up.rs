@@ -104,6 +104,11 @@ impl Up {
         Up::of(flags.into_iter().chain([data.into()]))
     }
 
+    /// The same flags with `--allow-origin` for each of these.
+    pub(crate) fn allowing_origins(self, allow_origin: Vec<String>) -> Up {
+        Up { allow_origin, ..self }
+    }
+
     /// These flags, with what the environment says of the others.
     pub(crate) fn of(flags: impl IntoIterator<Item = OsString>) -> Up {
         #[derive(Parser)]

@@ -3,6 +3,7 @@
 //! A guest is a package with a library that is a `cdylib`. A guest's folder stands for it, whatever else the package
 //! builds. A workspace's root stands for all guests in it, or for the chosen one.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -17,6 +18,8 @@ pub(crate) struct Guest {
     /// The package's name, or that of the folder.
     pub(crate) name: String,
     pub(crate) folder: PathBuf,
+    /// The directories of the workspace's crates that it depends on, directly or not.
+    pub(crate) dependencies: BTreeSet<PathBuf>,
     pub(crate) builder: Builder,
 }
 
@@ -29,25 +32,19 @@ pub(crate) enum Builder {
     Command(GrainToml),
 }
 
-/// The guest that `folder` stands for, or the one of its workspace that is called `chosen`.
-pub(crate) fn guest(folder: &Path, chosen: Option<&str>) -> Result<Guest, Failure> {
-    let guests = guests(folder, chosen)?;
-    match <[Guest; 1]>::try_from(guests) {
-        Ok([guest]) => Ok(guest),
-        Err(guests) => Err(Failure::Usage(format!(
-            "the workspace has several guests: select one with `--package NAME`{}",
-            list(&guests)
-        ))),
-    }
-}
-
-/// The guests that `folder` stands for, one or more: a workspace's root stands for all in it.
+/// The guests that `folder` stands for, one or more: a workspace's root stands for all in it. A guest comes after
+/// those that it depends on, so that a new method is deployed before its callers.
 pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, Failure> {
     if let (None, Some(settings)) = (chosen, GrainToml::read(folder)?) {
         let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
         let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let builder = Builder::Command(settings);
-        return Ok(vec![Guest { name, folder, builder }]);
+        return Ok(vec![Guest {
+            name,
+            folder,
+            dependencies: BTreeSet::new(),
+            builder,
+        }]);
     }
     let manifest = folder.join("Cargo.toml");
     let manifest = manifest.canonicalize().map_err(|_| {
@@ -73,7 +70,10 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
 /// The guests that this manifest stands for, by the output of `cargo metadata`.
 fn choose(metadata: &Value, manifest: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, String> {
     let packages = metadata["packages"].as_array().map_or(&[][..], Vec::as_slice);
-    let guests: Vec<Guest> = packages.iter().filter_map(as_guest).collect();
+    let as_guest = |package| as_guest(package, packages);
+    let mut guests: Vec<Guest> = packages.iter().filter_map(as_guest).collect();
+    // A crate has more dependencies than any of its dependencies has.
+    guests.sort_by_key(|guest| guest.dependencies.len());
     if let Some(chosen) = chosen {
         let found = guests.iter().find(|guest| guest.name == chosen).cloned();
         return found.map(|guest| vec![guest]).ok_or_else(|| {
@@ -107,17 +107,35 @@ fn list(guests: &[Guest]) -> String {
     format!("; available guests: {}", names.join(", "))
 }
 
-fn as_guest(package: &Value) -> Option<Guest> {
+fn as_guest(package: &Value, packages: &[Value]) -> Option<Guest> {
     let mut targets = package["targets"].as_array()?.iter();
     // An example may be a cdylib, too.
     targets.find(|target| has(&target["crate_types"], "cdylib") && !has(&target["kind"], "example"))?;
     Some(Guest {
         name: package["name"].as_str()?.to_owned(),
-        folder: Path::new(package["manifest_path"].as_str()?).parent()?.to_owned(),
+        folder: folder_of(package)?.to_owned(),
+        dependencies: dependencies(package, packages),
         builder: Builder::Cargo {
             id: package["id"].as_str()?.to_owned(),
         },
     })
+}
+
+fn folder_of(package: &Value) -> Option<&Path> {
+    Path::new(package["manifest_path"].as_str()?).parent()
+}
+
+fn dependencies(package: &Value, packages: &[Value]) -> BTreeSet<PathBuf> {
+    let (mut found, mut unvisited) = (BTreeSet::new(), vec![package]);
+    while let Some(package) = unvisited.pop() {
+        let listed = package["dependencies"].as_array().into_iter().flatten();
+        let built = listed.filter(|dependency| dependency["kind"] != "dev");
+        for folder in built.filter_map(|dependency| dependency["path"].as_str().map(Path::new)) {
+            let member = packages.iter().find(|member| folder_of(member) == Some(folder));
+            unvisited.extend(member.filter(|_| found.insert(folder.to_owned())));
+        }
+    }
+    found
 }
 
 fn has(list: &Value, word: &str) -> bool {
@@ -168,6 +186,21 @@ mod tests {
         ] {
             assert!(error.unwrap_err().contains("crate-type = [\"cdylib\"]"));
         }
+    }
+
+    #[test]
+    fn a_guest_comes_after_those_that_it_depends_on() {
+        let guest = |name, dependencies| {
+            let mut guest = package(name, &[("cdylib", "cdylib")]);
+            guest["dependencies"] = dependencies;
+            guest
+        };
+        let all = [
+            guest("cart", json!([{ "path": "/w/order" }])),
+            guest("order", json!([{ "path": "/w/stock" }, { "path": "/elsewhere" }])),
+            guest("stock", json!([{ "path": "/w/cart", "kind": "dev" }])),
+        ];
+        assert_eq!(chosen(&all, "/w/Cargo.toml", None).unwrap(), ["stock", "order", "cart"]);
     }
 
     #[test]

@@ -15,6 +15,8 @@ pub(super) enum Template {
     Bank,
     /// Two types in one workspace: players, and sessions that call them
     Presence,
+    /// Two types in one crate that call each other: orders and stock
+    Shop,
 }
 
 /// A file of the new crate.
@@ -29,6 +31,8 @@ type Names = Vec<(&'static str, String)>;
 
 const SDK: &str = "vendor/guest-sdk";
 const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\"]\n";
+const PROFILE: &str = "[profile.release]\n\
+    # An integer overflow traps and rolls the call back, instead of committing a wrapped value.\noverflow-checks = true\n";
 
 impl Template {
     /// The grain types of a crate of this name.
@@ -36,6 +40,7 @@ impl Template {
         match self {
             Template::Counter | Template::Bank => vec![name.to_owned()],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
+            Template::Shop => vec![format!("{name}-order"), format!("{name}-stock")],
         }
     }
 
@@ -57,6 +62,10 @@ impl Template {
                 crate_of("", "examples/bank", &names, manifest(name, &quoted))
             }
             Template::Presence => presence(name, &quoted),
+            Template::Shop => {
+                let names = vec![("name = \"shop-", format!("name = \"{name}-"))];
+                crate_of("", "examples/shop", &names, manifest(name, &quoted))
+            }
         };
         files.push(File::new(".gitignore", "/target\n"));
         // The versions that the SDK was tested with: cargo leaves out what the crate doesn't need.
@@ -80,7 +89,7 @@ impl File {
 /// A crate that is a workspace of its own, so that it builds wherever it is.
 fn manifest(name: &str, sdk: &str) -> String {
     format!(
-        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ path = {sdk} }}\n\n[workspace]\nexclude = [\"vendor\"]\n",
+        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ path = {sdk} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
         package(name)
     )
 }
@@ -92,7 +101,7 @@ fn package(name: &str) -> String {
 fn presence(name: &str, sdk: &str) -> Vec<File> {
     let workspace = format!(
         "[workspace]\nresolver = \"3\"\nmembers = [\"player\", \"session\"]\nexclude = [\"vendor\"]\n\n\
-         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk} }}\n"
+         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk} }}\n\n{PROFILE}"
     );
     let player = format!(
         "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
