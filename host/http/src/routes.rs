@@ -9,6 +9,7 @@ mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
 pub(crate) mod conditions;
+mod delete_type;
 mod documents;
 mod dry_run;
 pub(super) mod grains;
@@ -31,7 +32,12 @@ use super::backend::Backend;
 pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
     Router::new()
         .route("/v1/modules", get(modules::list::<H>))
-        .route("/v1/modules/{type}", get(modules::one::<H>).put(modules::put::<H>))
+        .route(
+            "/v1/modules/{type}",
+            get(modules::one::<H>)
+                .put(modules::put::<H>)
+                .delete(delete_type::delete::<H>),
+        )
         .route("/v1/modules/{type}/dry-run", post(dry_run::post::<H>))
         .route("/v1/modules/{type}/rollback", post(upgrades::rollback::<H>))
         .route(
