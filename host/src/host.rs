@@ -258,7 +258,8 @@ impl Host {
         let (stops, next) = (Notify::new(), OnceLock::new());
         // The order to restart, once there is little left to stop.
         let restart = async {
-            let accepted = restarts.next(|| [modules.in_use(), addresses.clone()].concat()).await;
+            let inventory = || [modules.in_use(), addresses.clone()].concat();
+            let accepted = restarts.next(inventory, || modules.format_level()).await;
             operations.stop_bulk_upgrades().await;
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {

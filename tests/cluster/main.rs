@@ -19,6 +19,7 @@ mod dead_threads;
 mod deaths;
 mod deletions;
 mod deploys;
+mod format_level;
 mod joining;
 mod lifetimes;
 mod listing;

@@ -15,6 +15,7 @@ use granary_storage::{Storage, StorageError};
 
 use super::config::ClusterConfig;
 use super::error::MemberError;
+use super::format;
 use super::handle::FOLDER;
 use super::membership_thread::read_book;
 use super::persistence::journal;
@@ -182,8 +183,9 @@ pub fn was_cluster_member(data: &Path) -> bool {
     folder.join(journal::NAME).exists() || !read_book(&folder).is_empty()
 }
 
-/// Fails if a newer release wrote the cluster journal of a data directory. Writes nothing.
+/// Fails if a newer release wrote the cluster journal or the format level of a data directory. Writes nothing.
 pub fn check_journal_format(data: &Path) -> Result<(), StorageError> {
+    format::read(&data.join(FOLDER))?;
     journal::check_format(&data.join(FOLDER))
 }
 

@@ -5,7 +5,7 @@ mod health;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use granary_base::threads;
 use granary_core::cluster::recovery::Recovery;
 use granary_core::cluster::{ClusterRecord, Input, Settings};
 use granary_core::configuration::config::{ClusterId, Config, Member};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::membership::MemberChange;
 use granary_core::message::Token;
@@ -77,6 +78,7 @@ pub struct Handle {
     config: Arc<Mutex<Option<Arc<Config>>>>,
     others: Arc<Mutex<Arc<BTreeSet<HostId>>>>,
     health: Arc<Mutex<HealthReports>>,
+    format_level: Arc<AtomicU8>,
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
 }
 
@@ -91,6 +93,7 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         config: Arc::default(),
         others: Arc::default(),
         health: Arc::default(),
+        format_level: Arc::new(AtomicU8::new(FormatLevel::FIRST.0)),
         transport: Arc::default(),
     };
     (handle, Inbox(inbox))
@@ -318,6 +321,15 @@ impl Handle {
     /// Returns the configuration that is in force here.
     pub fn config(&self) -> Option<Arc<Config>> {
         self.config.lock().expect("no panic under this lock").clone()
+    }
+
+    /// Returns the cluster's format level. It never falls, but another host may know of a raise slightly earlier.
+    pub fn format_level(&self) -> FormatLevel {
+        FormatLevel(self.format_level.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn set_format_level(&self, level: FormatLevel) {
+        self.format_level.store(level.0, Ordering::Release);
     }
 
     /// Returns whether the cluster task takes a command within `timeout`.

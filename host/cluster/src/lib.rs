@@ -10,11 +10,13 @@
 //! **Not here:** rules and protocols (core), turns (`activation`), requests on their way (`calls`).
 
 mod addresses;
+mod agreed;
 mod commands;
 mod config;
 mod dispatch;
 mod entry;
 mod error;
+mod format;
 mod handle;
 mod keys;
 mod member;
@@ -28,6 +30,7 @@ mod tests;
 mod transport;
 mod wire;
 
+pub use agreed::AgreedTable;
 pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opened, Route};
 pub use config::ClusterConfig;
 pub use entry::{check_journal_format, was_cluster_member};

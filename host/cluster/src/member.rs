@@ -19,6 +19,7 @@ use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::configuration::config::{ClusterId, Config, Member, SlotReplicas};
 use granary_core::configuration::event::Share;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::HostId;
 use granary_core::membership::{self, MemberStatus};
 use granary_core::placement::LoadReport;
@@ -34,6 +35,7 @@ use super::config::ClusterConfig;
 use super::dispatch::Dispatch;
 use super::entry::{Entered, enter, random, was_cluster_member};
 use super::error::MemberError;
+use super::format::Format;
 use super::handle::{self, FOLDER, Handle, Inbox, Start};
 use super::keys::Keys;
 use super::membership_thread::{self, MembershipHandle, keep_book, read_book};
@@ -64,6 +66,7 @@ pub struct ClusterMember {
     cluster: ClusterId,
     quic: Arc<Quic>,
     handle: Handle,
+    format: Arc<Format>,
     /// This host as a member, if the cluster has no other so far.
     founds: Option<Member>,
     /// Whether no host has ever joined: until one does, this host can be alone.
@@ -132,6 +135,8 @@ pub struct ClusterView {
     pub cluster: ClusterId,
     /// The number of the configuration in force; 0 before the first.
     pub configuration: u64,
+    /// The cluster's format level.
+    pub format_level: FormatLevel,
     /// All known hosts, by id.
     pub hosts: Vec<HostView>,
     /// Slots that this host serves.
@@ -208,11 +213,14 @@ impl ClusterMember {
         if let Some(secret) = &config.secret {
             quic.accept_secret(secret.clone());
         }
+        let is_new = founds.is_some() && !was_cluster_member(data);
+        let format = Format::open(data, (quic.clone(), handle.clone()), config.wire.format_level(), is_new)?;
         Ok(ClusterMember {
             me,
             cluster,
             quic,
             handle,
+            format,
             founds,
             is_unknown,
             forming,
@@ -290,6 +298,7 @@ impl ClusterMember {
         .map_err(|error| MemberError::System("cannot start the membership thread", error))?;
         self.members.get_or_init(|| members);
         self.spawn("keys", self.keys().keep_up(self.me));
+        self.spawn("format-level", self.format.clone().run());
         *self.running.lock().expect("no panic under this lock") = Some((cluster_task, prober));
         Ok(())
     }
@@ -307,7 +316,7 @@ impl ClusterMember {
                 .config()
                 .is_some_and(|config| config.member(self.me).is_some())
             {
-                return;
+                return self.format.catch_up().await;
             }
             if said.elapsed() > Duration::from_secs(3) {
                 said = Instant::now();
@@ -348,6 +357,11 @@ impl ClusterMember {
     /// Answers another host's question about the cluster's authority; `None` when it can't be read.
     pub fn handle_key_request(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
         self.keys().answer(from, asked)
+    }
+
+    /// Answers another host's request about the format level; `None` when it can't be read.
+    pub async fn handle_format_request(&self, request: &[u8]) -> Option<Bytes> {
+        self.format.answer(request).await
     }
 
     /// Runs a task until it ends or the host stops. A task that panics ends the host.
@@ -482,6 +496,7 @@ impl ClusterMember {
         ClusterView {
             cluster: self.cluster,
             configuration: config.map_or(0, |config| config.n.0),
+            format_level: self.handle.format_level(),
             hosts: hosts.into_iter().map(host_view).collect(),
             serving: cluster_task.serving,
             installing: cluster_task.installing,

@@ -42,6 +42,8 @@ pub enum Topic {
     Views = 3,
     /// The cluster's authority and join tokens.
     Keys = 4,
+    /// The cluster's format level.
+    Format = 5,
 }
 
 /// Encodes a question on a topic.
@@ -56,6 +58,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         2 => Topic::Revisions,
         3 => Topic::Views,
         4 => Topic::Keys,
+        5 => Topic::Format,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

@@ -11,6 +11,7 @@
 //! Many hosts:
 //!
 //! - whether a new host joins a cluster or founds one ([`founding`]);
+//! - when hosts may write a newer format ([`format_level`]);
 //! - which hosts seem to be there ([`membership`]), and which hold copies ([`configuration`], [`assignment`]);
 //! - which activation may commit ([`replication`]), where an activation is ([`directory`], [`routing`]) and where it
 //!   goes ([`placement`]), and which grains migrate when a host has too much work ([`balance`]);
@@ -37,6 +38,7 @@ pub mod commit;
 pub mod configuration;
 pub mod directory;
 pub mod fingerprint;
+pub mod format_level;
 pub mod founding;
 pub mod id;
 pub mod idempotency;

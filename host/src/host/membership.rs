@@ -174,6 +174,10 @@ impl RpcHandler for Membership {
                 let answer = tokio::task::spawn_blocking(move || member.handle_key_request(from, &asked));
                 Box::pin(async move { answer.await.map_or(RpcOutcome::Lost, answered) })
             }
+            Topic::Format => {
+                let member = self.member.clone();
+                Box::pin(async move { answered(member.handle_format_request(&asked).await) })
+            }
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })

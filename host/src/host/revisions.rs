@@ -7,27 +7,21 @@
 //! **Not here:** the table's contents and how a module gets ready (`modules`), how a table is agreed on (`cluster`).
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_cluster::{Edited, Handle, Topic, decode, encode, encode_request};
+use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
-use granary_core::rng::Rng;
+use granary_core::format_level::FormatLevel;
+use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_runtime::modules::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout_at};
 
 /// How long an agreement may take.
 const AGREE_PATIENCE: Duration = Duration::from_secs(10);
 /// How long it may take to read the agreed table.
 const READ_PATIENCE: Duration = Duration::from_secs(3);
-/// Upper limit of the random pause between tries when others edit, too; doubles each time. Hosts that paused alike
-/// would take the table from each other for as long as they try.
-const PAUSE: Duration = Duration::from_millis(40);
-const PAUSE_MOST: Duration = Duration::from_secs(2);
 /// How long a deploy waits until another host is ready with a new revision; a late host catches up.
 const PUSH_PATIENCE: Duration = Duration::from_secs(10);
 /// How long a host may take to send a module.
@@ -64,10 +58,7 @@ pub(super) struct Revisions {
     cluster: Handle,
     me: HostId,
     newest: Mutex<(u64, Vec<u8>)>,
-    /// Seed of the pauses between tries: another one on each host.
-    seed: AtomicU64,
-    /// Held during an edit. A second one of this host would only fail, and pause as if another host were at it.
-    editing: tokio::sync::Mutex<()>,
+    table: AgreedTable,
 }
 
 /// Keeps this host's modules as the agreed table says.
@@ -79,11 +70,10 @@ pub(super) struct Follower {
 impl Revisions {
     pub(super) fn new(cluster: Handle, me: HostId) -> Arc<Revisions> {
         Arc::new(Revisions {
+            table: AgreedTable::new(cluster.clone(), me, "granary: the types' revisions"),
             cluster,
             me,
             newest: Mutex::default(),
-            seed: AtomicU64::new(me.0[..8].try_into().map(u64::from_le_bytes).unwrap_or_default()),
-            editing: tokio::sync::Mutex::default(),
         })
     }
 
@@ -118,27 +108,9 @@ impl Revisions {
         decode(&answer.ok()?)
     }
 
-    /// Changes the table, and tries again until the outcome is known.
-    async fn agree(&self, change: TableEdit) -> (u64, Vec<u8>) {
-        let mut pause = PAUSE;
-        let mut rng = Rng::new(self.seed.fetch_add(1, Ordering::Relaxed));
-        loop {
-            let change = change.clone();
-            let edit = move |bytes: Option<&[u8]>| changed(bytes.unwrap_or_default(), &change);
-            match self.cluster.edit(table_id(), Box::new(edit)).await {
-                Edited::Done(version, bytes) => return (version, bytes.unwrap_or_default()),
-                Edited::Again => tokio::time::sleep(Duration::from_nanos(rng.below(pause.as_nanos() as u64))).await,
-            }
-            pause = (pause * 2).min(PAUSE_MOST);
-        }
-    }
-
     /// Changes the table, unless too few hosts answer in time.
     async fn edit_within(&self, patience: Duration, change: TableEdit) -> Option<(u64, Vec<u8>)> {
-        let limit = Instant::now() + patience;
-        let _one = timeout_at(limit, self.editing.lock()).await.ok()?;
-        let agreed = timeout_at(limit, self.agree(change)).await;
-        agreed.inspect_err(|_| self.cluster.close(table_id(), None)).ok()
+        self.table.edit(patience, move |bytes| changed(bytes, &change)).await
     }
 
     /// Tells others of a new table. Hosts that don't answer catch up later.
@@ -184,6 +156,10 @@ impl Consensus for Revisions {
             self.hear(version, bytes.clone());
             agreed(version, &bytes)
         })
+    }
+
+    fn format_level(&self) -> FormatLevel {
+        self.cluster.format_level()
     }
 
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {
@@ -354,13 +330,6 @@ fn table(bytes: &[u8]) -> Option<Table> {
         return Some(Table::default());
     }
     decode(bytes)
-}
-
-/// Returns the table's id: the table is kept like a grain that nobody can call.
-fn table_id() -> GrainId {
-    let mut id = [0; 16];
-    id.copy_from_slice(&blake3::hash(b"granary: the types' revisions").as_bytes()[..16]);
-    GrainId(id)
 }
 
 #[cfg(test)]

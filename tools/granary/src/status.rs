@@ -82,6 +82,14 @@ fn cluster(view: &Value) -> Vec<String> {
         Some(lacking) => format!("; {lacking} slots are under-replicated"),
     };
     lines.push(format!("configuration {}{copies}", cluster["configuration"]));
+    let levels = ["format_level", "format_level_supported"].map(|name| cluster[name].as_u64());
+    match levels {
+        [Some(level), Some(supported)] if level < supported => lines.push(format!(
+            "format level {level}; it rises to {supported} once every member is upgraded and running"
+        )),
+        [Some(level), _] => lines.push(format!("format level {level}")),
+        _ => {}
+    }
     if let Some(count @ 1..) = cluster["slots_without_quorum"].as_u64() {
         lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
     }

@@ -55,6 +55,7 @@ mod verifier;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
@@ -79,8 +80,8 @@ use self::traffic::Traffic;
 use crate::wire::WireVersion;
 
 pub(crate) use allowance::Held;
-pub(crate) use authority::Authority;
 pub use authority::AuthorityError;
+pub(crate) use authority::{Authority, keep_bytes};
 pub use endpoint::BindError;
 pub(crate) use endpoint::QuicSettings;
 pub(crate) use events::{Events, Telling};
@@ -100,6 +101,8 @@ pub(crate) struct Quic {
     known: Arc<Known>,
     /// The newest form of messages that this host speaks.
     wire: WireVersion,
+    /// The cluster's format level. Hosts that do not support it are refused.
+    format_level: AtomicU8,
     /// The shown identity. Each dial takes this lock, so nothing is written under it.
     credentials: Mutex<Shown>,
     /// Held while the shown identity changes, from before it's written until it's shown.

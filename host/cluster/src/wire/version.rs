@@ -6,6 +6,8 @@
 //! The program itself knows the newest version only. Frames are translated at the end of the connection (`older`).
 //! Questions aren't: they change by new kinds at the end of an enum, which an older host refuses (`NotTaken`).
 
+use granary_core::format_level::FormatLevel;
+
 /// A version of the messages between hosts, and the protocol's name in the handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WireVersion {
@@ -27,6 +29,14 @@ impl WireVersion {
             WireVersion::V4 => b"granary/4",
             WireVersion::V5 => b"granary/5",
             WireVersion::V6 => b"granary/6",
+        }
+    }
+
+    /// The highest format level that a host supports whose newest version is this one.
+    pub(crate) fn format_level(self) -> FormatLevel {
+        match self {
+            WireVersion::V4 | WireVersion::V5 => FormatLevel::FIRST,
+            WireVersion::V6 => FormatLevel::EFFECTS,
         }
     }
 

@@ -10,6 +10,7 @@ use axum::extract::{Extension, Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::membership::{BrokenLink, MemberStatus};
 use granary_core::placement::Health;
@@ -76,6 +77,8 @@ fn cluster(view: &ClusterView) -> Value {
     json!({
         "id": view.cluster.to_string(),
         "configuration": view.configuration,
+        "format_level": view.format_level.0,
+        "format_level_supported": FormatLevel::NEWEST.0,
         "slots_served": view.serving,
         "slots_arriving": view.installing,
         "slots_degraded": view.degraded,

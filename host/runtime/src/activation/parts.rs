@@ -10,6 +10,7 @@ use granary_base::telemetry::Metrics;
 use granary_cluster as cluster;
 use granary_core::activation::Limits;
 use granary_core::api::{CallFailure, Code};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{Ballot, GrainName};
 use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
@@ -101,6 +102,12 @@ impl Parts {
     /// The cluster, unless this host is alone.
     pub fn cluster(&self) -> Option<&cluster::Handle> {
         self.cluster.get()
+    }
+
+    /// The format level that new commits may use; see [`Modules::format_level`].
+    pub fn format_level(&self) -> FormatLevel {
+        self.cluster()
+            .map_or(FormatLevel::NEWEST, cluster::Handle::format_level)
     }
 
     pub(crate) fn token(&self) -> Token {

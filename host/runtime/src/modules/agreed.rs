@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::StorageError;
 use tokio::sync::MutexGuard;
@@ -22,6 +23,15 @@ impl Modules {
     /// Keeps deploys from running while the returned guard is held.
     pub async fn without_deploys(&self) -> MutexGuard<'_, ()> {
         self.shared.deploying.lock().await
+    }
+
+    /// Returns the format level that new commits and deploys may use: the cluster's, or the newest on a standalone host.
+    ///
+    /// It is a lower bound. Another host may learn of a raise up to a second earlier, so state and modules of any level
+    /// that this release supports must be accepted from peers.
+    pub fn format_level(&self) -> FormatLevel {
+        let cluster = self.shared.agreement.get();
+        cluster.map_or(FormatLevel::NEWEST, |cluster| cluster.format_level())
     }
 
     /// This host's revisions, as a table.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainId, GrainKey, GrainType, ModuleHash, Revision};
 use granary_core::message::Work;
 use granary_core::rng::Rng;
@@ -75,6 +76,10 @@ impl Agreement {
 }
 
 impl Consensus for Agreement {
+    fn format_level(&self) -> FormatLevel {
+        FormatLevel::NEWEST
+    }
+
     fn edit(&self, change: TableEdit) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         Box::pin(async move {
             {

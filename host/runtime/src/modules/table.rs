@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use granary_core::api::CallFailure;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::ModuleRecord;
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,9 @@ pub trait Consensus: Send + Sync {
 
     /// The version agreed on now.
     fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>>;
+
+    /// The cluster's format level.
+    fn format_level(&self) -> FormatLevel;
 
     /// A module's bytes from a host that has them.
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>>;

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use granary_base::child::{OwnedChild, read};
+use granary_core::format_level::FormatLevel;
 
 use super::manifest::first_line;
 use super::{CHECK, VARIABLE};
@@ -21,6 +22,8 @@ const ANSWER_LIMIT: u64 = 8 << 10;
 /// The line by which a binary says that it may be executed with signals blocked. It precedes the manifest's version,
 /// because older releases read only the last line.
 const UNBLOCKS_SIGNALS: &str = "granary unblocks signals";
+/// The start of the line that gives a binary's highest format level. Releases without it support only the first.
+const FORMAT_LEVEL: &str = "granary format level ";
 
 /// A program that can take over.
 #[derive(Clone, Debug)]
@@ -39,6 +42,23 @@ pub struct Successor {
     pub checked: Checked,
     /// Whether it unblocks the signals that it inherits blocked. Older releases would never receive them.
     pub unblocks_signals: bool,
+    /// The highest format level that it supports.
+    supported: FormatLevel,
+}
+
+impl Successor {
+    /// Fails if the binary cannot read what a host at `level` writes.
+    pub(super) fn at_level(self, level: FormatLevel) -> Result<Successor, String> {
+        if level.admits(self.supported) {
+            return Ok(self);
+        }
+        Err(format!(
+            "`{}` only supports format level {}, but this host is at level {level}, which cannot be lowered: use a \
+             newer release",
+            self.checked.program.display(),
+            self.supported
+        ))
+    }
 }
 
 /// Whether this process was started to say if it could take over: it prepares for the host's [`inventory`],
@@ -56,6 +76,7 @@ pub fn inventory() -> io::Result<Vec<String>> {
 pub fn confirm() -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{UNBLOCKS_SIGNALS}")?;
+    writeln!(out, "{FORMAT_LEVEL}{}", FormatLevel::NEWEST)?;
     out.write_all(first_line().as_bytes())?;
     out.flush()
 }
@@ -89,6 +110,9 @@ pub(super) fn check(program: &Path, inventory: &[String], stopping: &AtomicBool)
         .lines()
         .last()
         .filter(|line| line.starts_with("granary hand-over "));
+    let supported = said
+        .lines()
+        .find_map(|line| line.strip_prefix(FORMAT_LEVEL)?.parse().ok());
     match form {
         Some(form) if status.success() && told => Ok(Successor {
             checked: Checked {
@@ -96,6 +120,7 @@ pub(super) fn check(program: &Path, inventory: &[String], stopping: &AtomicBool)
                 keeps_memories: format!("{form}\n") == first_line(),
             },
             unblocks_signals: said.lines().any(|line| line == UNBLOCKS_SIGNALS),
+            supported: supported.map_or(FormatLevel::FIRST, FormatLevel),
         }),
         _ => Err(format!(
             "`{}` cannot take over as the host with these settings ({status}): {}",

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use granary_core::format_level::FormatLevel;
 use tokio::sync::{mpsc, oneshot};
 
 use super::check::{Checked, Successor, check};
@@ -48,7 +49,7 @@ impl Restarter {
 impl Restarts {
     /// Waits for the next order with a program that can take over. `inventory` lists what it should prepare for.
     /// Whoever has given the order hears of it when the host is [`Accepted::ready`].
-    pub async fn next(&mut self, inventory: impl Fn() -> Vec<String>) -> Accepted {
+    pub async fn next(&mut self, inventory: impl Fn() -> Vec<String>, level: impl Fn() -> FormatLevel) -> Accepted {
         while let Some(Order { program, told }) = self.0.recv().await {
             let inventory = inventory();
             let stopping = Dropped::default();
@@ -58,7 +59,8 @@ impl Restarts {
                 check(&program, &inventory, &is_stopping)
             });
             let checked = asked.await.unwrap_or_else(|error| Err(error.to_string()));
-            match checked {
+            // The check can take minutes, so the level is read after it.
+            match checked.and_then(|next| next.at_level(level())) {
                 Ok(next) => {
                     // Further orders are refused, also those that wait: the host would wait for their answers.
                     self.0.close();

@@ -179,7 +179,7 @@ pub(super) fn keep<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result
 
 /// Writes a file in the cluster's folder, readable by its owner only. After a crash the file is complete, or as it was
 /// before.
-pub(super) fn keep_bytes(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn keep_bytes(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     std::fs::create_dir_all(folder)?;
     let new = folder.join(name).with_extension("new");
     let mut file = OpenOptions::new()

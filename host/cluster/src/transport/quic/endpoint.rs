@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use granary_base::clock::{wall, wall_millis};
 use granary_base::threads;
 use granary_core::configuration::config::ClusterId;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{HostId, Lsn};
 use quinn::udp::UdpSocketState;
 use quinn::{Connecting, Connection, Endpoint, EndpointConfig, TokioRuntime, VarInt};
@@ -141,6 +142,7 @@ impl Quic {
             cluster: settings.identity.cluster,
             known: Arc::new(known),
             wire: settings.wire,
+            format_level: AtomicU8::new(FormatLevel::FIRST.0),
             credentials: Mutex::new(Shown {
                 identity: settings.identity,
                 authority: settings.authority,
@@ -205,6 +207,15 @@ impl Quic {
             secret,
             expires,
         }))
+    }
+
+    /// Refuses joins and connections of hosts that do not support `level` from now on.
+    pub(crate) fn set_format_level(&self, level: FormatLevel) {
+        self.format_level.store(level.0, Ordering::Relaxed);
+    }
+
+    pub(super) fn format_level(&self) -> FormatLevel {
+        FormatLevel(self.format_level.load(Ordering::Relaxed))
     }
 
     /// Counts the connections that were refused so far.
@@ -359,7 +370,7 @@ impl Quic {
         &self.traffic
     }
 
-    pub(super) fn me(&self) -> HostId {
+    pub(crate) fn me(&self) -> HostId {
         self.me
     }
 
@@ -380,7 +391,7 @@ impl Quic {
         self.shown().identity.clone()
     }
 
-    pub(super) fn cluster(&self) -> ClusterId {
+    pub(crate) fn cluster(&self) -> ClusterId {
         self.cluster
     }
 

@@ -62,7 +62,7 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
     };
     let path = Path::Direct(remote);
     match protocol(&connection) {
-        Some(Protocol::Join) => join::welcome(&quic, connection).await,
+        Some(Protocol::Join(supported)) => join::welcome(&quic, connection, supported).await,
         Some(Protocol::Peers(_)) => {
             let Some(link) = identify(&quic, path, connection) else {
                 return;
@@ -95,6 +95,10 @@ fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
         Some(host) if host == quic.me() => (
             "the peer has this host's identity; its data directory may be a copy",
             "both hosts have the same identity; one data directory may be a copy",
+        ),
+        Some(_) if !quic.format_level().admits(wire_version(&connection).format_level()) => (
+            "the peer's release is too old for the cluster's format level; upgrade it",
+            "this release is too old for the cluster's format level: upgrade it",
         ),
         Some(_) if quic.traffic().open() >= PEERS_MOST => ("too many connections", "too many connections"),
         Some(host) => return Link::new(quic, host, path, connection).ok(),

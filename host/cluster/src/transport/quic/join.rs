@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_core::format_level::FormatLevel;
 use granary_core::founding::{Answer, HOSTS_LIMIT};
 use granary_core::id::HostId;
 use quinn::{Connection, ConnectionError, Endpoint, TransportErrorCode};
@@ -89,6 +90,14 @@ pub enum JoinError {
 
 /// Joins with a token. Nothing is kept yet. The host that made the token says whether it has expired, by its own clock.
 pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, JoinError> {
+    join_supporting(FormatLevel::NEWEST, token, host).await
+}
+
+pub(super) async fn join_supporting(
+    level: FormatLevel,
+    token: &JoinToken,
+    host: HostId,
+) -> Result<Identity, JoinError> {
     let any = match token.address {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
@@ -96,7 +105,7 @@ pub(crate) async fn join(token: &JoinToken, host: HostId) -> Result<Identity, Jo
     let unreachable = |why: String| JoinError::Unreachable(token.address, why);
     let unavailable = |why: &str| JoinError::Unavailable(token.address, why.to_owned());
     let applicant = Applicant::new(host)?;
-    let config = first_contact(token.fingerprint, token.cluster)?;
+    let config = first_contact(token.fingerprint, token.cluster, level)?;
     let endpoint = Endpoint::client(any).map_err(|error| unreachable(error.to_string()))?;
     let asked = async {
         let name = cluster_name(token.cluster);
@@ -168,8 +177,9 @@ impl Quic {
     }
 }
 
-/// Answers a host that wants to join.
-pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
+/// Answers a host that wants to join. Only a join by token checks the `supported` level: every release that knows the
+/// cluster secret supports the newest one.
+pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection, supported: FormatLevel) {
     let remote = connection.remote_address();
     let answered = async {
         let (mut send, mut receive) = connection.accept_bi().await.ok()?;
@@ -184,13 +194,15 @@ pub(super) async fn welcome(quic: &Arc<Quic>, connection: Connection) {
                 }
             }
         } else {
-            wire::encode(&match by_token(quic, remote, &wire::decode(&request)?).await {
-                Ok(welcome) => JoinResponse::Welcome(welcome),
-                Err(why) => {
-                    tokio::time::sleep(PENALTY).await;
-                    JoinResponse::Refused(why)
-                }
-            })
+            wire::encode(
+                &match by_token(quic, remote, &wire::decode(&request)?, supported).await {
+                    Ok(welcome) => JoinResponse::Welcome(welcome),
+                    Err(why) => {
+                        tokio::time::sleep(PENALTY).await;
+                        JoinResponse::Refused(why)
+                    }
+                },
+            )
         };
         send.write_chunk(response).await.ok()?;
         send.finish().ok()?;
@@ -227,7 +239,23 @@ async fn by_secret(quic: &Quic, connection: &Connection, request: &[u8]) -> Resu
     Ok(exchange::seal(connection, secret, Role::Server, &response))
 }
 
-async fn by_token(quic: &Arc<Quic>, remote: SocketAddr, ask: &JoinRequest) -> Result<Welcome, String> {
+async fn by_token(
+    quic: &Arc<Quic>,
+    remote: SocketAddr,
+    ask: &JoinRequest,
+    supported: FormatLevel,
+) -> Result<Welcome, String> {
+    let level = quic.format_level();
+    if !level.admits(supported) {
+        quic.refused(
+            &remote,
+            "the joining host's release is too old for the cluster's format level",
+        );
+        return Err(format!(
+            "the cluster is at format level {level}, but this release only supports level {supported}: upgrade this \
+             host and join with the same token"
+        ));
+    }
     let hosts = running_hosts(quic, remote, ask.host)?;
     let (at, secret, host) = (quic.clone(), ask.secret, ask.host);
     // Taking a token waits for the disk. The network's thread must not: the others would miss this host's signs of

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use granary_core::configuration::config::ClusterId;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{HostId, Lsn};
 use granary_core::membership::Life;
 use tempfile::TempDir;
@@ -320,7 +321,7 @@ async fn strangers_take_no_peers_place() {
     let authority = authority(1);
     let (a, b) = (side(1, &authority), side(2, &authority));
     let fingerprint = authority.fingerprint();
-    let mut config = tls::first_contact(fingerprint, authority.cluster).unwrap();
+    let mut config = tls::first_contact(fingerprint, authority.cluster, FormatLevel::NEWEST).unwrap();
     config.transport_config(Arc::default());
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let name = names::cluster_name(authority.cluster);
@@ -386,7 +387,7 @@ async fn reaches(from: &Side, to: HostId) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_without_a_certificate_is_refused() {
     let mine = side(1, &authority(1));
-    let mut config = tls::first_contact(authority_of(&mine), mine.quic.cluster()).unwrap();
+    let mut config = tls::first_contact(authority_of(&mine), mine.quic.cluster(), FormatLevel::NEWEST).unwrap();
     config.transport_config(Arc::default());
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let name = names::cluster_name(mine.quic.cluster());

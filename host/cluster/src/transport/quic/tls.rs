@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::configuration::config::ClusterId;
+use granary_core::format_level::FormatLevel;
 use granary_core::id::HostId;
 use granary_core::membership::Life;
 use quinn::crypto::rustls::{HandshakeData, NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
@@ -30,6 +31,8 @@ use crate::wire::WireVersion;
 
 /// Protocol that a host speaks when it wants to join.
 pub(super) const JOIN: &[u8] = b"granary-join/3";
+/// The same protocol, preferred by hosts that support [`FormatLevel::EFFECTS`].
+const JOIN_EFFECTS: &[u8] = b"granary-join/4";
 /// Protocol of a hop to or from a relay. Hosts speak it since wire version 6.
 const HOP: &[u8] = b"granary-relay/1";
 /// Send and receive window of a hop. Bounds what a relay holds when one side of a circuit is slow.
@@ -96,7 +99,7 @@ impl Credentials {
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
             .map_err(unusable)?;
-        server.alpn_protocols = wire.protocols().chain([JOIN.to_vec()]).collect();
+        server.alpn_protocols = wire.protocols().chain(join_protocols(wire.format_level())).collect();
         server
             .alpn_protocols
             .extend((wire >= WireVersion::V6).then(|| HOP.to_vec()));
@@ -119,7 +122,11 @@ impl Credentials {
 }
 
 /// Settings of a host that has nothing but an authority's fingerprint.
-pub(super) fn first_contact(fingerprint: [u8; 32], cluster: ClusterId) -> Result<ClientConfig, AuthorityError> {
+pub(super) fn first_contact(
+    fingerprint: [u8; 32],
+    cluster: ClusterId,
+    supported: FormatLevel,
+) -> Result<ClientConfig, AuthorityError> {
     let provider = Arc::new(ring::default_provider());
     let verifier = HostVerifier {
         believed: Believed::Fingerprint(fingerprint),
@@ -132,7 +139,12 @@ pub(super) fn first_contact(fingerprint: [u8; 32], cluster: ClusterId) -> Result
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    quic_client(config, vec![JOIN.to_vec()])
+    quic_client(config, join_protocols(supported))
+}
+
+fn join_protocols(supported: FormatLevel) -> Vec<Vec<u8>> {
+    let newer = (supported >= FormatLevel::EFFECTS).then_some(JOIN_EFFECTS);
+    newer.into_iter().chain([JOIN]).map(<[u8]>::to_vec).collect()
 }
 
 fn quic_client(mut config: rustls::ClientConfig, protocols: Vec<Vec<u8>>) -> Result<ClientConfig, AuthorityError> {
@@ -203,8 +215,8 @@ pub(super) fn welcome_peer(connection: &Connection) {
 
 /// What the two ends of a connection have agreed to speak.
 pub(super) enum Protocol {
-    /// A host wants to join.
-    Join,
+    /// A host that supports this format level wants to join.
+    Join(FormatLevel),
     /// Both are hosts of a cluster.
     Peers(WireVersion),
     /// Both are hosts of a cluster, and the connection carries a tunnel.
@@ -215,7 +227,8 @@ pub(super) enum Protocol {
 pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     let data = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     match data.protocol?.as_slice() {
-        JOIN => Some(Protocol::Join),
+        JOIN => Some(Protocol::Join(FormatLevel::FIRST)),
+        JOIN_EFFECTS => Some(Protocol::Join(FormatLevel::EFFECTS)),
         HOP => Some(Protocol::Hop),
         peers => WireVersion::agreed(peers).map(Protocol::Peers),
     }
@@ -225,7 +238,7 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
 pub(super) fn wire_version(connection: &Connection) -> WireVersion {
     match protocol(connection) {
         Some(Protocol::Peers(version)) => version,
-        Some(Protocol::Join | Protocol::Hop) | None => WireVersion::default(),
+        Some(Protocol::Join(_) | Protocol::Hop) | None => WireVersion::default(),
     }
 }
 

@@ -35,3 +35,28 @@ async fn hosts_of_two_releases_speak_the_older_ones_form() {
         assert_eq!(heard, Some(report(None)), "that form has no place for a release");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_below_the_format_level_can_neither_join_nor_connect() {
+    let authority = authority(1);
+    let new = speaks(WireVersion::V6, 1, &authority);
+    let token = || new.quic.token(PATIENCE).unwrap().unwrap();
+    let old = |n| {
+        let old = speaks(WireVersion::V5, n, &authority);
+        old.quic.learn(host(1), new.quic.advertised());
+        old
+    };
+    assert!(
+        join::join_supporting(FormatLevel::FIRST, &token(), host(2))
+            .await
+            .is_ok()
+    );
+    assert!(asked(&old(2), host(1)).await.is_ok());
+
+    new.quic.set_format_level(FormatLevel::EFFECTS);
+    let token = token();
+    let refused = join::join_supporting(FormatLevel::FIRST, &token, host(3)).await;
+    assert!(matches!(refused, Err(JoinError::Refused(why)) if why.contains("format level 2")));
+    assert!(join(&token, host(3)).await.is_ok(), "the token works after an upgrade");
+    assert!(asked(&old(4), host(1)).await.is_err());
+}

@@ -1,0 +1,74 @@
+//! Edits a table that the hosts agree on, retrying while other hosts edit it too.
+//!
+//! Replicas store a table as opaque bytes, so a host keeps tables that its release does not know.
+//!
+//! **Not here:** a table's contents, and how other hosts learn of a new version.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use granary_core::id::{GrainId, HostId};
+use granary_core::rng::Rng;
+use tokio::time::{Instant, timeout_at};
+
+use super::commands::Edited;
+use super::handle::Handle;
+
+/// Upper limit of the random pause between tries when others edit, too; doubles each time. Hosts that paused alike
+/// would take the table from each other for as long as they try.
+const PAUSE: Duration = Duration::from_millis(40);
+const PAUSE_MOST: Duration = Duration::from_secs(2);
+
+/// One replicated table. It is kept like a grain that nobody can call.
+#[derive(Debug)]
+pub struct AgreedTable {
+    cluster: Handle,
+    id: GrainId,
+    /// Seed of the pauses between tries: another one on each host.
+    seed: AtomicU64,
+    /// Held during an edit. A second one of this host would only fail, and pause as if another host were at it.
+    editing: tokio::sync::Mutex<()>,
+}
+
+impl AgreedTable {
+    /// `name` determines the table's id, and so must never change.
+    pub fn new(cluster: Handle, me: HostId, name: &str) -> AgreedTable {
+        let mut id = [0; 16];
+        id.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..16]);
+        AgreedTable {
+            cluster,
+            id: GrainId(id),
+            seed: AtomicU64::new(me.0[..8].try_into().map(u64::from_le_bytes).unwrap_or_default()),
+            editing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Changes the table and returns the agreed version and bytes, or `None` if no quorum answered in time.
+    ///
+    /// `change` gets no bytes before the first version, and returns `None` to only read. It may be called again after
+    /// its result was agreed on, so it must be idempotent.
+    pub async fn edit(
+        &self,
+        timeout: Duration,
+        change: impl Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync + 'static,
+    ) -> Option<(u64, Vec<u8>)> {
+        let (limit, change) = (Instant::now() + timeout, Arc::new(change));
+        let _one = timeout_at(limit, self.editing.lock()).await.ok()?;
+        let agree = async {
+            let mut pause = PAUSE;
+            let mut rng = Rng::new(self.seed.fetch_add(1, Ordering::Relaxed));
+            loop {
+                let change = change.clone();
+                let edit = move |bytes: Option<&[u8]>| change(bytes.unwrap_or_default());
+                if let Edited::Done(version, bytes) = self.cluster.edit(self.id, Box::new(edit)).await {
+                    return (version, bytes.unwrap_or_default());
+                }
+                tokio::time::sleep(Duration::from_nanos(rng.below(pause.as_nanos() as u64))).await;
+                pause = (pause * 2).min(PAUSE_MOST);
+            }
+        };
+        let agreed = timeout_at(limit, agree).await;
+        agreed.inspect_err(|_| self.cluster.close(self.id, None)).ok()
+    }
+}

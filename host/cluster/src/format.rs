@@ -1,0 +1,237 @@
+//! Raises the cluster's format level, and tells other hosts of it. The rule is in core's `format_level.rs`.
+//!
+//! The level is a table of its own, because older hosts cannot decode a revision table with more fields. Each host also
+//! writes it to a file before using it, so that it never falls across a restart. A host at the highest level that it
+//! supports sends nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use granary_core::configuration::config::ClusterId;
+use granary_core::format_level::{self, FormatLevel};
+use granary_core::id::HostId;
+use granary_storage::StorageError;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::agreed::AgreedTable;
+use super::error::MemberError;
+use super::handle::{FOLDER, Handle};
+use super::transport::quic::{Quic, keep_bytes};
+use super::wire::{Topic, decode, encode, encode_request};
+
+/// The file in the cluster's directory: the cluster's id and its level, on one line.
+const FILE: &str = "format-level";
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Pause between rounds while the level is below what this host supports.
+const POLL: Duration = Duration::from_millis(500);
+
+/// Both the request and the response.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct FormatStatus {
+    /// The agreed level, as far as the sender knows.
+    level: FormatLevel,
+    supported: FormatLevel,
+}
+
+/// This host's view of the format level.
+pub(super) struct Format {
+    quic: Arc<Quic>,
+    handle: Handle,
+    folder: PathBuf,
+    supported: FormatLevel,
+    /// Held while the file is written.
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl Format {
+    /// Reads the stored level. A host that `founds` its cluster starts at the level that it supports.
+    pub(super) fn open(
+        data: &Path,
+        (quic, handle): (Arc<Quic>, Handle),
+        supported: FormatLevel,
+        founds: bool,
+    ) -> Result<Arc<Format>, MemberError> {
+        let (folder, cluster) = (data.join(FOLDER), quic.cluster());
+        // A standalone host may have joined another cluster since it wrote the file.
+        let stored = read(&folder)?.filter(|(id, _)| *id == cluster.to_string());
+        let mut level = stored.map_or(FormatLevel::FIRST, |(_, level)| level);
+        if founds && level < supported {
+            level = supported;
+            write(&folder, cluster, level).map_err(|error| MemberError::File(folder.join(FILE), error))?;
+        }
+        let format = Format {
+            quic,
+            handle,
+            folder,
+            supported,
+            writing: tokio::sync::Mutex::default(),
+        };
+        format.publish(level);
+        Ok(Arc::new(format))
+    }
+
+    /// Answers another host, unless the request cannot be decoded.
+    pub(super) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
+        self.adopt(decode::<FormatStatus>(request)?.level).await;
+        Some(encode(&self.status()))
+    }
+
+    /// Runs until the level is the highest that this host supports.
+    pub(super) async fn run(self: Arc<Self>) {
+        let me = self.quic.me();
+        let table = AgreedTable::new(self.handle.clone(), me, "granary: the format level");
+        for round in 0_usize.. {
+            let members = self.members();
+            if self.is_settled() {
+                return;
+            } else if format_level::coordinator(&members) == Some(me) {
+                self.raise(&table).await;
+            } else if let Some(host) = members.iter().nth(round % members.len().max(1)) {
+                self.exchange([*host]).await;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Asks a few live hosts for the level, so that a new member knows it before it serves.
+    pub(super) async fn catch_up(self: &Arc<Self>) {
+        if !self.is_settled() {
+            let others = self.handle.others();
+            self.exchange(others.iter().copied().take(3).collect::<Vec<_>>()).await;
+        }
+    }
+
+    async fn raise(self: &Arc<Self>, table: &AgreedTable) {
+        let supported = self.exchange(self.hosts()).await;
+        // The hosts are listed again: one that has joined meanwhile has not answered.
+        let Some(next) = format_level::next(self.handle.format_level(), &self.hosts(), &supported) else {
+            return;
+        };
+        let change = move |bytes: &[u8]| (decode(bytes) < Some(next)).then(|| encode(&next).to_vec());
+        let agreed = table.edit(AGREE_TIMEOUT, change).await;
+        if let Some(level) = agreed.and_then(|(_, bytes)| decode(&bytes)) {
+            self.adopt(level).await;
+            self.exchange(self.hosts()).await;
+        }
+    }
+
+    /// Exchanges levels with `hosts`. Returns what this host and those that answered support.
+    async fn exchange(self: &Arc<Self>, hosts: impl IntoIterator<Item = HostId>) -> BTreeMap<HostId, FormatLevel> {
+        let (me, request) = (self.quic.me(), encode_request(Topic::Format, &self.status()));
+        let mut requests = JoinSet::new();
+        for host in hosts.into_iter().filter(|host| *host != me) {
+            let (this, request) = (self.clone(), request.clone());
+            requests.spawn(async move {
+                let response = this.handle.request(host, request, RPC_TIMEOUT).await.ok()?;
+                let status: FormatStatus = decode(&response)?;
+                this.adopt(status.level).await;
+                Some((host, status.supported))
+            });
+        }
+        let answers = requests.join_all().await.into_iter().flatten();
+        answers.chain([(me, self.supported)]).collect()
+    }
+
+    /// Takes a level that the cluster has agreed on.
+    async fn adopt(&self, level: FormatLevel) {
+        let _writing = self.writing.lock().await;
+        // A host that is too old for the level is refused by its peers, and must not write newer formats meanwhile.
+        if level <= self.handle.format_level() || !level.admits(self.supported) {
+            return;
+        }
+        let (folder, cluster) = (self.folder.clone(), self.quic.cluster());
+        let written = tokio::task::spawn_blocking(move || write(&folder, cluster, level)).await;
+        match written.map_err(std::io::Error::other).and_then(|written| written) {
+            Ok(()) => {
+                self.publish(level);
+                tracing::info!(%level, "the cluster's format level has risen");
+            }
+            Err(error) => tracing::error!(%error, "cannot write cluster/{FILE}"),
+        }
+    }
+
+    fn publish(&self, level: FormatLevel) {
+        self.quic.set_format_level(level);
+        self.handle.set_format_level(level);
+    }
+
+    fn is_settled(&self) -> bool {
+        self.handle.format_level() >= self.supported
+    }
+
+    fn status(&self) -> FormatStatus {
+        FormatStatus {
+            level: self.handle.format_level(),
+            supported: self.supported,
+        }
+    }
+
+    fn members(&self) -> BTreeSet<HostId> {
+        let config = self.handle.config();
+        let members = config.iter().flat_map(|config| &config.members);
+        members.map(|member| member.host).collect()
+    }
+
+    /// The members, and the live hosts that are about to become members.
+    fn hosts(&self) -> BTreeSet<HostId> {
+        &self.members() | &self.handle.others()
+    }
+}
+
+/// Returns the stored cluster id and level. Fails if this release does not support the level.
+pub(super) fn read(folder: &Path) -> Result<Option<(String, FormatLevel)>, StorageError> {
+    let path = folder.join(FILE);
+    let bytes = match std::fs::read(&path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(std::io::Error::new(error.kind(), format!("{}: {error}", path.display())).into()),
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let fields = text.trim_end().split_once(' ');
+    let Some((cluster, Ok(level))) = fields.map(|(cluster, level)| (cluster, level.parse().map(FormatLevel))) else {
+        tracing::warn!(file = %path.display(), "ignoring a damaged file; the format level will be learned again");
+        return Ok(None);
+    };
+    if !level.admits(FormatLevel::NEWEST) {
+        return Err(StorageError::NewerRelease(format!(
+            "{} records cluster format level {level}, but this release only supports up to level {}",
+            path.display(),
+            FormatLevel::NEWEST
+        )));
+    }
+    Ok(Some((cluster.to_owned(), level)))
+}
+
+fn write(folder: &Path, cluster: ClusterId, level: FormatLevel) -> std::io::Result<()> {
+    keep_bytes(folder, FILE, format!("{cluster} {level}\n").as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use granary_wire_schema::WireSchema;
+
+    use super::*;
+
+    #[test]
+    fn the_level_is_read_back_and_a_newer_one_is_refused() {
+        let (folder, cluster) = (tempfile::tempdir().unwrap(), ClusterId([7; 16]));
+        assert_eq!(read(folder.path()).unwrap(), None);
+        write(folder.path(), cluster, FormatLevel::NEWEST).unwrap();
+        let stored = Some((cluster.to_string(), FormatLevel::NEWEST));
+        assert_eq!(read(folder.path()).unwrap(), stored);
+        write(folder.path(), cluster, FormatLevel(FormatLevel::NEWEST.0 + 1)).unwrap();
+        assert!(matches!(read(folder.path()), Err(StorageError::NewerRelease(_))));
+        std::fs::write(folder.path().join(FILE), b"\xff").unwrap();
+        assert_eq!(read(folder.path()).unwrap(), None);
+    }
+
+    #[test]
+    fn forms_of_format_requests_are_those_that_other_hosts_know() {
+        WireSchema::default().with::<FormatStatus>().check("format");
+    }
+}
