@@ -8,6 +8,7 @@ use granary_core::activation::Limits;
 
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
 use granary_http::HttpConfig;
+pub use granary_outgoing::ClientConfig as OutgoingConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
 use granary_wasm::snapshot::SnapshotConfig;
@@ -36,6 +37,10 @@ pub struct HostConfig {
     pub storage: StorageConfig,
     /// How much memory the host takes, and what may wait in it.
     pub memory: MemoryConfig,
+    /// Guests' outgoing HTTP requests.
+    pub outgoing: OutgoingConfig,
+    /// The key that encrypts the types' secrets.
+    pub secret_key: Option<Secret>,
     /// The cluster that the host takes part in; `None` for a host that is alone.
     pub cluster: Option<ClusterConfig>,
     /// The part of the requests that is traced when their callers say nothing, from 0 to 1. `None` records no spans, not even
@@ -93,6 +98,8 @@ impl HostConfig {
             wasm: WasmConfig::default(),
             storage: StorageConfig::default(),
             memory: MemoryConfig::default(),
+            outgoing: OutgoingConfig::default(),
+            secret_key: None,
             cluster: None,
             traced_share: None,
         }

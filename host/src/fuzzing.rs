@@ -5,6 +5,7 @@
 
 pub use granary_cluster::fuzz_secret;
 pub use granary_http::fuzzing::http_arguments;
+pub use granary_outgoing::fuzz_request;
 pub use granary_runtime::activation::fuzz_floats;
 pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
 pub use granary_wasm::fuzzing::module;

@@ -55,6 +55,7 @@ use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
 use granary_runtime::operations::{Executable, Operations};
 use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
+use granary_runtime::type_config::TypeConfigs;
 use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
 use granary_wasm::{CheckedModule, Engine};
@@ -332,6 +333,7 @@ fn check(config: &HostConfig) -> Result<u64, StartError> {
         );
         return Err(StartError::Refused(detail));
     }
+    granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?;
     check_member(config)?;
     Ok(memory_bytes)
 }
@@ -413,6 +415,7 @@ async fn open_parts(
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
     let (storage, checked) = open_storage(config).await?;
+    let configs = TypeConfigs::open(&config.data, config.secret_key.as_ref()).map_err(StartError::Storage)?;
     let metrics = Arc::new(Metrics::new());
     let backlog = open_backlog(config, memory_bytes, &metrics);
     let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
@@ -444,6 +447,7 @@ async fn open_parts(
         engine,
         tracking,
         modules,
+        configs: Arc::new(configs),
         release,
         budget,
         backlog,

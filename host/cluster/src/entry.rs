@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_base::clock::wall_millis;
 use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
-use granary_storage::{Storage, StorageError};
+use granary_storage::{Storage, StorageError, type_config};
 
 use super::config::ClusterConfig;
 use super::error::MemberError;
@@ -66,7 +66,7 @@ async fn by_secret(
     standalone: Option<Identity>,
 ) -> Result<Entered, MemberError> {
     let (folder, me) = (data.join(FOLDER), storage.host());
-    let (identity, met) = if !has_state(storage)? {
+    let (identity, met) = if !has_state(data, storage)? {
         let process = u64::from_le_bytes(random()?);
         let (joined, met) = Identity::bootstrap(&folder, config, secret, (me, process)).await?;
         (joined, Some(met))
@@ -92,7 +92,7 @@ async fn by_token(
     let token: Option<JoinToken> = token.map_err(|error: NoToken| MemberError::Token(error.to_string()))?;
     let identity = match (known, token) {
         (None, None) => found(&folder, me)?,
-        (None, Some(token)) => join_with(&token, storage, &config.startup).await?,
+        (None, Some(token)) => join_with(&token, data, storage, &config.startup).await?,
         (Some(identity), None) => return Ok(identity),
         (Some(identity), Some(token)) if token.cluster == identity.cluster => {
             if identity.believes(&token.fingerprint) || identity.was_let_in_by(&token) {
@@ -104,7 +104,7 @@ async fn by_token(
         }
         // This host was started without a token before, and nobody has joined it.
         (Some(identity), Some(token)) if identity.origin == Origin::Founded && !was_cluster_member(data) => {
-            join_with(&token, storage, &config.startup).await?
+            join_with(&token, data, storage, &config.startup).await?
         }
         (Some(identity), Some(_)) => {
             tracing::warn!(cluster = %identity.cluster, "ignoring the join token: this host belongs to a different cluster");
@@ -149,8 +149,13 @@ pub(super) fn random<const N: usize>() -> Result<[u8; N], MemberError> {
     Ok(bytes)
 }
 
-async fn join_with(token: &JoinToken, storage: &dyn Storage, startup: &Startup) -> Result<Identity, MemberError> {
-    if has_state(storage)? {
+async fn join_with(
+    token: &JoinToken,
+    data: &Path,
+    storage: &dyn Storage,
+    startup: &Startup,
+) -> Result<Identity, MemberError> {
+    if has_state(data, storage)? {
         return Err(MemberError::HasState);
     }
     join_when_available(token, storage.host(), startup).await
@@ -171,8 +176,8 @@ async fn join_when_available(token: &JoinToken, me: HostId, startup: &Startup) -
     }
 }
 
-fn has_state(storage: &dyn Storage) -> Result<bool, StorageError> {
-    let mut found = !storage.revisions()?.is_empty();
+fn has_state(data: &Path, storage: &dyn Storage) -> Result<bool, StorageError> {
+    let mut found = !storage.revisions()?.is_empty() || type_config::read(data)?.is_some();
     storage.each(&mut |_, head| found |= !head.deleted)?;
     Ok(found)
 }

@@ -19,15 +19,15 @@ pub enum MemberError {
     Token(String),
     /// The host has state of its own, so that it can't become part of another cluster.
     #[error(
-        "cannot join: the data directory contains grains or modules from a standalone host, and clusters cannot be \
-         merged; use --join with an empty --data directory"
+        "cannot join: the data directory contains grains, modules or configuration from a standalone host, and \
+         clusters cannot be merged; use --join with an empty --data directory"
     )]
     HasState,
     /// The host has state of its own, but its settings describe a host that enters a cluster without any.
     #[error(
-        "cannot form a cluster: the data directory contains grains or modules from a standalone host, and clusters \
-         cannot be merged; use an empty --data directory, or start this one host without --cluster-size so that the \
-         others join it"
+        "cannot form a cluster: the data directory contains grains, modules or configuration from a standalone host, \
+         and clusters cannot be merged; use an empty --data directory, or start this one host without --cluster-size \
+         so that the others join it"
     )]
     HasStateAndSize,
     /// The wait for the cluster was cancelled. The next start continues it.

@@ -23,13 +23,18 @@ pub struct Secret([u8; 32]);
 impl Secret {
     /// Reads the secret from a file. The error is a message for the operator.
     pub fn read(path: &Path) -> Result<Secret, String> {
+        Secret::read_for("--cluster-secret-file", path)
+    }
+
+    /// Reads a file of the same format that another `flag` names.
+    pub fn read_for(flag: &str, path: &Path) -> Result<Secret, String> {
         let mut bytes = Vec::new();
         File::open(path)
             .and_then(|file| file.take(FILE_LIMIT as u64 + 1).read_to_end(&mut bytes))
-            .map_err(|error| format!("cannot read --cluster-secret-file {}: {error}", path.display()))?;
+            .map_err(|error| format!("cannot read {flag} {}: {error}", path.display()))?;
         Secret::parse(&bytes).map_err(|why| {
             format!(
-                "invalid --cluster-secret-file {}: {why}; create a secret with `openssl rand -hex 32` and give every \
+                "invalid {flag} {}: {why}; create a secret with `openssl rand -hex 32` and give every \
                  host the same one",
                 path.display()
             )
@@ -57,6 +62,11 @@ impl Secret {
             1..SHORTEST => Err(format!("the secret is shorter than {SHORTEST} characters")),
             _ => Ok(Secret(blake3::derive_key(KEY_CONTEXT, secret.as_bytes()))),
         }
+    }
+
+    /// Derives an independent key for the purpose that `context` names.
+    pub fn derive_key(&self, context: &str) -> [u8; 32] {
+        blake3::derive_key(context, &self.0)
     }
 
     /// Returns a message authentication code. `blake3::Hash` compares in constant time.

@@ -44,6 +44,8 @@ pub enum Topic {
     Keys = 4,
     /// The cluster's format level.
     Format = 5,
+    /// The types' configuration, secrets and allowed origins.
+    TypeConfig = 6,
 }
 
 /// Encodes a question on a topic.
@@ -59,6 +61,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         3 => Topic::Views,
         4 => Topic::Keys,
         5 => Topic::Format,
+        6 => Topic::TypeConfig,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

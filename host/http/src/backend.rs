@@ -16,6 +16,7 @@ use granary_runtime::operations::{
     MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult, TurnRecord, UpgradeStatus,
 };
 use granary_runtime::restart::Checked;
+use granary_runtime::type_config::TypeConfigs;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
 #[derive(Clone, Debug)]
@@ -51,6 +52,7 @@ pub(super) trait Backend: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(Deployed, bool), CallFailure>> + Send;
     fn rollback(&self, kind: GrainType) -> impl Future<Output = Result<Deployed, CallFailure>> + Send;
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary>;
+    fn configs(&self) -> &Arc<TypeConfigs>;
     fn upgrade(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
     fn upgrade_status(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
     fn upgrade_statuses(
@@ -162,6 +164,10 @@ impl Backend for HostBackend {
 
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary> {
         self.modules.history(kind)
+    }
+
+    fn configs(&self) -> &Arc<TypeConfigs> {
+        &self.operations.parts().configs
     }
 
     fn upgrade(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send {

@@ -15,12 +15,13 @@ pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
+mod type_config;
 pub(super) mod upgrades;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::{get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
@@ -34,6 +35,11 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route(
             "/v1/modules/{type}/upgrade",
             get(upgrades::status::<H>).post(upgrades::start::<H>),
+        )
+        .route("/v1/config/{type}", get(type_config::show::<H>))
+        .route(
+            "/v1/config/{type}/{section}/{name}",
+            put(type_config::put::<H>).delete(type_config::delete::<H>),
         )
         .route("/v1/cluster", get(cluster::view::<H>))
         .route("/v1/cluster/token", post(cluster::token::<H>))

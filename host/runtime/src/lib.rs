@@ -11,3 +11,4 @@ pub mod description;
 pub mod modules;
 pub mod operations;
 pub mod restart;
+pub mod type_config;

@@ -178,6 +178,10 @@ impl RpcHandler for Membership {
                 let member = self.member.clone();
                 Box::pin(async move { answered(member.handle_format_request(&asked).await) })
             }
+            Topic::TypeConfig => {
+                let configs = self.operations.parts().configs.clone();
+                Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
+            }
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })
@@ -190,6 +194,8 @@ impl RpcHandler for Membership {
         Box::pin(async move {
             let membership = membership.ok_or("the host is shutting down")?;
             membership.found().await?;
+            let configs = &membership.operations.parts().configs;
+            configs.seed().await.map_err(|failure| failure.detail)?;
             membership.write_down(host, from).await
         })
     }

@@ -8,3 +8,4 @@ pub(super) mod modules;
 pub(super) mod private;
 pub(super) mod revisions;
 pub(super) mod space;
+pub mod type_config;

@@ -20,7 +20,7 @@ use std::path::Path;
 use crate::StorageError;
 use crate::config::Sabotage;
 use crate::files::{File, Files, RealFiles, join};
-use crate::folder::identity;
+use crate::folder::{identity, type_config};
 use crate::images::{self, IMAGE_DIR};
 use crate::log::{self, LOG_DIR, register};
 use crate::repair::copy::{self, COPY_DIR};
@@ -40,6 +40,9 @@ pub fn check_formats(dir: &Path) -> Result<(), StorageError> {
     };
     check_file(identity::IDENTITY, identity::newer_format)?;
     check_file(&join(LOG_DIR, register::REGISTER), register::newer_format)?;
+    if let Err(newer @ StorageError::NewerRelease(_)) = type_config::read(dir) {
+        return Err(newer);
+    }
     check_dir(IMAGE_DIR, images::newer_format)?;
     // Both are read to their ends, and startup waits for them.
     std::thread::scope(|scope| {

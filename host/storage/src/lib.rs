@@ -35,6 +35,7 @@ use granary_core::reply_table::ReplyTable;
 
 pub use self::config::StorageConfig;
 pub use self::folder::modules::read_module;
+pub use self::folder::type_config;
 pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;

@@ -21,6 +21,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("image", fuzzing::image_file),
     ("log", fuzzing::log_replay),
     ("module", fuzzing::module),
+    ("request", fuzzing::fuzz_request),
     ("secret", fuzzing::fuzz_secret),
 ];
 

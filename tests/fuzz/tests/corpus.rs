@@ -100,6 +100,7 @@ replays! {
     image_files: "image";
     log_replay: "log";
     modules: "module";
+    outgoing_requests: "request";
     secret_files: "secret";
 }
 

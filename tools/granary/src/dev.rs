@@ -4,6 +4,7 @@
 
 mod browser;
 mod changes;
+mod key;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -39,6 +40,9 @@ impl Dev {
         let settings = |config_text| {
             let mut settings = Up::alone(&listen, &data).settings_with(config_text)?;
             settings.log = Form::Short;
+            if settings.config.secret_key.is_none() {
+                settings.config.secret_key = Some(key::beside(&data)?);
+            }
             Ok(settings)
         };
         serving::run(settings, |url| {

@@ -8,6 +8,7 @@ use crate::Failure;
 use crate::http_limits::HttpLimits;
 use crate::membership::Membership;
 use crate::otlp::Traces;
+use crate::outgoing::Outgoing;
 
 /// The settings that may stand in the file. Unknown ones are an error: a misspelt limit must not be silently ignored.
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -33,6 +34,7 @@ pub(crate) struct File {
     pub(crate) compile_memory: Option<String>,
     pub(crate) function_limit: Option<String>,
     pub(crate) traces: Traces,
+    pub(crate) outgoing: Outgoing,
     pub(crate) cluster: Membership,
     pub(crate) http: HttpLimits,
 }

@@ -13,6 +13,7 @@ mod bulk_upgrade;
 mod call;
 mod client;
 mod completions;
+mod config;
 mod deploy;
 mod dev;
 mod doctor;
@@ -29,7 +30,9 @@ mod ls;
 mod membership;
 mod migrate;
 mod new;
+mod origin;
 mod otlp;
+mod outgoing;
 mod output;
 mod owner;
 mod progress;
@@ -39,6 +42,7 @@ mod restart;
 mod rm;
 mod rollback;
 mod rollout;
+mod secret;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
 mod signals;
@@ -46,6 +50,7 @@ mod status;
 mod supervisor;
 mod token;
 mod top;
+mod type_config;
 mod type_name;
 mod units;
 mod up;
@@ -80,6 +85,15 @@ enum Verb {
     Deploy(deploy::Deploy),
     /// Roll a grain type back to its previous revision
     Rollback(rollback::Rollback),
+    /// Manage the configuration values that a grain type can read
+    #[command(subcommand)]
+    Config(config::Config),
+    /// Manage the secrets that a grain type can send in HTTP requests
+    #[command(subcommand)]
+    Secret(secret::Secret),
+    /// Manage the origins that a grain type may send HTTP requests to
+    #[command(subcommand)]
+    Origin(origin::Origin),
     /// Call a grain method and print the result
     Call(call::Call),
     /// Measure the throughput and latency of a method
@@ -202,6 +216,9 @@ fn main() -> ExitCode {
         Verb::Build(build) => build.run(),
         Verb::Deploy(deploy) => deploy.run(),
         Verb::Rollback(rollback) => rollback.run(),
+        Verb::Config(config) => config.run(),
+        Verb::Secret(secret) => secret.run(),
+        Verb::Origin(origin) => origin.run(),
         Verb::Call(call) => call.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),

@@ -16,6 +16,7 @@ use crate::http_limits::HttpLimits;
 use crate::logging::Form;
 use crate::membership::Membership;
 use crate::otlp::Traces;
+use crate::outgoing::Outgoing;
 use crate::serving::{self, Settings};
 use crate::{COMPILE_CHILD, Failure, units};
 
@@ -88,6 +89,8 @@ pub(crate) struct Up {
     cluster: Membership,
     #[command(flatten)]
     http: Box<HttpLimits>,
+    #[command(flatten)]
+    outgoing: Outgoing,
     /// Host configuration file [default: granary.toml, if it exists]
     #[arg(long, env = "GRANARY_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
@@ -193,6 +196,7 @@ impl Up {
         if let Some(limit) = self.mailbox_bytes.or(file.mailbox_bytes) {
             config.limits.mailbox_bytes = units::bytes_of("--mailbox-bytes", &limit)?;
         }
+        self.outgoing.apply(file.outgoing, &mut config)?;
         config.cluster = self.cluster.settings(file.cluster, config.listen)?;
         Ok(config)
     }

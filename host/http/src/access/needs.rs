@@ -41,6 +41,10 @@ impl Need {
         if path.starts_with("/v1/cluster/") && !sees {
             return Need::Administer;
         }
+        if path.starts_with("/v1/config/") {
+            // The handler of a read checks the right on the type.
+            return if sees { Need::Nothing } else { Need::Administer };
+        }
         match path.strip_prefix("/v1/modules/").and_then(type_of) {
             Some(kind) if sees => Need::Describe(kind),
             Some(kind) => Need::Deploy(kind),
@@ -93,6 +97,8 @@ mod tests {
             ("POST", "/v1/cluster/migrate", Need::Administer),
             ("POST", "/v1/cluster/move", Need::Administer),
             ("DELETE", "/v1/cluster/what-comes-later", Need::Administer),
+            ("PUT", "/v1/config/cart/values/a", Need::Administer),
+            ("DELETE", "/v1/config/cart/secrets/a", Need::Administer),
             ("GET", "/v1/modules/cart", Need::Describe(cart())),
             ("HEAD", "/v1/modules/cart/upgrade", Need::Describe(cart())),
             ("PUT", "/v1/modules/cart", Need::Deploy(cart())),

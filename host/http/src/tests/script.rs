@@ -22,6 +22,7 @@ use granary_runtime::operations::{
     UpgradeFailure, UpgradeStatus,
 };
 use granary_runtime::restart::Checked;
+use granary_runtime::type_config::TypeConfigs;
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -50,6 +51,7 @@ pub(super) struct Script {
     /// Whether the type has gone back already.
     back: Mutex<bool>,
     sweeping: Mutex<bool>,
+    configs: Arc<TypeConfigs>,
     /// Log records, numbered from 0.
     pub(super) written: Mutex<Vec<LogRecord>>,
 }
@@ -349,6 +351,10 @@ impl Backend for Script {
             revision: Revision(2),
             ..deployed()
         })
+    }
+
+    fn configs(&self) -> &Arc<TypeConfigs> {
+        &self.configs
     }
 
     fn history(&self, _: &GrainType) -> Vec<RevisionSummary> {

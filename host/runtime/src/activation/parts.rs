@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, WriteStall};
 use crate::modules::Modules;
+use crate::type_config::TypeConfigs;
 
 /// The parts of a host that activations work with.
 pub struct Parts {
@@ -30,6 +31,8 @@ pub struct Parts {
     pub engine: Arc<Engine>,
     pub tracking: Arc<Tracking>,
     pub modules: Modules,
+    /// The types' configuration values, secrets and allowed origins.
+    pub configs: Arc<TypeConfigs>,
     pub release: Arc<CommitWaiters>,
     /// How much memory the host may take.
     pub budget: Arc<Budget>,

@@ -42,6 +42,7 @@ impl Membership {
         self.member.serve(self.clone());
         if takes_part {
             self.member.ready().await;
+            self.operations.parts().configs.catch_up().await;
         }
         self.member.finish_startup().await;
         Ok(())
@@ -90,7 +91,10 @@ impl Membership {
             .follower
             .get_or_init(|| Follower::new(revisions, parts.modules.clone()));
         let following = threads::task("revisions", follower.clone().run());
-        self.tasks.lock().await.spawn(following);
+        parts.configs.replicate(self.handle.clone(), self.member.me()).await;
+        let mut tasks = self.tasks.lock().await;
+        tasks.spawn(following);
+        tasks.spawn(threads::task("type-config", parts.configs.clone().follow()));
         Ok(())
     }
 }

@@ -179,6 +179,7 @@ impl World {
             engine,
             tracking,
             modules: modules.clone(),
+            configs: Arc::default(),
             release: release.clone(),
             cluster: Arc::default(),
             call_router: OnceLock::new(),

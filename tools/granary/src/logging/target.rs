@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 /// Module path prefixes and the targets they are logged under. The first match wins.
-const PREFIXES: [(&str, &str); 7] = [
+const PREFIXES: [(&str, &str); 8] = [
     ("granary_base", "granary_host"),
     ("granary_cluster", "granary_host::cluster"),
     ("granary_http", "granary_host::http"),
+    ("granary_outgoing", "granary_host::outgoing"),
     ("granary_runtime", "granary_host"),
     ("granary_storage", "granary_host::storage"),
     ("granary_wasm::snapshot", "granary_host::snapshot"),

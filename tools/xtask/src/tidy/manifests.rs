@@ -34,6 +34,7 @@ const HOST: &[&str] = &[
     "granary-core",
     "granary-host",
     "granary-http",
+    "granary-outgoing",
     "granary-runtime",
     "granary-storage",
     "granary-wasm",

@@ -1,0 +1,170 @@
+//! `/v1/config/{type}`: a type's configuration values, secrets and allowed origins.
+//!
+//! No response, error or audit record contains a secret's value.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Extension, Path, State};
+use axum::response::{IntoResponse, Response};
+use granary_core::api::Code;
+use granary_core::id::GrainType;
+use granary_runtime::type_config::{Change, Origin, Section, TypeConfigs};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use crate::access::{About, Act};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::body;
+use crate::arguments::path::grain_type;
+use crate::backend::Backend;
+use crate::error::HttpError;
+
+type Shared<H> = State<Arc<Api<H>>>;
+/// The type, the section and the name or origin.
+type EntryPath = Path<(String, String, String)>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ValueBody {
+    value: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SecretBody {
+    value: String,
+    origin: String,
+    #[serde(default)]
+    new_key: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct OriginBody {
+    #[serde(default)]
+    private: bool,
+}
+
+/// `GET /v1/config/{type}`. Whoever can deploy the type's code could make it return the values anyway.
+pub(crate) async fn show<H: Backend>(
+    State(api): Shared<H>,
+    Extension(caller): Extension<Caller>,
+    Path(kind): Path<String>,
+) -> Response {
+    let shown = async {
+        let kind = grain_type(&kind)?;
+        caller.may(Act::Inspect(&kind))?;
+        api.backend.configs().refresh().await;
+        Ok(Json(document(api.backend.configs(), &kind)).into_response())
+    };
+    shown.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+/// `PUT /v1/config/{type}/{section}/{name}`.
+pub(crate) async fn put<H: Backend>(
+    State(api): Shared<H>,
+    Extension(caller): Extension<Caller>,
+    Path((kind, section, name)): EntryPath,
+    mut body: Body,
+) -> Response {
+    let changed = async {
+        let body = body::read(&mut body, api.body_limits(), &api.body_memory).await?;
+        let (change, about) = change_of(section_of(&section)?, name, &body.bytes)?;
+        apply(&api, &kind, change, about).await
+    };
+    changed.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+/// `DELETE /v1/config/{type}/{section}/{name}`.
+pub(crate) async fn delete<H: Backend>(
+    State(api): Shared<H>,
+    Extension(caller): Extension<Caller>,
+    Path((kind, section, name)): EntryPath,
+) -> Response {
+    let changed = async {
+        let change = match section_of(&section)? {
+            Section::Origins => Change::Remove(Section::Origins, origin_of(&name)?.to_string()),
+            section => Change::Remove(section, name),
+        };
+        apply(&api, &kind, change, Value::Null).await
+    };
+    changed.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+async fn apply<H: Backend>(api: &Api<H>, kind: &str, change: Change, about: Value) -> Result<Response, HttpError> {
+    let (kind, configs) = (grain_type(kind)?, api.backend.configs());
+    configs.change(kind.clone(), change).await?;
+    Ok((Extension(About(about)), Json(document(configs, &kind))).into_response())
+}
+
+/// Returns the change, and what the audit log records besides the path.
+fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Value), HttpError> {
+    Ok(match section {
+        Section::Values => {
+            let ValueBody { value } = parse(body, r#"{"value": "TEXT"}"#)?;
+            (Change::SetValue { name, value }, Value::Null)
+        }
+        Section::Secrets => {
+            let SecretBody { value, origin, new_key } = parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
+            let origin = origin_of(&origin)?;
+            let about = json!({ "origin": origin.as_str() });
+            let change = Change::SetSecret {
+                name,
+                value,
+                origin,
+                new_key,
+            };
+            (change, about)
+        }
+        Section::Origins => {
+            let body = if body.is_empty() { b"{}" } else { body };
+            let OriginBody { private } = parse(body, r#"{"private": BOOLEAN}"#)?;
+            let origin = origin_of(&name)?;
+            (Change::AllowOrigin { origin, private }, json!({ "private": private }))
+        }
+    })
+}
+
+/// serde's own message is left out, because it quotes the input.
+fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, HttpError> {
+    serde_json::from_slice(body).map_err(|error| {
+        let (line, column) = (error.line(), error.column());
+        let detail = format!("invalid body at line {line}, column {column}: expected {expected}");
+        HttpError::new(Code::BadArguments, detail)
+    })
+}
+
+fn section_of(segment: &str) -> Result<Section, HttpError> {
+    match segment {
+        "values" => Ok(Section::Values),
+        "secrets" => Ok(Section::Secrets),
+        "origins" => Ok(Section::Origins),
+        _ => Err(HttpError::new(
+            Code::NotFound,
+            "expected `values`, `secrets` or `origins` after the type",
+        )),
+    }
+}
+
+fn origin_of(text: &str) -> Result<Origin, HttpError> {
+    Origin::parse(text).map_err(|why| HttpError::new(Code::BadArguments, format!("invalid origin: {why}")))
+}
+
+fn document(configs: &TypeConfigs, kind: &GrainType) -> Value {
+    let config = configs.of(kind);
+    let secrets = configs.secrets(kind, &config).into_iter().map(|secret| {
+        let shown = json!({ "origin": secret.origin, "problem": secret.problem });
+        (secret.name.to_owned(), shown)
+    });
+    let origins = config.origins.iter();
+    let origins = origins.map(|(origin, private)| (origin.clone(), json!({ "private": private })));
+    json!({
+        "type": kind.as_str(),
+        "values": config.values,
+        "secrets": secrets.collect::<Map<_, _>>(),
+        "origins": origins.collect::<Map<_, _>>(),
+    })
+}

@@ -1,0 +1,68 @@
+//! Whether and when a request is sent again.
+
+use std::time::Duration;
+
+const FIRST_DELAY: Duration = Duration::from_millis(200);
+const DELAY_LIMIT: Duration = Duration::from_secs(10);
+
+/// How an attempt ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// No connection was established, so the server has seen nothing.
+    NotSent,
+    /// The connection broke after the request may have been sent.
+    Interrupted,
+    /// The server responded, possibly with a `Retry-After`.
+    Status(u16, Option<Duration>),
+    /// Another attempt would end the same way.
+    Permanent,
+}
+
+/// Returns the delay before the next attempt, or `None` if this one's result is final. `jitter`, from 0 to 1, keeps
+/// the requests that one outage has failed from returning together.
+pub(crate) fn delay(ending: Ending, attempts: u32, at_most_once: bool, jitter: f64) -> Option<Duration> {
+    let requested = match ending {
+        Ending::NotSent => None,
+        _ if at_most_once => return None,
+        Ending::Interrupted => None,
+        Ending::Status(429 | 502..=504, retry_after) => retry_after,
+        Ending::Status(..) | Ending::Permanent => return None,
+    };
+    let backoff = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(attempts - 1));
+    let backoff = backoff.min(DELAY_LIMIT).mul_f64(0.5 + jitter / 2.0);
+    Some(backoff.max(requested.unwrap_or_default()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn at_most_once_repeats_only_what_was_not_sent() {
+        for (ending, expected) in [
+            (Ending::NotSent, [true, true]),
+            (Ending::Interrupted, [true, false]),
+            (Ending::Status(429, None), [true, false]),
+            (Ending::Status(503, None), [true, false]),
+            (Ending::Status(200, None), [false, false]),
+            (Ending::Status(404, Some(Duration::ZERO)), [false, false]),
+            (Ending::Status(500, None), [false, false]),
+            (Ending::Permanent, [false, false]),
+        ] {
+            let repeats = [false, true].map(|once| delay(ending, 1, once, 0.0).is_some());
+            assert_eq!(repeats, expected, "{ending:?}");
+        }
+    }
+
+    #[test]
+    fn delays_double_up_to_a_limit_and_respect_retry_after() {
+        let millis = |ending, attempts, jitter| delay(ending, attempts, false, jitter).unwrap().as_millis();
+        let longest = [1, 2, 3, 7, 1000].map(|attempts| millis(Ending::NotSent, attempts, 1.0));
+        assert_eq!(longest, [200, 400, 800, 10_000, 10_000]);
+        assert_eq!(millis(Ending::NotSent, 2, 0.0), 200);
+        assert_eq!(
+            millis(Ending::Status(429, Some(Duration::from_secs(20))), 1, 0.0),
+            20_000
+        );
+    }
+}

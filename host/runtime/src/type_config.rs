@@ -1,0 +1,225 @@
+//! What an operator sets for each type: configuration values, secrets and allowed origins.
+//!
+//! All of it is one versioned table, which every host keeps in memory and in a file. A standalone host changes the file
+//! directly. In a cluster the table is agreed on first, and the file is a copy for the next start.
+//!
+//! **Not here:** the table's rules (`table`), encryption (`secrets`), replication (`replicated`).
+
+mod replicated;
+mod secrets;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock, RwLock};
+
+use granary_cluster::{Secret, decode, encode};
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::GrainType;
+pub use granary_outgoing::Origin;
+use granary_outgoing::{Failure, FailureCode, Grant, Request};
+use granary_storage::{StorageError, type_config as file};
+
+use self::replicated::Replicated;
+use self::secrets::{Binding, SecretKey};
+use self::table::{ConfigTable, Edit};
+pub use self::table::{Section, TypeConfig};
+
+/// A change to one type's configuration. It has no `Debug`, because it may hold a secret.
+pub enum Change {
+    SetValue {
+        name: String,
+        value: String,
+    },
+    SetSecret {
+        name: String,
+        value: String,
+        /// The only origin that the secret is sent to.
+        origin: Origin,
+        /// Whether other secrets may be encrypted with another key than this host's, as during a key rotation.
+        new_key: bool,
+    },
+    AllowOrigin {
+        origin: Origin,
+        private: bool,
+    },
+    /// Removes a value or secret by its name, or an origin.
+    Remove(Section, String),
+}
+
+/// A secret as operators see it.
+#[derive(Debug)]
+pub struct SecretStatus<'a> {
+    pub name: &'a str,
+    pub origin: &'a str,
+    /// Why this host cannot decrypt it.
+    pub problem: Option<&'static str>,
+}
+
+/// The configuration of all types. The default keeps it in memory only.
+#[derive(Debug, Default)]
+pub struct TypeConfigs {
+    data: Option<PathBuf>,
+    key: Option<SecretKey>,
+    table: RwLock<Arc<ConfigTable>>,
+    /// Held during a change, so that none is lost when the host enters a cluster.
+    changing: tokio::sync::Mutex<()>,
+    /// Held while the file is written.
+    writing: tokio::sync::Mutex<()>,
+    cluster: OnceLock<Replicated>,
+}
+
+impl TypeConfigs {
+    /// Reads the table of a data directory. A missing or wrong `key` is logged, and fails only the uses of secrets.
+    pub fn open(data: &Path, key: Option<&Secret>) -> Result<TypeConfigs, StorageError> {
+        let stored = file::read(data)?.map(|bytes| decode(&bytes).ok_or_else(file::damaged));
+        let configs = TypeConfigs {
+            data: Some(data.to_owned()),
+            key: key.map(SecretKey::new),
+            ..TypeConfigs::default()
+        };
+        configs.publish(stored.transpose()?.unwrap_or_default());
+        Ok(configs)
+    }
+
+    /// Returns the current version of a type's configuration, which later changes do not affect.
+    pub fn of(&self, kind: &GrainType) -> Arc<TypeConfig> {
+        self.table().of(kind)
+    }
+
+    /// Applies a change durably. The type need not be deployed yet.
+    pub async fn change(self: &Arc<Self>, kind: GrainType, change: Change) -> Result<(), CallFailure> {
+        let edit = self.edit_of(&kind, change)?;
+        let this = self.clone();
+        // In a task of its own, so that a client that disconnects cannot leave the file ahead of memory.
+        let changed = tokio::spawn(async move {
+            let _changing = this.changing.lock().await;
+            if let Some(cluster) = this.cluster.get() {
+                return this.agree(cluster, kind, edit).await;
+            }
+            match this.table().edited(&kind, &edit)? {
+                Some(next) => this.adopt(next).await,
+                None => edit.unchanged(&kind),
+            }
+        });
+        changed.await.unwrap_or_else(|_| Err(CallFailure::stopped()))
+    }
+
+    /// Lists a type's secrets without their values.
+    pub fn secrets<'a>(&self, kind: &GrainType, config: &'a TypeConfig) -> Vec<SecretStatus<'a>> {
+        let status = |(name, sealed): (&'a String, &'a secrets::Sealed)| SecretStatus {
+            name,
+            origin: &sealed.origin,
+            problem: sealed.open(self.key.as_ref(), kind.as_str(), name).err(),
+        };
+        config.secrets.iter().map(status).collect()
+    }
+
+    /// Decides whether a grain of `kind` may send `request`, and decrypts the secrets that it names.
+    pub fn grant(&self, kind: &GrainType, config: &TypeConfig, request: &Request) -> Result<Grant, Failure> {
+        let origin = request.origin();
+        let private = config.origins.get(origin.as_str()).copied().ok_or_else(|| {
+            let flag = if origin.is_evidently_private() {
+                " --private"
+            } else {
+                ""
+            };
+            FailureCode::OriginNotAllowed.because(format!(
+                "`{kind}` may not send requests to {origin}: run `granary origin allow {kind} {origin}{flag}`"
+            ))
+        })?;
+        let open = |name: &str| {
+            let value = match config.secrets.get(name) {
+                None => Err(format!(
+                    "is not set: run `granary secret set {kind} {name} --origin {origin}`"
+                )),
+                Some(sealed) if sealed.origin != origin.as_str() => {
+                    Err(format!("may only be sent to {}, not to {origin}", sealed.origin))
+                }
+                Some(sealed) => sealed
+                    .open(self.key.as_ref(), kind.as_str(), name)
+                    .map_err(|why| format!("cannot be decrypted: {why}")),
+            };
+            let unknown = |why| FailureCode::UnknownSecret.because(format!("the secret `{name}` of `{kind}` {why}"));
+            Ok((name.to_owned(), value.map_err(unknown)?))
+        };
+        let secrets = request.secrets().map(open).collect::<Result<_, Failure>>()?;
+        Ok(Grant { private, secrets })
+    }
+
+    /// Validates a change and encrypts its secret.
+    fn edit_of(&self, kind: &GrainType, change: Change) -> Result<Edit, CallFailure> {
+        Ok(match change {
+            Change::SetValue { name, value } => {
+                table::check_entry(&name, &value)?;
+                Edit::Value(name, value)
+            }
+            Change::SetSecret {
+                name,
+                value,
+                origin,
+                new_key,
+            } => {
+                table::check_entry(&name, &value)?;
+                let binding = Binding {
+                    kind: kind.as_str(),
+                    name: &name,
+                    origin: origin.as_str(),
+                };
+                let sealed = secrets::seal(self.key.as_ref(), binding, &value)?;
+                Edit::Secret { name, sealed, new_key }
+            }
+            Change::AllowOrigin { origin, private: false } if origin.is_evidently_private() => {
+                let detail = format!("{origin} is a private address, which needs its own permission: add --private");
+                return Err(CallFailure::before(Code::BadArguments, detail));
+            }
+            Change::AllowOrigin { origin, private } => Edit::Origin(origin.to_string(), private),
+            Change::Remove(section, name) => Edit::Remove(section, name),
+        })
+    }
+
+    fn table(&self) -> Arc<ConfigTable> {
+        self.table.read().expect("no panic under this lock").clone()
+    }
+
+    /// Stores and uses `table`, unless this host has a newer one.
+    async fn adopt(&self, table: ConfigTable) -> Result<(), CallFailure> {
+        let _writing = self.writing.lock().await;
+        if table.version <= self.table().version {
+            return Ok(());
+        }
+        if let Some(data) = self.data.clone() {
+            let bytes = encode(&table);
+            let written = tokio::task::spawn_blocking(move || file::write(&data, &bytes)).await;
+            if let Err(error) = written.map_err(|_| CallFailure::stopped())? {
+                tracing::error!(%error, "cannot store the types' configuration");
+                // In a cluster the table is durable on its replicas, and a revoked origin must not stay allowed here.
+                if self.cluster.get().is_none() {
+                    let detail = "cannot store the configuration; see the host's log";
+                    return Err(CallFailure::before(Code::Internal, detail));
+                }
+            }
+        }
+        self.publish(table);
+        Ok(())
+    }
+
+    fn publish(&self, table: ConfigTable) {
+        let mut secrets = table.secrets();
+        let unreadable = secrets.find_map(|(kind, name, sealed)| {
+            let why = sealed.open(self.key.as_ref(), kind, name).err()?;
+            Some((kind, name, why))
+        });
+        if let Some((kind, name, why)) = unreadable {
+            tracing::error!(
+                kind,
+                name,
+                why,
+                "cannot decrypt a secret; requests that use it will fail on this host"
+            );
+        }
+        drop(secrets);
+        *self.table.write().expect("no panic under this lock") = Arc::new(table);
+    }
+}

@@ -1,0 +1,150 @@
+//! The table of all types' configuration, and its edits.
+//!
+//! Its encoding is stored and sent to other hosts. A new field needs a new file version and format level.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use granary_cluster::encode;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::GrainType;
+use serde::{Deserialize, Serialize};
+
+use super::secrets::Sealed;
+
+const NAME_LIMIT: usize = 128;
+/// The largest value or secret.
+pub(super) const VALUE_LIMIT: usize = 32 << 10;
+/// The largest encoded table. Every change rewrites it on every host.
+const TABLE_LIMIT: usize = 4 << 20;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ConfigTable {
+    /// Counts changes. It is part of the table so that it keeps rising when a standalone host founds a cluster.
+    pub(super) version: u64,
+    types: BTreeMap<String, Arc<TypeConfig>>,
+}
+
+/// One version of one type's configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TypeConfig {
+    /// What guests can read.
+    pub values: BTreeMap<String, String>,
+    pub(super) secrets: BTreeMap<String, Sealed>,
+    /// The allowed origins, and whether each may have private addresses.
+    pub origins: BTreeMap<String, bool>,
+}
+
+/// A part of a [`TypeConfig`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Section {
+    Values,
+    Secrets,
+    Origins,
+}
+
+/// A validated change. Applying it a second time changes nothing.
+#[derive(Clone, Debug)]
+pub(super) enum Edit {
+    Value(String, String),
+    Secret {
+        name: String,
+        sealed: Sealed,
+        new_key: bool,
+    },
+    Origin(String, bool),
+    Remove(Section, String),
+}
+
+impl ConfigTable {
+    pub(super) fn of(&self, kind: &GrainType) -> Arc<TypeConfig> {
+        self.types.get(kind.as_str()).cloned().unwrap_or_default()
+    }
+
+    /// Every secret with its type and name.
+    pub(super) fn secrets(&self) -> impl Iterator<Item = (&str, &str, &Sealed)> {
+        self.types.iter().flat_map(|(kind, config)| {
+            let secrets = config.secrets.iter();
+            secrets.map(move |(name, sealed)| (kind.as_str(), name.as_str(), sealed))
+        })
+    }
+
+    /// Returns the next version, or `None` if the edit changes nothing.
+    pub(super) fn edited(&self, kind: &GrainType, edit: &Edit) -> Result<Option<ConfigTable>, CallFailure> {
+        let before = self.of(kind);
+        let mut config = TypeConfig::clone(&before);
+        match edit.clone() {
+            Edit::Value(name, value) => _ = config.values.insert(name, value),
+            Edit::Secret { name, sealed, new_key } => {
+                if !new_key {
+                    self.check_key(&sealed)?;
+                }
+                config.secrets.insert(name, sealed);
+            }
+            Edit::Origin(origin, private) => _ = config.origins.insert(origin, private),
+            Edit::Remove(Section::Values, name) => _ = config.values.remove(&name),
+            Edit::Remove(Section::Secrets, name) => _ = config.secrets.remove(&name),
+            Edit::Remove(Section::Origins, origin) => _ = config.origins.remove(&origin),
+        }
+        if config == *before {
+            return Ok(None);
+        }
+        let mut next = self.clone();
+        next.version += 1;
+        if config == TypeConfig::default() {
+            next.types.remove(kind.as_str());
+        } else {
+            next.types.insert(kind.as_str().to_owned(), Arc::new(config));
+        }
+        if !matches!(edit, Edit::Remove(..)) && encode(&next).len() > TABLE_LIMIT {
+            let detail = format!("the configuration of all types together would exceed {TABLE_LIMIT} bytes");
+            return Err(CallFailure::before(Code::TooLarge, detail));
+        }
+        Ok(Some(next))
+    }
+
+    /// Stops a host with the wrong key from storing a secret that the other hosts cannot decrypt.
+    fn check_key(&self, new: &Sealed) -> Result<(), CallFailure> {
+        let Some((kind, name, _)) = self.secrets().find(|(.., sealed)| sealed.key_id != new.key_id) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "the secret `{name}` of `{kind}` was encrypted with another key than this host's --secret-key-file. Give \
+             every host the same key; to change the key, set each secret again with --new-key"
+        );
+        Err(CallFailure::before(Code::BadArguments, detail))
+    }
+}
+
+impl Edit {
+    /// The outcome of an edit that changed nothing. A mistyped removal must not look like a revocation.
+    pub(super) fn unchanged(&self, kind: &GrainType) -> Result<(), CallFailure> {
+        let Edit::Remove(section, name) = self else {
+            return Ok(());
+        };
+        let what = match section {
+            Section::Values => "configuration value",
+            Section::Secrets => "secret",
+            Section::Origins => "allowed origin",
+        };
+        Err(CallFailure::before(
+            Code::NotFound,
+            format!("`{kind}` has no {what} `{name}`"),
+        ))
+    }
+}
+
+/// Checks the name and size of a value or secret.
+pub(super) fn check_entry(name: &str, value: &str) -> Result<(), CallFailure> {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+    if !(1..=NAME_LIMIT).contains(&name.len()) || !name.bytes().all(is_valid) {
+        // Not repeated in the message: it may be `NAME=secret`.
+        let detail = format!("invalid name: expected 1 to {NAME_LIMIT} ASCII letters, digits, `_`, `-` or `.`");
+        return Err(CallFailure::before(Code::BadArguments, detail));
+    }
+    if value.len() > VALUE_LIMIT {
+        let detail = format!("`{name}` has {} bytes, but the limit is {VALUE_LIMIT}", value.len());
+        return Err(CallFailure::before(Code::TooLarge, detail));
+    }
+    Ok(())
+}

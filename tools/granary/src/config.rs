@@ -1,0 +1,63 @@
+//! `granary config`: the values that a type's guests read with `ctx.config`.
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::Failure;
+use crate::output::{Format, out};
+use crate::type_config::OfType;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Config {
+    /// Set a value; grains see it from their next turn
+    Set {
+        #[command(flatten)]
+        of: OfType,
+        /// Name that the guest reads
+        name: String,
+        /// Any text. It is stored unencrypted; use `granary secret` for credentials
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+    },
+    /// Print a value
+    Get {
+        #[command(flatten)]
+        of: OfType,
+        /// Name of the value
+        name: String,
+    },
+    /// List a type's values
+    Ls {
+        #[command(flatten)]
+        of: OfType,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Remove a value
+    Rm {
+        #[command(flatten)]
+        of: OfType,
+        /// Name of the value
+        name: String,
+    },
+}
+
+impl Config {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self {
+            Config::Set { of, name, value } => {
+                of.put("values", &name, &json!({ "value": value }))?;
+                out!("set {name}");
+                Ok(())
+            }
+            Config::Get { of, name } => {
+                let values = of.section("values")?;
+                let missing = || Failure::Refused(format!("`{}` has no configuration value `{name}`", of.kind));
+                out!("{}", values[&name].as_str().ok_or_else(missing)?);
+                Ok(())
+            }
+            Config::Ls { of, format } => of.list("values", format, |name, value| format!("{name} = {value}")),
+            Config::Rm { of, name } => of.remove("values", &name),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! `granary origin`: where a type's guests may send HTTP requests.
+
+use clap::Subcommand;
+use serde_json::json;
+
+use crate::Failure;
+use crate::output::{Format, out};
+use crate::type_config::OfType;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Origin {
+    /// Allow a type to send requests to an origin
+    Allow {
+        #[command(flatten)]
+        of: OfType,
+        /// Scheme, host and port, for example https://api.example.com
+        origin: String,
+        /// Also allow the host to be or resolve to a private, loopback or link-local address
+        #[arg(long)]
+        private: bool,
+    },
+    /// List a type's allowed origins
+    Ls {
+        #[command(flatten)]
+        of: OfType,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Stop allowing an origin
+    Rm {
+        #[command(flatten)]
+        of: OfType,
+        /// Scheme, host and port
+        origin: String,
+    },
+}
+
+impl Origin {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self {
+            Origin::Allow { of, origin, private } => {
+                of.put("origins", &origin, &json!({ "private": private }))?;
+                out!("allowed {origin}");
+                Ok(())
+            }
+            Origin::Ls { of, format } => of.list("origins", format, |origin, entry| match entry["private"] == true {
+                true => format!("{origin}  (private addresses allowed)"),
+                false => origin.to_owned(),
+            }),
+            Origin::Rm { of, origin } => of.remove("origins", &origin),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! `granary secret`: credentials that the host inserts into a type's outgoing requests.
+//!
+//! The value is never an argument, where the shell's history and `ps` would show it.
+
+use std::fs::File;
+use std::io::{self, BufRead, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use serde_json::{Value, json};
+
+use crate::Failure;
+use crate::output::{Format, note, note_part, out};
+use crate::type_config::OfType;
+
+/// Above the host's limit, which then gives the error. Stops an endless input.
+const READ_LIMIT: u64 = 128 << 10;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Secret {
+    /// Set a secret from standard input or a file. It cannot be read back
+    Set {
+        #[command(flatten)]
+        of: OfType,
+        /// Name that the guest refers to
+        name: String,
+        /// The only origin that the secret is sent to, for example https://api.example.com
+        #[arg(long)]
+        origin: String,
+        /// Read the value from this file instead of standard input
+        #[arg(long)]
+        file: Option<PathBuf>,
+        /// Accept that existing secrets were encrypted with another --secret-key-file
+        #[arg(long)]
+        new_key: bool,
+    },
+    /// List a type's secrets, without their values
+    Ls {
+        #[command(flatten)]
+        of: OfType,
+        #[command(flatten)]
+        format: Format,
+    },
+    /// Remove a secret
+    Rm {
+        #[command(flatten)]
+        of: OfType,
+        /// Name of the secret
+        name: String,
+    },
+}
+
+impl Secret {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self {
+            Secret::Set {
+                of,
+                name,
+                origin,
+                file,
+                new_key,
+            } => {
+                let body = json!({ "value": read(file.as_deref())?, "origin": origin, "new_key": new_key });
+                let config = of.put("secrets", &name, &body)?;
+                let origin = config["secrets"][&name]["origin"].as_str().unwrap_or(&origin);
+                out!("set {name} for {origin}");
+                if config["origins"][origin].is_null() {
+                    note!(
+                        "note: the origin is not allowed yet: run `granary origin allow {} {origin}`",
+                        of.kind
+                    );
+                }
+                Ok(())
+            }
+            Secret::Ls { of, format } => of.list("secrets", format, line),
+            Secret::Rm { of, name } => of.remove("secrets", &name),
+        }
+    }
+}
+
+fn line(name: &str, secret: &Value) -> String {
+    let origin = secret["origin"].as_str().unwrap_or_default();
+    match secret["problem"].as_str() {
+        Some(problem) => format!("{name}  {origin}  (cannot be decrypted: {problem})"),
+        None => format!("{name}  {origin}"),
+    }
+}
+
+/// Reads the value without the whitespace around it, which a header could not carry.
+fn read(file: Option<&Path>) -> Result<String, Failure> {
+    let mut bytes = Vec::new();
+    let read = match file {
+        Some(path) => File::open(path).and_then(|file| file.take(READ_LIMIT).read_to_end(&mut bytes)),
+        None if io::stdin().is_terminal() => prompt(&mut bytes),
+        None => io::stdin().take(READ_LIMIT).read_to_end(&mut bytes),
+    };
+    let source = file.map_or("standard input".to_owned(), |path| path.display().to_string());
+    read.map_err(|error| Failure::Usage(format!("cannot read the secret from {source}: {error}")))?;
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+/// Reads a line from the terminal without showing it.
+fn prompt(bytes: &mut Vec<u8>) -> io::Result<usize> {
+    let visible = tcgetattr(io::stdin())?;
+    let mut hidden = visible.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    hidden.local_modes.insert(LocalModes::ECHONL);
+    tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
+    note_part!("Secret: ");
+    let read = io::stdin().lock().take(READ_LIMIT).read_until(b'\n', bytes);
+    tcsetattr(io::stdin(), OptionalActions::Now, &visible)?;
+    read
+}
