@@ -25,6 +25,8 @@ fn the_level_rises_after_the_last_member_is_upgraded_and_never_falls() {
     assert_eq!([level(&cluster.hosts[0]), level(&cluster.hosts[1])], [1, 1]);
     let status = granary(&cluster.hosts[0], &["status"]);
     assert!(status.ok().contains("format level 1; it rises to 2"), "{status:?}");
+    let refused = granary(&cluster.hosts[0], &["config", "set", "counter", "a", "1"]);
+    assert!(refused.expect(1).stderr.contains("format level 2"), "{refused:?}");
 
     upgrade(&mut cluster.hosts[2]);
     for host in &cluster.hosts {

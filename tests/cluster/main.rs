@@ -36,6 +36,7 @@ mod sharers;
 mod stopping;
 mod targets;
 mod traces;
+mod type_config;
 mod verbs;
 mod writers;
 mod zones;

@@ -34,5 +34,6 @@ mod signals;
 mod starts;
 mod testkit;
 mod turns;
+mod type_config;
 mod upgrades;
 mod values;

@@ -23,6 +23,7 @@ pub mod occupied;
 pub mod port;
 pub mod procfs;
 pub mod releases;
+pub mod secrets;
 pub mod seed;
 pub mod soak;
 pub mod tool;

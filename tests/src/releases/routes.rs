@@ -174,6 +174,10 @@ impl Observer {
                 json!({ "type": "counter", "key": "b", "host": other }).to_string(),
             );
         }
+        self.send("PUT /v1/config/counter/values/a", r#"{"value": "1"}"#);
+        self.send("PUT /v1/config/counter/origins/https:%2F%2Fa.example", "");
+        self.send("GET /v1/config/counter", "");
+        self.send("DELETE /v1/config/counter/values/a", "");
         self.send("POST /v1/cluster/rotate", "");
         self.client = cluster.hosts[1].owner();
         self.send("POST /v1/cluster/drain", "");

@@ -35,7 +35,7 @@ pub fn observe(released: &Surface) -> Surface {
             command(&mut found, place);
         }
     }
-    for section in ["", "[cluster]", "[http]", "[traces]"] {
+    for section in ["", "[cluster]", "[http]", "[outgoing]", "[traces]"] {
         let place = format!("granary.toml {section}").trim_end().to_owned();
         let keys = settings(section, released.get(&place).cloned().unwrap_or_default());
         found.insert(place, keys);
