@@ -130,15 +130,19 @@ impl Client {
 }
 
 impl Slot<'_> {
-    /// Sends `request`, and repeats it after transient failures while its timeout leaves time.
-    pub async fn send(&mut self, request: &Request, grant: &Grant, labels: &Labels) -> Result<Response, Failure> {
-        if request
-            .literal_address
-            .is_some_and(|address| !address::is_allowed(address, grant.private))
-        {
-            return Err(not_allowed(request.uri.host().unwrap_or_default()));
-        }
-        let headers = headers(request, grant, labels)?;
+    /// Sends `request`, and repeats it after transient failures while its timeout leaves time. Asks `is_wanted` before
+    /// each repeat, and returns `None` if it says no.
+    pub async fn send<F: Future<Output = bool>>(
+        &mut self,
+        request: &Request,
+        grant: &Grant,
+        labels: &Labels,
+        is_wanted: impl Fn() -> F,
+    ) -> Option<Result<Response, Failure>> {
+        let headers = match check_literal(request, grant).and_then(|()| headers(request, grant, labels)) {
+            Ok(headers) => headers,
+            Err(failure) => return Some(Err(failure)),
+        };
         let pool = self.client.pools.get(grant.private, request.is_at_most_once()).await;
         let deadline = Instant::now() + request.timeout;
         loop {
@@ -158,7 +162,8 @@ impl Slot<'_> {
                 Ok(Err((ending, failure))) => (ending, Err(failure)),
                 Err(_) => {
                     let (origin, millis) = (request.origin(), request.timeout.as_millis());
-                    return Err(FailureCode::Timeout.because(format!("no response from {origin} within {millis} ms")));
+                    let message = format!("no response from {origin} within {millis} ms");
+                    (Ending::Permanent, Err(FailureCode::Timeout.because(message)))
                 }
             };
             let jitter = f64::from(RandomState::new().hash_one(()) as u32) / f64::from(u32::MAX);
@@ -166,11 +171,14 @@ impl Slot<'_> {
             // The next attempt gets at least as long as the delay before it; one without time would hide this result.
             let left = deadline.saturating_duration_since(Instant::now());
             let Some(delay) = delay.filter(|delay| *delay < left / 2) else {
-                return result.map(|response| masked(response, grant));
+                return Some(result.map(|response| masked(response, grant)));
             };
             drop(result);
             self.large_response = None;
             tokio::time::sleep(delay).await;
+            if !is_wanted().await {
+                return None;
+            }
         }
     }
 
@@ -227,6 +235,13 @@ async fn acquire(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         .acquire_owned()
         .await
         .expect("the semaphore is never closed")
+}
+
+fn check_literal(request: &Request, grant: &Grant) -> Result<(), Failure> {
+    match request.literal_address {
+        Some(address) if !address::is_allowed(address, grant.private) => Err(not_allowed(&address.to_string())),
+        _ => Ok(()),
+    }
 }
 
 fn headers(request: &Request, grant: &Grant, labels: &Labels) -> Result<HeaderMap, Failure> {

@@ -99,7 +99,8 @@ async fn send_as(client: &Client, private: bool, url: &str, mut head: Value) -> 
         traceparent: Some("00-trace".to_owned()),
     };
     let mut slot = client.slot(request.origin()).await;
-    slot.send(&request, &Grant { private, secrets }, &labels).await
+    let grant = Grant { private, secrets };
+    slot.send(&request, &grant, &labels, || async { true }).await.unwrap()
 }
 
 async fn send(url: &str, head: Value) -> Result<Response, Failure> {
