@@ -77,6 +77,10 @@ impl<T, E> Call<T, E> {
             reply: PhantomData,
         }
     }
+
+    pub(crate) fn into_raw(self) -> Result<RawCall, String> {
+        self.call
+    }
 }
 
 impl<T, E> From<RawCall> for Call<T, E> {

@@ -1,5 +1,6 @@
 //! A turn's context: its grain's key, its request, and the way to other grains.
 
+use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use crate::call::Failure;
@@ -17,12 +18,19 @@ use crate::testing as outside;
 pub struct Context {
     key: String,
     request_id: String,
-    link: outside::Link,
+    pub(crate) link: outside::Link,
+    /// The name of the type whose turn this is, once the turn has begun.
+    pub(crate) grain_type: OnceLock<&'static str>,
 }
 
 impl Context {
     pub(crate) fn new(key: String, request_id: String, link: outside::Link) -> Self {
-        Self { key, request_id, link }
+        Self {
+            key,
+            request_id,
+            link,
+            grain_type: OnceLock::new(),
+        }
     }
 
     /// This grain's key.

@@ -51,6 +51,9 @@ pub struct Method {
     /// How old a reply may be, in milliseconds: `#[read(stale_ms = 100)]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
+    /// `Some("internal")` if only grains, schedules and callbacks may call the method.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub visibility: Option<&'static str>,
     /// The method's parameters by position.
     pub params: Vec<Param>,
     /// The schema of the method's value.
@@ -103,6 +106,7 @@ impl Method {
             doc,
             kind,
             stale_ms: None,
+            visibility: None,
             params: Vec::new(),
             result,
             error: None,
@@ -119,6 +123,11 @@ impl Method {
 
     pub fn stale_ms(mut self, ms: u32) -> Self {
         self.stale_ms = Some(ms);
+        self
+    }
+
+    pub fn internal(mut self) -> Self {
+        self.visibility = Some("internal");
         self
     }
 

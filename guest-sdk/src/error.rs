@@ -262,7 +262,7 @@ pub(crate) const PROPAGATED: &str = "a call made by the method failed: ";
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 19] = [
+const WITHOUT_EFFECT: [&str; 20] = [
     "bad_arguments",
     "chain_too_deep",
     "deadlock",
@@ -270,6 +270,7 @@ const WITHOUT_EFFECT: [&str; 19] = [
     "forbidden",
     "idempotency_full",
     "idempotency_mismatch",
+    "internal_method",
     "mailbox_full",
     "memory_limit",
     "no_quorum",

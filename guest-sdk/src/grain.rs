@@ -57,6 +57,12 @@ pub trait Grain: Sized + 'static {
     type Client<'c>;
     /// Prepares calls of a grain of this type for [`Context::all`].
     type Calls;
+    /// Has a method for each method of the grain that [`Context::send`] and [`Context::schedule`] can run: all but reads
+    /// and callbacks. Each returns `Result<(), EffectError>`.
+    type MessageMethods<S>: From<S>;
+    /// Has a method for each `#[callback]` of the grain, without its last parameter, for [`Context::fetch`]. Each returns
+    /// `Result<RequestId, EffectError>`.
+    type CallbackMethods<S>: From<S>;
 
     /// The client that [`Context::grain`] hands out.
     fn client(ctx: &Context, key: String) -> Self::Client<'_>;

@@ -45,6 +45,7 @@ impl<G: Grain> Instance<G> {
     /// # Errors
     /// As [`Grain::dispatch`], and `activate`'s own error.
     pub fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault> {
+        ctx.grain_type.get_or_init(|| G::NAME);
         let state = match &mut self.state {
             Some(state) => state,
             none => none.insert(G::activate_first(ctx)?),

@@ -42,6 +42,7 @@
 //! 2. `instance` holds the one grain of a module's instance and makes its state at the first call.
 //! 3. [`Grain`], which `#[grain]` implements, finds the method; `args` reads its arguments, `reply` writes its value.
 //! 4. [`Context`] and [`Call`] call other grains; [`CallError`], [`GrainError`] say what went wrong.
+//!    [`effects`] sends messages, sets schedules and makes HTTP requests.
 //! 5. `saving` writes a state for another revision, in `form`. [`SavedState`] is a state that another revision saved,
 //!    and `instance` loads it.
 //! 6. [`describe`](mod@describe) tells a host at upload what there is to call.
@@ -59,6 +60,7 @@ mod bytes;
 mod call;
 mod context;
 pub mod describe;
+pub mod effects;
 mod error;
 mod fault;
 mod form;
@@ -110,6 +112,7 @@ pub mod __private {
     pub use crate::args::{Args, Param};
     pub use crate::call::CallTo;
     pub use crate::describe::{Description, Method};
+    pub use crate::effects::sink::{CallbackResult, Sink, is_callback_result};
     pub use crate::error::{guest_error, passed_on};
     pub use crate::grain::{Checked, Undocumented};
     pub use crate::instance::Instance;

@@ -28,6 +28,7 @@
 
 mod caller;
 mod catalog;
+mod effects;
 mod fail;
 mod host;
 mod journal;

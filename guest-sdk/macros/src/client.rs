@@ -84,7 +84,7 @@ fn hash(text: &str) -> u32 {
 /// never be found.
 const BY_VALUE: [&str; 2] = ["into", "try_into"];
 
-fn receiver(method: &Method) -> TokenStream {
+pub(crate) fn receiver(method: &Method) -> TokenStream {
     if BY_VALUE.contains(&method.name().as_str()) {
         quote!(self)
     } else {

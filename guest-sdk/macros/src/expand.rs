@@ -6,6 +6,7 @@ use syn::spanned::Spanned;
 use syn::{Error, Ident, Item, ItemImpl, Result, Type, parse_quote};
 
 use crate::client;
+use crate::effects::{self, Access};
 use crate::options::{Migrate, Options, Step};
 use crate::parse::{GrainBlock, Marks, Mistakes};
 use crate::signature::{Method, Param};
@@ -38,10 +39,12 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let mistakes = mistakes.all().map(Error::into_compile_error);
     let block = &grain.block;
     let client = client::expand(&grain);
+    let effects = effects::expand(&grain);
     Ok(quote! {
         #block
         #implementation
         #client
+        #effects
         #mistakes
     })
 }
@@ -88,6 +91,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let (client, calls) = client::names(ident);
     let home = client::home(grain);
     let (client, calls) = (quote!(#home::#client), quote!(#home::#calls));
+    let effect_types = effects::associated_types(grain);
     let acts = if is_mistaken { nothing() } else { acts(grain) };
     let passage = quote_spanned!(ident.span()=> ::granary_sdk::__private::Typed::<Self>::new().passage());
     quote! {
@@ -101,6 +105,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
 
             type Client<'c> = #client<'c>;
             type Calls = #calls;
+            #effect_types
 
             fn client(ctx: &::granary_sdk::Context, key: ::std::string::String) -> #client<'_> {
                 #client { ctx, calls: <Self as ::granary_sdk::Grain>::calls(key) }
@@ -183,6 +188,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
         };
         let stale_ms = method.read.as_ref().and_then(|read| read.stale_ms);
         let stale_ms = stale_ms.map(|ms| quote!(.stale_ms(#ms)));
+        let internal = (method.access != Access::Public).then(|| quote!(.internal()));
         let params = method.params.iter().map(|param| {
             let name = param.name();
             let typed = typed(&param.ty);
@@ -196,7 +202,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
             ::granary_sdk::__private::Method::#kind(#name, #doc, #typed.schema_written()));
         quote! {
             #(#cfgs)*
-            description.methods.push(#made #stale_ms #(#params)* #(#error)*);
+            description.methods.push(#made #stale_ms #internal #(#params)* #(#error)*);
         }
     });
     // Without a method nothing is pushed.

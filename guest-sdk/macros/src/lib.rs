@@ -9,6 +9,7 @@
 mod client;
 mod delegate;
 mod docs;
+mod effects;
 mod error;
 mod expand;
 mod log_write;
@@ -38,6 +39,8 @@ use proc_macro::TokenStream;
 ///   `Self` or `Result<Self, E>`. `migrate(1 => from_v1, 2 => from_v2)` names a function for each version.
 ///
 /// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
+/// `#[internal]` hides a method from HTTP clients: only grains and schedules can call it. `#[callback]` marks an internal
+/// method whose last parameter is the result of a `ctx.fetch`.
 /// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {

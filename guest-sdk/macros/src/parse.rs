@@ -6,6 +6,7 @@ use syn::punctuated::Punctuated;
 use syn::{Attribute, Error, Ident, ImplItem, ImplItemFn, ItemImpl, Meta, Path, Result, Token, Type, Visibility};
 
 use crate::docs;
+use crate::effects::restrict;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
 use crate::types::bare;
@@ -73,12 +74,8 @@ impl GrainBlock {
                 continue;
             };
             let marks = Marks::take(&mut function.attrs);
-            if let Some(conditional) = &marks.conditional {
-                mistakes.add(Error::new_spanned(
-                    conditional,
-                    "`#[read]` and `#[check]` cannot be conditional: write the method twice, each with its own \
-                     `#[cfg]`",
-                ));
+            if let Err(mistake) = marks.check_placement(function) {
+                mistakes.add(mistake);
                 continue;
             }
             match role(function, &marks) {
@@ -91,6 +88,7 @@ impl GrainBlock {
                 Role::Method => {
                     let read = marks.read.as_ref().map(ReadOptions::parse).transpose();
                     let method = read.and_then(|read| parse_method(function, read, &ident));
+                    let method = method.and_then(|method| restrict(method, marks.internal, marks.callback));
                     let method = mistakes.keep(method);
                     let is_second = method.as_ref().is_some_and(|method| has_namesake(method, &methods));
                     mistakes.plain |= is_second;
@@ -135,7 +133,9 @@ fn has_namesake(method: &Method, before: &[Method]) -> bool {
 pub(crate) struct Marks {
     read: Option<Attribute>,
     check: Option<Attribute>,
-    /// A `#[read]` or `#[check]` inside a `#[cfg_attr]`.
+    internal: Option<Attribute>,
+    callback: Option<Attribute>,
+    /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
 }
 
@@ -149,7 +149,26 @@ impl Marks {
         Self {
             read: take(|attr| is_mark(attr.path(), "read")),
             check: take(|attr| is_mark(attr.path(), "check")),
+            internal: take(|attr| is_mark(attr.path(), "internal")),
+            callback: take(|attr| is_mark(attr.path(), "callback")),
             conditional: take(is_conditional_mark),
+        }
+    }
+
+    fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
+        if let Some(conditional) = &self.conditional {
+            return Err(Error::new_spanned(
+                conditional,
+                "`#[read]`, `#[check]`, `#[internal]` and `#[callback]` cannot be conditional: write the method twice, \
+                 each with its own `#[cfg]`",
+            ));
+        }
+        match self.internal.as_ref().or(self.callback.as_ref()) {
+            Some(mark) if !matches!(role(function, self), Role::Method) => Err(Error::new_spanned(
+                mark,
+                "`#[internal]` and `#[callback]` must be on a `pub fn` that takes `&self` or `&mut self`",
+            )),
+            _ => Ok(()),
         }
     }
 }
@@ -162,7 +181,11 @@ fn is_mark(path: &Path, name: &str) -> bool {
 
 fn is_conditional_mark(attr: &Attribute) -> bool {
     let parts = attr.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated);
-    let is_mark = |meta: &Meta| is_mark(meta.path(), "read") || is_mark(meta.path(), "check");
+    let is_mark = |meta: &Meta| {
+        ["read", "check", "internal", "callback"]
+            .iter()
+            .any(|name| is_mark(meta.path(), name))
+    };
     // The first part is the condition.
     attr.path().is_ident("cfg_attr") && parts.is_ok_and(|parts| parts.iter().skip(1).any(is_mark))
 }

@@ -5,6 +5,7 @@ use syn::{
 };
 
 use crate::docs;
+use crate::effects::Access;
 use crate::options::ReadOptions;
 use crate::types::{self, bare, is_context, is_named, owned, result_parts, speaks_of_context};
 
@@ -20,6 +21,7 @@ pub(crate) struct Method {
     pub(crate) cfgs: Vec<Attribute>,
     /// Set for a `#[read]` method.
     pub(crate) read: Option<ReadOptions>,
+    pub(crate) access: Access,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -85,6 +87,7 @@ pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, gra
         attrs: named(&["doc", "cfg", "deprecated"]),
         cfgs: named(&["cfg"]),
         read,
+        access: Access::Public,
         takes_context,
         params,
         value,

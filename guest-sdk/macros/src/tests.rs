@@ -245,7 +245,8 @@ fn read_belongs_on_methods() {
     ] {
         refuses_item(
             conditional,
-            "`#[read]` and `#[check]` cannot be conditional: write the method twice, each with its own `#[cfg]`",
+            "`#[read]`, `#[check]`, `#[internal]` and `#[callback]` cannot be conditional: write the method twice, each \
+             with its own `#[cfg]`",
         );
     }
     let stray = mistakes(expand::stray_read(tokens("fn get() {}")));

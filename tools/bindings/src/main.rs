@@ -10,7 +10,7 @@ use wit_bindgen_rust::Opts;
 
 const FILE: &str = "guest-sdk/src/bindings/generated.rs";
 const HEAD: &str =
-    "//! The world `exact-grain` of `wit/`, by wit-bindgen. `cargo run -p bindings` writes this file.\n\n";
+    "//! The world `effect-grain` of `wit/`, by wit-bindgen. `cargo run -p bindings` writes this file.\n\n";
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn generate(wit: &Path) -> Result<String, Box<dyn Error>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_path(wit)?;
-    let world = resolve.select_world(&[package], Some("exact-grain"))?;
+    let world = resolve.select_world(&[package], Some("effect-grain"))?;
     let options = Opts {
         format: true,
         pub_export_macro: true,

@@ -1,0 +1,166 @@
+//! Reads `#[internal]` and `#[callback]`, and writes the typed methods behind `ctx.send`, `ctx.schedule` and `ctx.fetch`.
+//!
+//! The generated types are not re-exported and have no methods but the grain's own, so they collide with no user's name.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{format_ident, quote, quote_spanned};
+use syn::spanned::Spanned;
+use syn::{Attribute, DataEnum, DeriveInput, Error, Ident, Meta, Result, Type, parse_quote};
+
+use crate::client;
+use crate::expand::typed;
+use crate::parse::GrainBlock;
+use crate::signature::{Method, Param};
+use crate::types::is_named;
+
+/// Who may call a method.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Public,
+    /// `#[internal]`: grains and schedules.
+    Internal,
+    /// `#[callback]`: internal, and takes the result of a request as its last argument.
+    Callback,
+}
+
+/// Applies a method's `#[internal]` and `#[callback]` attributes.
+pub(crate) fn restrict(mut method: Method, internal: Option<Attribute>, callback: Option<Attribute>) -> Result<Method> {
+    let mut marks = internal.iter().chain(&callback);
+    if let Some(mark) = marks.find(|mark| !matches!(mark.meta, Meta::Path(_))) {
+        return Err(Error::new_spanned(mark, "this attribute takes no options"));
+    }
+    method.access = match (internal, callback) {
+        (_, Some(mark)) if method.read.is_some() => {
+            return Err(Error::new_spanned(
+                mark,
+                "a `#[callback]` method cannot be a `#[read]`: its commit completes the request",
+            ));
+        }
+        (_, Some(_)) if method.params.is_empty() => {
+            return Err(Error::new_spanned(
+                &method.ident,
+                "a `#[callback]` method must take the request's result last: add `result: FetchResult`",
+            ));
+        }
+        (_, Some(_)) => Access::Callback,
+        (Some(_), None) => Access::Internal,
+        (None, None) => Access::Public,
+    };
+    Ok(method)
+}
+
+/// The associated types for the `Grain` implementation.
+pub(crate) fn associated_types(grain: &GrainBlock) -> TokenStream {
+    let (home, messages, callbacks) = names(grain);
+    quote! {
+        type MessageMethods<__Sink> = #home::#messages<__Sink>;
+        type CallbackMethods<__Sink> = #home::#callbacks<__Sink>;
+    }
+}
+
+/// The types that those name.
+pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
+    let (home, messages, callbacks) = names(grain);
+    let writes = grain.methods.iter().filter(|method| method.read.is_none());
+    let (callback_methods, message_methods): (Vec<&Method>, Vec<&Method>) =
+        writes.partition(|method| method.access == Access::Callback);
+    let message_methods = message_methods.into_iter().map(effect_method);
+    let callback_methods = callback_methods.into_iter().map(effect_method);
+    let types = [
+        (&messages, "Has the grain's methods, except for reads and callbacks."),
+        (&callbacks, "Has the grain's `#[callback]` methods."),
+    ];
+    let types = types.map(|(name, doc)| {
+        quote! {
+            #[doc = #doc]
+            #[derive(Debug, Clone)]
+            #[must_use = "nothing happens until one of the grain's methods is called on this"]
+            pub struct #name<S>(pub(super) S);
+
+            impl<S> ::core::convert::From<S> for #name<S> {
+                fn from(sink: S) -> Self {
+                    Self(sink)
+                }
+            }
+        }
+    });
+    quote! {
+        #[allow(dead_code, unnameable_types, reason = "only `Context` makes these types, and only if a crate asks")]
+        mod #home {
+            #(#types)*
+        }
+
+        #[allow(dead_code, clippy::too_many_arguments, reason = "mirrors the grain's own methods")]
+        impl<__Sink: ::granary_sdk::__private::Sink> #home::#messages<__Sink> {
+            #(#message_methods)*
+        }
+
+        #[allow(dead_code, clippy::too_many_arguments, reason = "mirrors the grain's own methods")]
+        impl<__Sink: ::granary_sdk::__private::Sink> #home::#callbacks<__Sink> {
+            #(#callback_methods)*
+        }
+    }
+}
+
+/// Lets `?` put an `EffectError` into the `#[from]` variant for failed calls, unless it has a variant of its own.
+pub(crate) fn from_effect_error(input: &DeriveInput, data: &DataEnum, variant: &Ident) -> Option<TokenStream> {
+    let mut fields = data.variants.iter().flat_map(|variant| &variant.fields);
+    if fields.any(|field| is_named(&field.ty, "EffectError")) {
+        return None;
+    }
+    let ident = &input.ident;
+    let (impl_generics, ty_generics, where_clause) = input.generics.split_for_impl();
+    Some(quote! {
+        #[automatically_derived]
+        impl #impl_generics ::core::convert::From<::granary_sdk::effects::EffectError> for #ident #ty_generics
+        #where_clause
+        {
+            fn from(refusal: ::granary_sdk::effects::EffectError) -> Self {
+                Self::#variant(::core::convert::From::from(refusal))
+            }
+        }
+    })
+}
+
+fn names(grain: &GrainBlock) -> (Ident, Ident, Ident) {
+    let ident = &grain.ident;
+    let span = Span::call_site();
+    (
+        format_ident!("{}_effects", client::home(grain), span = span),
+        format_ident!("{ident}Messages", span = span),
+        format_ident!("{ident}Callbacks", span = span),
+    )
+}
+
+fn effect_method(method: &Method) -> TokenStream {
+    let Method { ident, attrs, .. } = method;
+    let name = method.name();
+    // The host supplies a callback's last argument.
+    let (params, check) = match method.params.split_last() {
+        Some((Param { ty, .. }, leading)) if method.access == Access::Callback => (
+            leading,
+            quote_spanned!(ty.span()=> ::granary_sdk::__private::is_callback_result::<#ty>();),
+        ),
+        _ => (method.params.as_slice(), TokenStream::new()),
+    };
+    let args: Vec<&Ident> = params.iter().map(|param| &param.ident).collect();
+    let types: Vec<&Type> = params.iter().map(|param| &param.ty).collect();
+    let (typed, tuple) = if params.is_empty() {
+        // A unit is `null` in JSON.
+        (typed(&parse_quote!([(); 0])), quote!(&[(); 0]))
+    } else {
+        (typed(&parse_quote!((#(#types,)*))), quote!(&(#(#args,)*)))
+    };
+    let receiver = client::receiver(method);
+    quote! {
+        #(#attrs)*
+        pub fn #ident(#receiver, #(#args: #types),*)
+            -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError>
+        {
+            #[allow(unused_imports, reason = "only a mistake takes this")]
+            use ::granary_sdk::__private::Mistaken as _;
+            #check
+            __Sink::record(&self.0, #typed.call(__Sink::target(&self.0), #name, #tuple))
+        }
+    }
+}

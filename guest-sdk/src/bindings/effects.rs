@@ -1,0 +1,66 @@
+//! The imports `effects`, `http` and `config`. Each has its own function, so the linker drops those that go unused.
+
+use crate::RawCall;
+use crate::effects::{EffectError, Request, Schedule, Timing};
+
+use super::Link;
+use super::generated::granary::grain::effects::{self, TimingKind};
+use super::generated::granary::grain::{config, http};
+
+impl Link {
+    pub(crate) fn send(&self, call: RawCall, delay_ms: u64) -> Result<(), EffectError> {
+        Ok(effects::send(&call.into(), delay_ms)?)
+    }
+
+    pub(crate) fn schedule(&self, name: &str, timing: &Timing, call: RawCall) -> Result<(), EffectError> {
+        Ok(effects::schedule(name, &timing.into(), &call.method, &call.args)?)
+    }
+
+    pub(crate) fn cancel_schedule(&self, name: &str) -> Result<bool, EffectError> {
+        Ok(effects::cancel(name)?)
+    }
+
+    pub(crate) fn schedules(&self) -> Vec<Schedule> {
+        serde_json::from_slice(&effects::schedules()).expect("the host lists schedules in the documented form")
+    }
+
+    pub(crate) fn delete_self(&self) -> Result<(), EffectError> {
+        Ok(effects::delete_self()?)
+    }
+
+    pub(crate) fn fetch(&self, request: &Request, callback: RawCall) -> Result<u64, EffectError> {
+        let head = serde_json::to_vec(request).expect("a request is made of strings and numbers");
+        Ok(http::fetch(&head, &request.body, &callback.method, &callback.args)?)
+    }
+
+    pub(crate) fn cancel_fetch(&self, id: u64) -> Result<bool, EffectError> {
+        Ok(http::cancel(id)?)
+    }
+
+    pub(crate) fn config(&self, name: &str) -> Option<String> {
+        config::get(name)
+    }
+}
+
+impl From<effects::Refusal> for EffectError {
+    fn from(effects::Refusal { code, message }: effects::Refusal) -> Self {
+        Self { code, message }
+    }
+}
+
+impl From<&Timing> for effects::Timing {
+    fn from(timing: &Timing) -> Self {
+        let (kind, millis, cron, zone) = match timing {
+            Timing::After(millis) => (TimingKind::After, *millis, "", ""),
+            Timing::At(millis) => (TimingKind::At, *millis, "", ""),
+            Timing::Every(millis) => (TimingKind::Every, *millis, "", ""),
+            Timing::Cron { expression, zone } => (TimingKind::Cron, 0, expression.as_str(), zone.as_str()),
+        };
+        Self {
+            kind,
+            millis,
+            cron: cron.to_owned(),
+            zone: zone.to_owned(),
+        }
+    }
+}
