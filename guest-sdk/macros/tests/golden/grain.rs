@@ -21,6 +21,8 @@ impl ::granary_sdk::Grain for Counter {
     const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::Primary;
     type Client<'c> = __counter_a463ce9b::CounterClient<'c>;
     type Calls = __counter_a463ce9b::CounterCalls;
+    type MessageMethods<__Sink> = __counter_a463ce9b_effects::CounterMessages<__Sink>;
+    type CallbackMethods<__Sink> = __counter_a463ce9b_effects::CounterCallbacks<__Sink>;
     fn client(
         ctx: &::granary_sdk::Context,
         key: ::std::string::String,
@@ -311,3 +313,71 @@ impl __counter_a463ce9b::CounterCalls {
             .call(&self.to, "mirror", &(to,))
     }
 }
+#[allow(
+    dead_code,
+    unnameable_types,
+    reason = "only `Context` makes these types, and only if a crate asks"
+)]
+mod __counter_a463ce9b_effects {
+    ///Has the grain's methods, except for reads and callbacks.
+    #[derive(Debug, Clone)]
+    #[must_use = "nothing happens until one of the grain's methods is called on this"]
+    pub struct CounterMessages<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for CounterMessages<S> {
+        fn from(sink: S) -> Self {
+            Self(sink)
+        }
+    }
+    ///Has the grain's `#[callback]` methods.
+    #[derive(Debug, Clone)]
+    #[must_use = "nothing happens until one of the grain's methods is called on this"]
+    pub struct CounterCallbacks<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for CounterCallbacks<S> {
+        fn from(sink: S) -> Self {
+            Self(sink)
+        }
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Sink: ::granary_sdk::__private::Sink,
+> __counter_a463ce9b_effects::CounterMessages<__Sink> {
+    /// Adds `n` and returns the new value.
+    pub fn add(
+        &self,
+        n: i64,
+        note: Option<String>,
+    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Sink::record(
+            &self.0,
+            ::granary_sdk::__private::Typed::<(i64, Option<String>)>::new()
+                .call(__Sink::target(&self.0), "add", &(n, note)),
+        )
+    }
+    pub fn mirror(
+        &self,
+        to: String,
+    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Sink::record(
+            &self.0,
+            ::granary_sdk::__private::Typed::<(String,)>::new()
+                .call(__Sink::target(&self.0), "mirror", &(to,)),
+        )
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Sink: ::granary_sdk::__private::Sink,
+> __counter_a463ce9b_effects::CounterCallbacks<__Sink> {}

@@ -54,3 +54,9 @@ impl ::core::convert::From<::granary_sdk::CallError<Self>> for BankError {
         }
     }
 }
+#[automatically_derived]
+impl ::core::convert::From<::granary_sdk::effects::EffectError> for BankError {
+    fn from(refusal: ::granary_sdk::effects::EffectError) -> Self {
+        Self::Call(::core::convert::From::from(refusal))
+    }
+}

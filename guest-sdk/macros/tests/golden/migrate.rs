@@ -9,6 +9,8 @@ impl ::granary_sdk::Grain for Room {
     const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::Primary;
     type Client<'c> = __room_c91c7e60::RoomClient<'c>;
     type Calls = __room_c91c7e60::RoomCalls;
+    type MessageMethods<__Sink> = __room_c91c7e60_effects::RoomMessages<__Sink>;
+    type CallbackMethods<__Sink> = __room_c91c7e60_effects::RoomCallbacks<__Sink>;
     fn client(
         ctx: &::granary_sdk::Context,
         key: ::std::string::String,
@@ -142,3 +144,56 @@ impl __room_c91c7e60::RoomCalls {
         ::granary_sdk::__private::Typed::<[(); 0]>::new().call(&self.to, "say", &[(); 0])
     }
 }
+#[allow(
+    dead_code,
+    unnameable_types,
+    reason = "only `Context` makes these types, and only if a crate asks"
+)]
+mod __room_c91c7e60_effects {
+    ///Has the grain's methods, except for reads and callbacks.
+    #[derive(Debug, Clone)]
+    #[must_use = "nothing happens until one of the grain's methods is called on this"]
+    pub struct RoomMessages<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for RoomMessages<S> {
+        fn from(sink: S) -> Self {
+            Self(sink)
+        }
+    }
+    ///Has the grain's `#[callback]` methods.
+    #[derive(Debug, Clone)]
+    #[must_use = "nothing happens until one of the grain's methods is called on this"]
+    pub struct RoomCallbacks<S>(pub(super) S);
+    impl<S> ::core::convert::From<S> for RoomCallbacks<S> {
+        fn from(sink: S) -> Self {
+            Self(sink)
+        }
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Sink: ::granary_sdk::__private::Sink,
+> __room_c91c7e60_effects::RoomMessages<__Sink> {
+    pub fn say(
+        &self,
+    ) -> ::core::result::Result<__Sink::Recorded, ::granary_sdk::effects::EffectError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        __Sink::record(
+            &self.0,
+            ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                .call(__Sink::target(&self.0), "say", &[(); 0]),
+        )
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl<
+    __Sink: ::granary_sdk::__private::Sink,
+> __room_c91c7e60_effects::RoomCallbacks<__Sink> {}
