@@ -33,7 +33,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::addresses::Addresses;
-use self::figures::{LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
+use self::figures::{DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
@@ -154,11 +154,13 @@ impl Host {
         let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let operations = Operations::new(calls.clone(), member.clone(), program, background);
-        let tasks = start_tasks(&config, &operations);
+        let mut tasks = start_tasks(&config, &operations);
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&operations, member, handle, &audit).await?),
             _ => None,
         };
+        // Not earlier: a member would activate grains as if it were standalone.
+        tasks.spawn(threads::task("wake", operations.clone().wake_due_grains()));
 
         let port = restarting::port(&config, before).await;
         let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
@@ -434,6 +436,8 @@ async fn open_parts(
 
     let watched = storage.clone();
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
+    let watched = storage.clone();
+    metrics.watch(&DUE_FIGURES, move || watched.clone());
     metrics.watch(&LOG_FIGURES, outlet::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());

@@ -64,6 +64,18 @@ metrics! {
     loads: IntCounter = "granary_loads_total";
     /// Grains that went on with their memory after a planned restart.
     resumed: IntCounter = "granary_resumed_total";
+    /// Messages that became sendable on this host.
+    messages_sent: IntCounter = "granary_messages_sent_total";
+    /// Messages that left an outbox on this host because their receiver had processed them.
+    messages_delivered: IntCounter = "granary_messages_delivered_total";
+    /// Batches of messages sent by grains on this host, including retries.
+    message_batches: IntCounter = "granary_message_batches_total";
+    /// Batches that were sent again after a failure.
+    message_retries: IntCounter = "granary_message_retries_total";
+    /// Messages and scheduled runs that became dead letters.
+    dead_letters: IntCounter = "granary_dead_letters_total";
+    /// Requests by which this host woke a grain that was due.
+    wakeups: IntCounter = "granary_wakeups_total";
     /// Calls that would have closed a circle of waits.
     deadlocks: IntCounter = "granary_deadlocks_total";
     /// Calls that reached their grain on this host in a cluster, by how often they were passed on.

@@ -212,7 +212,7 @@ fn commit(grain: &GrainName, ballot: Ballot, seq: u64, prev_hash: [u8; 16]) -> P
         module: ModuleHash([1; 32]),
         revision: Revision(1),
         change: CommitChange::Delta(delta),
-        replies: Vec::new(),
+        system: Default::default(),
     };
     let mut bytes = Vec::new();
     commit.encode(&mut bytes);

@@ -36,7 +36,9 @@
 mod answers;
 mod backoff;
 mod departing;
+mod effects;
 mod event;
+mod leaving;
 mod mailbox;
 mod ousting;
 mod pipeline;
@@ -49,6 +51,7 @@ use std::sync::Arc;
 
 use self::answers::stored_reply;
 use self::backoff::Backoff;
+use self::effects::ActiveEffects;
 pub use self::event::{CommitOrder, Input, Limits, Loaded, Makes, Now, Output, TurnEnd, UpgradeEnd, Upgraded};
 use self::mailbox::Mailbox;
 use self::pipeline::{Pending, Pipeline};
@@ -57,6 +60,7 @@ use crate::api::{CallFailure, Code, Committed, Durability};
 use crate::id::{CallId, Lsn, Revision, Seq};
 use crate::message::{Caller, Once, Request, RestsOn, Token, Work};
 use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableClock, TableTime};
+use crate::system::SystemChange;
 use crate::time::Time;
 
 #[derive(Debug)]
@@ -69,6 +73,8 @@ enum Phase {
     Running(Running),
     /// Between [`Output::Commit`] and [`Input::Appended`].
     Committing(Running, Makes, Result<Vec<u8>, CallFailure>),
+    /// A commit without a turn is being appended. Holds the reply, and whether an instance is loaded.
+    Recording(Running, Vec<u8>, bool),
     /// Between [`Output::Upgrade`] and [`Input::Upgraded`].
     Upgrading(PendingUpgrade),
     /// The commit of the upgrade to another revision is being appended.
@@ -86,6 +92,8 @@ struct Running {
     caller: Caller,
     may_commit: bool,
     delete: bool,
+    /// Whether the request is a [`Work::System`].
+    is_system: bool,
     once: Option<Once>,
 }
 
@@ -103,6 +111,9 @@ pub struct Activation {
     reply_clock: Option<TableClock>,
     /// Set while a `volatile` grain has changes that no commit holds: how many of the newest replies belong to them.
     unsaved: Option<usize>,
+    effects: Option<Box<ActiveEffects>>,
+    /// [`Loaded::seed`] of the first load.
+    seed: u64,
     /// Calls that wait or run here, and may not be at work twice.
     at_work: BTreeSet<CallId>,
     seq: Seq,
@@ -133,6 +144,8 @@ impl Activation {
             replies: ReplyTable::new(),
             reply_clock: None,
             unsaved: None,
+            effects: None,
+            seed: 0,
             at_work: BTreeSet::new(),
             seq: Seq(0),
             exists: false,
@@ -164,6 +177,7 @@ impl Activation {
             Input::Upgraded(end) => self.upgraded(now, end, out),
             Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
             Input::Durable => self.release(now, out),
+            Input::Delivered(target, receipt) => self.delivered(now, target, receipt),
             Input::Withdraw(token) => self.withdraw(token, out),
             Input::Cancel(token) => self.cancel(now, token, out),
             Input::Oust => return self.oust(out),
@@ -174,6 +188,7 @@ impl Activation {
         if self.departing {
             return self.evict(now, out);
         }
+        self.ship(now, out);
         if matches!(self.phase, Phase::Cold | Phase::Idle) {
             self.start_next(now, out);
         }
@@ -181,7 +196,7 @@ impl Activation {
 
     /// The lowest place that a reply waits for, if one does: give [`Input::Durable`] when that place is durable.
     pub fn waits_for(&self) -> Option<Lsn> {
-        self.pipeline.first()
+        self.pipeline.first().into_iter().chain(self.gate_waits_for()).min()
     }
 
     /// When [`Input::Wake`] is due: the grain rests after failed turns, and requests wait.
@@ -207,7 +222,7 @@ impl Activation {
 
     /// Whether nothing is left of the grain but its deletion: a tombstone.
     pub fn is_tombstone(&self) -> bool {
-        !self.exists && self.replies.is_empty() && self.seq > Seq(0)
+        !self.exists && self.replies.is_empty() && self.effects().is_none() && self.seq > Seq(0)
     }
 
     /// The revision that runs; 0 before the first load.
@@ -278,6 +293,9 @@ impl Activation {
                 return;
             }
         }
+        if self.answer_system(now, &request, out) {
+            return;
+        }
         if !self.mailbox.has_room(&request, &self.limits) {
             let detail = format!(
                 "the grain's mailbox is full (limit: {} requests or {} bytes): retry later",
@@ -302,10 +320,11 @@ impl Activation {
         self.exists = loaded.exists || self.unsaved.is_some();
         self.revision = loaded.revision;
         self.durability = loaded.durability;
+        self.load_effects(loaded.system.effects, loaded.lsn, loaded.seed);
         // The clock goes on when the grain is loaded again after a failed turn.
         let shown = self.reply_clock.map(|clock| clock.at(now.time)).or(loaded.shown);
-        self.reply_clock = Some(TableClock::start(&loaded.replies, shown, now.time));
-        let before = std::mem::replace(&mut self.replies, loaded.replies);
+        self.reply_clock = Some(TableClock::start(&loaded.system.replies, shown, now.time));
+        let before = std::mem::replace(&mut self.replies, loaded.system.replies);
         let unsaved = before.last(self.unsaved.unwrap_or(0));
         unsaved.for_each(|reply| self.replies.insert(reply.clone()));
         if self.durability == Durability::Committed {
@@ -326,6 +345,9 @@ impl Activation {
     /// Starts the next turn, or loads the instance for it.
     fn start_next(&mut self, now: Now, out: &mut Vec<Output>) {
         while !self.pipeline.is_full(&self.limits) {
+            if self.commit_acknowledged(now, out) {
+                return;
+            }
             if matches!(self.phase, Phase::Cold) {
                 if !self.mailbox.is_empty() && self.backoff.rests_until(now.time).is_none() {
                     self.phase = Phase::Loading;
@@ -334,7 +356,7 @@ impl Activation {
                 return;
             }
             let Some(request) = self.mailbox.pop() else { return };
-            if self.repeat(now, &request, out) {
+            if self.repeat(now, &request, out) || self.answer_system(now, &request, out) {
                 self.forget_call(request.once);
                 continue;
             }
@@ -358,11 +380,18 @@ impl Activation {
                 continue;
             }
             self.postponed = false;
+            if matches!(request.work, Work::System(_)) {
+                match self.start_system(now, request, out) {
+                    true => return,
+                    false => continue,
+                }
+            }
             let running = Running {
                 token: Some(request.token),
                 caller: request.caller,
                 may_commit: request.may_commit(),
                 delete: matches!(request.work, Work::Delete | Work::Expire),
+                is_system: false,
                 once: request.once,
             };
             if !running.delete {
@@ -375,24 +404,6 @@ impl Activation {
                 return;
             }
         }
-    }
-
-    /// Deletes the grain if `may_delete`. Returns whether that takes a commit: none is needed without a state to delete
-    /// or replies to keep.
-    fn delete(&mut self, now: Now, running: Running, may_delete: bool, out: &mut Vec<Output>) -> bool {
-        let stored = self.stored_reply(now, &running, &Outcome::Value(b"null".to_vec()));
-        if may_delete && (self.exists || stored.is_some() || self.is_left_over(now)) {
-            self.stand(now, running, Ok(b"null".to_vec()), stored, out);
-            return true;
-        }
-        let whom = (running.token, running.caller);
-        self.answer(now, whom, Ok(b"null".to_vec()), RestsOn::State, 0, out);
-        false
-    }
-
-    /// Whether the grain is deleted and keeps replies that are all too old.
-    fn is_left_over(&self, now: Now) -> bool {
-        !self.exists && !self.replies.is_empty() && !self.replies.is_needed(self.table_time(now.time))
     }
 
     /// The entry that a repeat of the running call gets; `None` without [`Once`].
@@ -414,6 +425,9 @@ impl Activation {
             TurnEnd::Failed(_) => self.backoff.failed(now.time, &self.limits),
             TurnEnd::Refused(_) | TurnEnd::Undone(_) => {}
         }
+        let Some((running, end)) = self.end_effects(now, running, end, out) else {
+            return;
+        };
         let (failure, rests_on) = match end {
             TurnEnd::Done(outcome) if running.may_commit => {
                 let stored = self.stored_reply(now, &running, &outcome);
@@ -454,7 +468,8 @@ impl Activation {
         stored: Option<StoredReply>,
         out: &mut Vec<Output>,
     ) {
-        let is_needed = stored.is_some() || self.replies.is_needed(self.table_time(now.time));
+        let has_edits = self.prepare_effects(now, running.delete);
+        let is_needed = stored.is_some() || self.has_entries() || self.replies.is_needed(self.table_time(now.time));
         let stored = stored.map(Arc::new);
         if let Some(stored) = &stored {
             self.replies.insert(stored.clone());
@@ -463,10 +478,13 @@ impl Activation {
             *self.unsaved.get_or_insert(0) += usize::from(stored.is_some());
             self.exists = true;
             out.push(Output::Keep);
-            self.finish(now, running, result, RestsOn::OwnChange, 0, out);
-            return;
+            // The mark of a message must not outlive the changes that the message made, nor the reverse.
+            if !has_edits {
+                return self.finish(now, running, result, RestsOn::OwnChange, 0, out);
+            }
         }
         let (makes, replies) = match running.delete {
+            false if self.durability == Durability::Volatile => (Makes::Changes, self.unsaved_replies()),
             false => (Makes::Changes, stored.into_iter().collect()),
             true if is_needed => {
                 *self.unsaved.get_or_insert(0) += usize::from(stored.is_some());
@@ -480,16 +498,22 @@ impl Activation {
 
     fn order_commit(&mut self, makes: Makes, replies: Vec<Arc<StoredReply>>, out: &mut Vec<Output>) {
         self.seq = self.seq.next();
+        let effects = self.take_effects(makes);
         out.push(Output::Commit(CommitOrder {
             seq: self.seq,
             makes,
-            replies,
+            system: SystemChange { replies, effects },
         }));
     }
 
     fn appended(&mut self, now: Now, lsn: Lsn, bytes: usize, out: &mut Vec<Output>) {
+        self.effects_appended(now, lsn);
         let (running, makes, result) = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Committing(running, makes, result) => (running, makes, result),
+            Phase::Recording(running, reply, has_instance) => {
+                self.phase = if has_instance { Phase::Idle } else { Phase::Cold };
+                return self.reply(now, running, Ok(reply), RestsOn::OwnCommit, bytes, out);
+            }
             Phase::Switching(order, upgraded) => return self.switched(now, order, &upgraded, lsn, bytes, out),
             Phase::Leaving => return self.leave(out),
             _ => panic!("a commit was appended that wasn't ordered"),
@@ -530,36 +554,17 @@ impl Activation {
         bytes: usize,
         out: &mut Vec<Output>,
     ) {
+        if running.is_system {
+            return self.reply(now, running, result, rests_on, bytes, out);
+        }
         self.forget_call(running.once);
         self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
-    }
-
-    fn evict(&mut self, now: Now, out: &mut Vec<Output>) {
-        if !self.is_idle() {
-            return;
-        }
-        if self.unsaved.is_some() {
-            let replies = self.unsaved_replies();
-            self.order_commit(Makes::Changes, replies, out);
-        } else if self.is_left_over(now) {
-            self.replies = ReplyTable::new();
-            self.order_commit(Makes::Deletion, Vec::new(), out);
-        } else {
-            return self.leave(out);
-        }
-        self.phase = Phase::Leaving;
     }
 
     /// Replies of a `volatile` grain that no commit holds yet and that are still kept.
     fn unsaved_replies(&mut self) -> Vec<Arc<StoredReply>> {
         let count = self.unsaved.take().unwrap_or(0);
         self.replies.last(count).cloned().collect()
-    }
-
-    fn leave(&mut self, out: &mut Vec<Output>) {
-        self.phase = Phase::Gone;
-        out.push(Output::Drop);
-        out.push(Output::Gone);
     }
 
     fn forget_call(&mut self, once: Option<Once>) {

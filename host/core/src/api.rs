@@ -98,10 +98,16 @@ macro_rules! codes {
 codes! {
     /// Arguments, key, header or body are not what the method takes.
     BadArguments = "bad_arguments", 400, retry false;
+    /// A message's target has an empty or oversized key.
+    BadKey = "bad_key", 400, retry false;
+    /// A schedule's name, time, interval, cron expression or time zone is invalid.
+    BadSchedule = "bad_schedule", 400, retry false;
     /// The request carries no token where one is needed.
     Unauthenticated = "unauthenticated", 401, retry false;
     /// The token, the origin or the host name isn't allowed.
     Forbidden = "forbidden", 403, retry false;
+    /// Only grains may call this method.
+    InternalMethod = "internal_method", 403, retry false;
     /// No module of this type is deployed.
     UnknownType = "unknown_type", 404, retry false;
     /// The type has no such method.
@@ -116,6 +122,10 @@ codes! {
     InProgress = "idempotency_in_progress", 409, retry true;
     /// The module offers less than the one before, whose callers may fail. `error` lists the differences.
     BreakingChange = "breaking_change", 409, retry false;
+    /// Messages and schedules need a turn that commits, and a cluster whose hosts all support them.
+    EffectNotAllowed = "effect_not_allowed", 409, retry false;
+    /// The grain has as many schedules as it may.
+    TooManySchedules = "too_many_schedules", 409, retry false;
     /// There is no earlier revision to go back to.
     NoRevision = "no_revision", 409, retry false;
     /// The call took place earlier under the same idempotency key, but its reply was too long to be kept.
@@ -135,6 +145,8 @@ codes! {
     MailboxFull = "mailbox_full", 429, retry true;
     /// The grain keeps as many replies to calls with an idempotency key as it may: the call wasn't begun.
     IdempotencyFull = "idempotency_full", 429, retry true;
+    /// The grain has as many pending messages as it may.
+    OutboxFull = "outbox_full", 429, retry true;
     /// The caller has used up its share.
     Quota = "quota", 429, retry true;
     /// The guest trapped; its grain is as it was before the call.
@@ -200,7 +212,14 @@ impl Code {
         use Code::*;
         matches!(
             self,
-            BadArguments | ChainTooDeep | NotFound | ReadOnlyVerb | TooLarge | UnknownMethod | UnknownType
+            BadArguments
+                | ChainTooDeep
+                | InternalMethod
+                | NotFound
+                | ReadOnlyVerb
+                | TooLarge
+                | UnknownMethod
+                | UnknownType
         )
     }
 }

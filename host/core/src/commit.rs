@@ -1,11 +1,9 @@
 //! The result of a turn: a delta, and the commit that makes it a grain's next state.
 
-use std::sync::Arc;
-
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
 use crate::id::{Ballot, GrainName, HostId, ModuleHash, Revision, Seq};
 use crate::page::{PatchMerge, Patches};
-use crate::reply_table::StoredReply;
+use crate::system::{Encoding, Header, SystemChange};
 
 /// The changes of an instance: the memory's length, all saved globals, and the changed ranges of its pages.
 ///
@@ -101,6 +99,8 @@ pub enum CommitChange {
     /// The next state is the delta over the state before (over the base image after [`CommitChange::Delete`], or at
     /// first).
     Delta(Delta),
+    /// The memory stays as it is, and only [`Commit::system`] applies. The grain must exist. Format 2 only.
+    SystemOnly,
     /// The grain is as if it had never been called; its numbering goes on.
     Delete,
     /// A copy of the state after another commit. The copy takes the place of the grain's state here, and its number may
@@ -132,7 +132,7 @@ impl CommitChange {
     pub fn vacates(&self) -> bool {
         match self {
             CommitChange::Delta(state) | CommitChange::Whole { state: Some(state), .. } => state.is_vacancy(),
-            CommitChange::Delete | CommitChange::Whole { state: None, .. } => false,
+            CommitChange::SystemOnly | CommitChange::Delete | CommitChange::Whole { state: None, .. } => false,
         }
     }
 }
@@ -154,8 +154,8 @@ pub struct Commit {
     pub revision: Revision,
     /// The commit's effect.
     pub change: CommitChange,
-    /// Replies that a repeated call gets, added by this commit.
-    pub replies: Vec<Arc<StoredReply>>,
+    /// Changes to the stored replies and effects; in a [`CommitChange::Whole`], all of them.
+    pub system: SystemChange,
 }
 
 /// The parts of a commit that storage needs, without its content.
@@ -179,6 +179,10 @@ pub struct Summary {
     pub vacates: bool,
     /// For a [`CommitChange::Whole`], the hash of the copied commit.
     pub copies: Option<[u8; 16]>,
+    /// Whether the commit is a [`CommitChange::SystemOnly`].
+    pub is_system_only: bool,
+    /// Set in format 2.
+    pub header: Option<Header>,
 }
 
 impl Summary {
@@ -197,8 +201,11 @@ impl Summary {
 /// The hash of no commit: what comes before a grain's first one.
 pub const NOTHING: [u8; 16] = [0; 16];
 
-/// The newest commit format, stored in a commit's first byte.
-pub const COMMIT_FORMAT: u8 = 1;
+/// The newest commit format, stored in a commit's first byte. It adds a [`Header`] before the kind and edits after the
+/// replies, and is written only for grains that have effects.
+pub const COMMIT_FORMAT: u8 = 2;
+/// The format of all other commits, which every release reads.
+const PLAIN_FORMAT: u8 = 1;
 
 /// Kinds of changes, as stored.
 mod kind {
@@ -208,6 +215,7 @@ mod kind {
     pub(super) const WHOLE_DELETED: u8 = 3;
     pub(super) const VACATE: u8 = 4;
     pub(super) const WHOLE_VACANT: u8 = 5;
+    pub(super) const SYSTEM_ONLY: u8 = 6;
 }
 
 impl Commit {
@@ -225,13 +233,14 @@ impl Commit {
                 hash: NOTHING,
                 state: None,
             },
-            replies: Vec::new(),
+            system: SystemChange::default(),
         }
     }
 
     /// Appends the stored form.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(COMMIT_FORMAT);
+        let header = self.system.header();
+        out.push(if header.is_some() { COMMIT_FORMAT } else { PLAIN_FORMAT });
         self.grain.encode(out);
         put_varint(out, self.ballot.counter);
         out.extend_from_slice(&self.ballot.host.0);
@@ -240,7 +249,9 @@ impl Commit {
         out.extend_from_slice(&self.prev_hash);
         out.extend_from_slice(&self.module.0);
         put_varint(out, self.revision.0);
+        header.iter().for_each(|header| header.put(out));
         match &self.change {
+            CommitChange::SystemOnly => out.push(kind::SYSTEM_ONLY),
             CommitChange::Delta(delta) if delta.is_vacancy() => out.push(kind::VACATE),
             CommitChange::Delta(delta) => {
                 out.push(kind::DELTA);
@@ -261,10 +272,7 @@ impl Commit {
                 }
             }
         }
-        put_varint(out, self.replies.len() as u64);
-        for reply in &self.replies {
-            reply.encode(out);
-        }
+        self.system.encode_body(out);
     }
 
     /// Reads the front of the stored form, and stops before the content of the change.
@@ -276,7 +284,7 @@ impl Commit {
     pub fn decode(bytes: &[u8]) -> Result<Commit, DecodeError> {
         let mut reader = Reader::new(bytes);
         let summary = decode_summary(&mut reader)?;
-        let state = if summary.deletes {
+        let state = if summary.deletes || summary.is_system_only {
             None
         } else if summary.vacates {
             Some(Delta::vacancy())
@@ -288,15 +296,12 @@ impl Commit {
             Some(delta)
         };
         let change = match (summary.copies, state) {
+            (None, None) if summary.is_system_only => CommitChange::SystemOnly,
             (None, None) => CommitChange::Delete,
             (None, Some(delta)) => CommitChange::Delta(delta),
             (Some(hash), state) => CommitChange::Whole { hash, state },
         };
-        let count: usize = reader.varint()?;
-        let mut replies = Vec::with_capacity(count.min(reader.rest().len()));
-        for _ in 0..count {
-            replies.push(Arc::new(StoredReply::decode(&mut reader)?));
-        }
+        let system = SystemChange::decode_body(summary.header, &mut reader)?;
         reader.finish()?;
         Ok(Commit {
             grain: summary.grain,
@@ -306,7 +311,7 @@ impl Commit {
             module: summary.module,
             revision: summary.revision,
             change,
-            replies,
+            system,
         })
     }
 
@@ -321,7 +326,7 @@ impl Commit {
     pub fn head(&self, hash: [u8; 16]) -> Head {
         let hash = match &self.change {
             CommitChange::Whole { hash, .. } => *hash,
-            CommitChange::Delta(_) | CommitChange::Delete => hash,
+            CommitChange::Delta(_) | CommitChange::SystemOnly | CommitChange::Delete => hash,
         };
         Head {
             ballot: self.ballot,
@@ -335,8 +340,12 @@ impl Commit {
 
 /// Reads all that comes before the content of the change.
 fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
+    let format = reader.byte()?;
+    if ![PLAIN_FORMAT, COMMIT_FORMAT].contains(&format) {
+        return Err(reader.error("a record in format 1 or 2"));
+    }
     let mut summary = Summary {
-        grain: decode_name(reader)?,
+        grain: GrainName::decode(reader)?,
         ballot: Ballot {
             counter: reader.varint()?,
             host: HostId(reader.array()?),
@@ -346,6 +355,8 @@ fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
         prev_hash: reader.array()?,
         module: ModuleHash(reader.array()?),
         revision: Revision(reader.varint()?),
+        header: (format == COMMIT_FORMAT).then(|| Header::take(reader)).transpose()?,
+        is_system_only: false,
         deletes: false,
         vacates: false,
         copies: None,
@@ -354,21 +365,14 @@ fn decode_summary(reader: &mut Reader<'_>) -> Result<Summary, DecodeError> {
     let is_copy = matches!(kind, kind::WHOLE | kind::WHOLE_DELETED | kind::WHOLE_VACANT);
     summary.deletes = matches!(kind, kind::DELETE | kind::WHOLE_DELETED);
     summary.vacates = matches!(kind, kind::VACATE | kind::WHOLE_VACANT);
-    if !is_copy && !matches!(kind, kind::DELTA | kind::DELETE | kind::VACATE) {
-        return Err(reader.error("a commit kind from 0 to 5"));
+    summary.is_system_only = kind == kind::SYSTEM_ONLY && format == COMMIT_FORMAT;
+    if !is_copy && !summary.is_system_only && !matches!(kind, kind::DELTA | kind::DELETE | kind::VACATE) {
+        return Err(reader.error("a commit kind from 0 to 5, or 6 in format 2"));
     }
     if is_copy {
         summary.copies = Some(reader.array()?);
     }
     Ok(summary)
-}
-
-/// Checks the form and reads the grain's name.
-fn decode_name(reader: &mut Reader<'_>) -> Result<GrainName, DecodeError> {
-    if reader.byte()? != COMMIT_FORMAT {
-        return Err(reader.error("a record in format 1"));
-    }
-    GrainName::decode(reader)
 }
 
 #[cfg(test)]
@@ -406,7 +410,7 @@ mod tests {
                 module: ModuleHash([3; 32]),
                 revision: Revision(4),
                 change,
-                replies: Vec::new(),
+                system: SystemChange::default(),
             };
             let mut bytes = Vec::new();
             commit.encode(&mut bytes);
@@ -421,6 +425,8 @@ mod tests {
                 deletes: commit.change.deletes(),
                 vacates: commit.change.vacates(),
                 copies: matches!(commit.change, CommitChange::Whole { .. }).then_some(hash),
+                is_system_only: false,
+                header: None,
             };
             assert_eq!(summary.head([9; 16]), commit.head([9; 16]));
             assert_eq!(Commit::summary(&bytes), Ok(summary));

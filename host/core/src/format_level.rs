@@ -14,6 +14,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::{CallFailure, Code};
 use crate::id::HostId;
 
 /// A set of formats. Each level includes the lower ones.
@@ -31,6 +32,19 @@ impl FormatLevel {
     /// Whether a host that supports up to `supported` may run in a cluster at this level.
     pub fn admits(self, supported: FormatLevel) -> bool {
         supported >= self
+    }
+
+    /// Refuses `what` with `code` below [`FormatLevel::EFFECTS`].
+    pub fn require_effects(self, code: Code, what: &str) -> Result<(), CallFailure> {
+        if self >= FormatLevel::EFFECTS {
+            return Ok(());
+        }
+        let detail = format!(
+            "{what} needs format level {}, but the cluster is at level {self}: upgrade every host, then check \
+             `granary status`",
+            FormatLevel::EFFECTS
+        );
+        Err(CallFailure::before(code, detail))
     }
 }
 

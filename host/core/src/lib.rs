@@ -6,6 +6,7 @@
 //! - the [`activation`] machine of a grain in memory;
 //! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
 //!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
+//! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]);
 //! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]), how a host stops ([`stopping`]).
 //!
 //! Many hosts:
@@ -57,5 +58,6 @@ pub mod rng;
 pub mod routing;
 pub mod slot;
 pub mod stopping;
+pub mod system;
 pub mod time;
 pub mod waits;

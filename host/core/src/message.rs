@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::reply_table::Outcome;
+use crate::system::SystemWork;
 use crate::time::Time;
 
 /// How deep calls may nest: a call that would go deeper fails. Stops recursion through many grains that never closes a
@@ -48,7 +49,17 @@ impl Envelope {
     /// Whether the request may be sent again though nobody knows whether it has run: a repeat has no second effect.
     pub fn is_repeatable(&self) -> bool {
         // Not a deletion: others may have used the key since.
-        self.is_read() || self.once.is_some()
+        self.is_read() || self.once.is_some() || matches!(&self.work, Work::System(work) if work.is_idempotent())
+    }
+
+    /// On whose behalf the request is made.
+    pub fn principal(&self) -> Principal {
+        match &self.work {
+            _ if !self.chain.is_empty() => Principal::Grain,
+            Work::Call { .. } | Work::Delete => Principal::Client,
+            Work::System(work) if matches!(**work, SystemWork::Post { .. }) => Principal::Client,
+            Work::System(_) | Work::Expire | Work::Upgrade => Principal::Host,
+        }
     }
 
     /// Whether the request calls a `#[read]` method.
@@ -109,6 +120,19 @@ pub enum Caller {
     /// A query, for somebody outside. It asks all grains, so it doesn't count as a use of this one: nobody may call the
     /// grain for a long time to come.
     Query,
+    /// A message or a schedule. The activation makes such requests itself, and their arguments are by name.
+    Effect,
+}
+
+/// On whose behalf a request is made, which decides what it may call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Principal {
+    /// Somebody outside the cluster, who cannot call internal methods.
+    Client,
+    /// A grain's turn.
+    Grain,
+    /// A host, which delivers messages, wakes grains and maintains them.
+    Host,
 }
 
 /// The work of a request.
@@ -134,6 +158,8 @@ pub enum Work {
     /// Upgrade the grain to its type's current revision, also when an earlier upgrade has failed. The reply is
     /// `null`, or [`Code::UpgradeFailed`](crate::api::Code::UpgradeFailed) with the reason.
     Upgrade,
+    /// Deliver messages, run schedules, or inspect or change the grain's effects.
+    System(Arc<SystemWork>),
 }
 
 /// How a repeat of a call is recognised.
@@ -154,6 +180,7 @@ impl Request {
     pub fn cost(&self) -> usize {
         let text = match &self.work {
             Work::Call { method, args, .. } => method.len() + args.len(),
+            Work::System(work) => work.cost(),
             Work::Delete | Work::Expire | Work::Upgrade => 0,
         };
         size_of::<Request>() + text

@@ -8,6 +8,11 @@
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::id::{GrainName, ModuleHash, Revision, Seq};
 use crate::reply_table::{ReplyTable, TableTime};
+use crate::system::{Encoding, SystemState};
+
+/// Starts the record of a grain with effects, which follow it. Other records start with the length of a type's name,
+/// which is never zero, and are unchanged from the first manifest format.
+const WITH_EFFECTS: u8 = 0;
 
 /// A grain with state, between two turns, all of its commits durable.
 #[derive(Clone, Debug)]
@@ -32,8 +37,8 @@ pub struct ResidentGrain {
     pub hash: [u8; 16],
     /// Pages with changes that no commit holds, in rising order: those that `#[read]` turns have left.
     pub uncommitted: Vec<u32>,
-    /// The grain's stored replies.
-    pub replies: ReplyTable,
+    /// The grain's stored replies and effects.
+    pub system: SystemState,
     /// Time on the stored replies' clock.
     pub reply_time: TableTime,
 }
@@ -51,6 +56,10 @@ impl ResidentGrain {
     /// Returns the record's form.
     pub fn encode(&self) -> EncodedGrain {
         let mut out = Vec::with_capacity(128);
+        if let Some(effects) = &self.system.effects {
+            out.push(WITH_EFFECTS);
+            effects.put(&mut out);
+        }
         self.name.encode(&mut out);
         put_varint(&mut out, self.slot);
         put_varint(&mut out, self.memory_len);
@@ -63,7 +72,7 @@ impl ResidentGrain {
         out.extend_from_slice(&self.hash);
         put_varint(&mut out, self.uncommitted.len() as u64);
         self.uncommitted.iter().for_each(|page| put_varint(&mut out, *page));
-        self.replies.encode(&mut out);
+        self.system.replies.encode(&mut out);
         put_varint(&mut out, self.reply_time.0);
         EncodedGrain {
             slot: self.slot,
@@ -73,6 +82,11 @@ impl ResidentGrain {
 
     /// Reads one record.
     pub fn decode(reader: &mut Reader<'_>) -> Result<ResidentGrain, DecodeError> {
+        let mut effects = None;
+        if reader.rest().first() == Some(&WITH_EFFECTS) {
+            reader.byte()?;
+            effects = Some(Encoding::take(reader)?);
+        }
         Ok(ResidentGrain {
             name: GrainName::decode(reader)?,
             slot: reader.varint()?,
@@ -84,7 +98,10 @@ impl ResidentGrain {
             seq: Seq(reader.varint()?),
             hash: reader.array()?,
             uncommitted: list(reader)?,
-            replies: ReplyTable::decode(reader)?,
+            system: SystemState {
+                replies: ReplyTable::decode(reader)?,
+                effects,
+            },
             reply_time: TableTime(reader.varint()?),
         })
     }
@@ -129,7 +146,7 @@ mod tests {
             seq: Seq(1000),
             hash: [2; 16],
             uncommitted: vec![1, 200],
-            replies,
+            system: SystemState { replies, effects: None },
             reply_time: TableTime(700),
         }
     }

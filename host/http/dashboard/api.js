@@ -54,6 +54,11 @@ export async function call(path, body) {
   return { value: parse(await response.text()), headers: response.headers };
 }
 
+/** Makes a request that has no body and whose reply does not matter. */
+export async function change(method, path) {
+  await send(path, { method });
+}
+
 /**
  * Follows an event stream for as long as the page is there: gives each event's name and data. `EventSource` would do it,
  * but it sends no token.

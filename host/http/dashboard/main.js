@@ -2,6 +2,7 @@
 
 import { useToken } from './api.js';
 import * as busiest from './busiest.js';
+import * as deadLetters from './dead-letters.js';
 import { element, grainPath } from './dom.js';
 import * as grain from './grain.js';
 import { tell } from './live.js';
@@ -10,8 +11,8 @@ import * as overview from './overview.js';
 import * as types from './types.js';
 import * as waits from './waits.js';
 
-const PAGES = { '': overview, types, busiest, waits, logs, grains: grain };
-const LINKS = [['', 'Overview'], ['types', 'Types'], ['busiest', 'Busiest'], ['waits', 'Waits'], ['logs', 'Logs']];
+const PAGES = { '': overview, types, busiest, waits, logs, 'dead-letters': deadLetters, grains: grain };
+const LINKS = [['', 'Overview'], ['types', 'Types'], ['busiest', 'Busiest'], ['waits', 'Waits'], ['logs', 'Logs'], ['dead-letters', 'Dead letters']];
 
 const main = document.getElementById('main');
 let left = new AbortController();

@@ -273,6 +273,7 @@ mod tests {
             name: "add".into(),
             doc: String::new(),
             kind: MethodKind::Write,
+            visibility: Default::default(),
             stale_ms: None,
             params,
             result: serde_json::Value::Null,

@@ -8,12 +8,14 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision};
 use granary_core::message::Reply;
 use granary_core::placement::Health;
+use granary_core::system::Listing;
 use granary_runtime::calls::{Calls, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
 use granary_runtime::operations::{
-    Activity, ActivityFilter, ClusterView, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage, MemoryStatus,
-    MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult, TurnRecord, UpgradeStatus,
+    Activity, ActivityFilter, ClusterView, DeadLetterFilter, DeadLetterPage, GrainStatus, KeyPage, LogCursor,
+    LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
+    TurnRecord, UpgradeStatus,
 };
 use granary_runtime::restart::Checked;
 
@@ -31,6 +33,18 @@ pub(super) struct Deployed {
 pub(super) trait Backend: Send + Sync + 'static {
     fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send;
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send;
+    fn post(&self, call: Invocation, delay: Duration) -> impl Future<Output = Reply> + Send;
+    fn effects(&self, grain: &GrainName) -> impl Future<Output = Result<Listing, CallFailure>> + Send;
+    fn dead_letters(
+        &self,
+        filter: DeadLetterFilter,
+    ) -> impl Future<Output = Result<DeadLetterPage, CallFailure>> + Send;
+    fn resolve(
+        &self,
+        grain: &GrainName,
+        id: Option<u64>,
+        retries: bool,
+    ) -> impl Future<Output = Result<u64, CallFailure>> + Send;
     fn status(&self, grain: &GrainName) -> impl Future<Output = Result<GrainStatus, CallFailure>> + Send;
     fn replicas(&self, grain: &GrainName) -> Vec<HostId>;
     fn last_turns(&self, grain: &GrainName) -> impl Future<Output = Result<Vec<TurnRecord>, CallFailure>> + Send;
@@ -114,6 +128,30 @@ impl Backend for HostBackend {
 
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send {
         self.calls.delete(deletion)
+    }
+
+    fn post(&self, call: Invocation, delay: Duration) -> impl Future<Output = Reply> + Send {
+        self.calls.post(call, delay)
+    }
+
+    fn effects(&self, grain: &GrainName) -> impl Future<Output = Result<Listing, CallFailure>> + Send {
+        self.operations.effects(grain, 0)
+    }
+
+    fn dead_letters(
+        &self,
+        filter: DeadLetterFilter,
+    ) -> impl Future<Output = Result<DeadLetterPage, CallFailure>> + Send {
+        self.operations.dead_letters(filter)
+    }
+
+    fn resolve(
+        &self,
+        grain: &GrainName,
+        id: Option<u64>,
+        retries: bool,
+    ) -> impl Future<Output = Result<u64, CallFailure>> + Send {
+        self.operations.resolve(grain, id, retries)
     }
 
     fn status(&self, grain: &GrainName) -> impl Future<Output = Result<GrainStatus, CallFailure>> + Send {

@@ -30,7 +30,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 17] = files! {
+static FILES: [File; 18] = files! {
     "index.html"
     "icon.svg"
     "style.css"
@@ -47,6 +47,7 @@ static FILES: [File; 17] = files! {
     "busiest.js"
     "grain.js"
     "waits.js"
+    "dead-letters.js"
     "logs.js"
 };
 

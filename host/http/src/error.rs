@@ -191,7 +191,7 @@ fn retry_after_seconds(code: Code) -> Option<&'static str> {
         Code::MailboxFull | Code::Quota | Code::Overloaded | Code::NoQuorum | Code::Moved | Code::InProgress => {
             Some("1")
         }
-        Code::IdempotencyFull => Some("10"),
+        Code::IdempotencyFull | Code::OutboxFull => Some("10"),
         Code::DiskReserve => Some("30"),
         _ => None,
     }
@@ -238,8 +238,11 @@ fn document(failure: &CallFailure, status: StatusCode, id: RequestId) -> Vec<u8>
 fn title(code: Code) -> &'static str {
     match code {
         Code::BadArguments => "Invalid request",
+        Code::BadKey => "Invalid key",
+        Code::BadSchedule => "Invalid schedule",
         Code::Unauthenticated => "Authentication required",
         Code::Forbidden => "Forbidden",
+        Code::InternalMethod => "Method is internal",
         Code::UnknownType => "Unknown grain type",
         Code::UnknownMethod => "Unknown method",
         Code::NotFound => "Not found",
@@ -247,6 +250,8 @@ fn title(code: Code) -> &'static str {
         Code::SlowClient => "Request timed out",
         Code::InProgress => "Request is already in progress",
         Code::BreakingChange => "Module has breaking changes",
+        Code::EffectNotAllowed => "Effect is not allowed",
+        Code::TooManySchedules => "Too many schedules",
         Code::NoRevision => "No earlier revision",
         Code::ReplyNotKept => "Reply was not stored",
         Code::TooLarge => "Size limit exceeded",
@@ -256,6 +261,7 @@ fn title(code: Code) -> &'static str {
         Code::IdempotencyMismatch => "Idempotency key was used for a different request",
         Code::MailboxFull => "Grain mailbox is full",
         Code::IdempotencyFull => "Idempotency table is full",
+        Code::OutboxFull => "Grain outbox is full",
         Code::Quota => "Quota exceeded",
         Code::Trap => "Grain code trapped",
         Code::TurnTimeout => "Turn exceeded its CPU time limit",

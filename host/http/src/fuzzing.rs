@@ -63,6 +63,7 @@ fn plain() -> Method {
         name: "m".into(),
         doc: String::new(),
         kind: MethodKind::Read,
+        visibility: Default::default(),
         stale_ms: None,
         params: vec![
             param("a", "integer", true),

@@ -132,7 +132,7 @@ pub(super) fn timeout(headers: &HeaderMap, config: &HttpConfig) -> Result<Durati
     }
 }
 
-/// Reads `500ms`, `2s`, `1m`: digits and a unit.
+/// Reads `500ms`, `2s`, `1m`, `3h`, `7d`: digits and a unit.
 pub(super) fn duration(text: &str) -> Option<Duration> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
@@ -141,6 +141,8 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
         "ms" => 1,
         "s" => 1_000,
         "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return None,
     };
     number.checked_mul(unit_ms).map(Duration::from_millis)

@@ -22,9 +22,22 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
             paths.insert(format!("/v1/grains/{kind}"), components::keys(kind));
             paths.insert(format!("/v1/grains/{kind}/{{key}}"), components::grain(kind));
         }
-        for method in &description.methods {
-            let path = format!("/v1/grains/{kind}/{{key}}/{}", method.name);
-            paths.insert(path, Operations::new(kind, method, &mut schemas).of_path());
+        for method in description
+            .methods
+            .iter()
+            .filter(|method| method.visibility.is_public())
+        {
+            let operations = Operations::new(kind, method, &mut schemas);
+            paths.insert(
+                format!("/v1/grains/{kind}/{{key}}/{}", method.name),
+                operations.of_path(),
+            );
+            if method.kind == MethodKind::Write && !description.stateless {
+                paths.insert(
+                    format!("/v1/send/{kind}/{{key}}/{}", method.name),
+                    operations.as_message(),
+                );
+            }
         }
     }
     let tags = types.iter().map(|deployed| {
@@ -80,6 +93,20 @@ impl<'a> Operations<'a> {
             path["get"] = self.by_query();
         }
         path
+    }
+
+    fn as_message(&self) -> Value {
+        let mut send = self.by_body();
+        send["operationId"] = format!("send_{}_{}", self.kind, self.method.name).into();
+        send["responses"] = json!({
+            "202": { "description": "The message is durable and will take effect exactly once" },
+            "default": components::problem(None),
+        });
+        let delay = json!({
+            "name": "delay", "in": "query", "example": "5s", "description": "How long to wait before delivery",
+            "schema": { "type": "string", "pattern": "^[0-9]{1,6}(ms|s|m|h|d)$" },
+        });
+        json!({ "parameters": [components::parameter("key"), delay], "post": send })
     }
 
     fn by_body(&self) -> Value {

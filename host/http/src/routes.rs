@@ -8,19 +8,22 @@
 mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
+mod dead_letters;
 mod documents;
+mod effects;
 pub(super) mod grains;
 pub(super) mod invoke;
 pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
+mod send;
 pub(super) mod upgrades;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 
 use super::api::Api;
 use super::backend::Backend;
@@ -50,6 +53,10 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/logs", get(logs::read::<H>))
         .route("/v1/activity", get(activity::read::<H>))
         .route("/v1/query/{type}/{method}", post(queries::ask::<H>))
+        .route("/v1/send/{type}/{key}/{method}", post(send::post::<H>))
+        .route("/v1/dead-letters", get(dead_letters::list::<H>))
+        .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
+        .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))

@@ -28,14 +28,16 @@ mod waiter;
 mod work_meter;
 
 pub use backlog::{Backlog, BacklogLimits};
-pub use call_router::CallRouter;
-pub(crate) use call_router::Replies;
+pub use call_router::{CallRouter, Delivery};
+pub(crate) use call_router::{Receipted, Replies};
 pub use catalog::Catalog;
 pub use driver::GrainActivity;
 pub use driver::{Driver, Recorded};
 pub use handed_over::HandedOver;
 pub use jobs::WriteStall;
 pub(crate) use jobs::copy_read::{CopyRead, read_copy, saved_copy};
+pub(crate) use jobs::effects::message_to;
+pub use jobs::effects::schedule_json;
 pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]

@@ -11,13 +11,14 @@
 //! host: their calls wait a moment. A caller that takes an old answer gets one from this host's copy (`stale`), and a
 //! query reads its grains as this host has them (`unconfirmed`). `graph` counts which grains call each other.
 //! `read_cache` answers reads whose method allows old replies. `admission` refuses calls from outside when more come
-//! than the host can do. `call_times` and `waits` are for those who look on.
+//! than the host can do. `effects` carries messages and wake-ups. `call_times` and `waits` are for those who look on.
 //!
 //! **Not here:** finding a grain's host (`granary_core::routing`), a grain's mailbox (`activation`).
 
 mod admission;
 mod call_times;
 mod deadlock;
+mod effects;
 mod envelope;
 mod forward;
 mod graph;
@@ -50,12 +51,13 @@ pub use self::admission::{AdmissionControl, AdmittedCall};
 pub use self::call_times::CallCounts;
 pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
+use self::effects::Deliveries;
 use self::local::Pending;
 pub use self::migrating::Migrations;
 use self::read_cache::Lookup;
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 pub use self::waits::Wait;
-use crate::activation::{CallRouter, Catalog, Parts, Replies};
+use crate::activation::{CallRouter, Catalog, Delivery, Parts, Receipted, Replies};
 
 /// Takes calls to grains.
 #[derive(Debug)]
@@ -68,6 +70,7 @@ pub struct Calls {
     pub migrations: Migrations,
     /// Calls between this host and others that are waited for.
     remote_calls: RemoteCalls,
+    deliveries: Deliveries,
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
     /// Replies of reads whose method allows old ones.
@@ -87,6 +90,7 @@ impl Calls {
             call_times: Arc::new(CallTimes::new()),
             migrations: Migrations::default(),
             remote_calls: RemoteCalls::default(),
+            deliveries: Deliveries::new(),
             graph,
             read_cache: read_cache::new(),
             alone: RwLock::default(),
@@ -236,6 +240,10 @@ impl Calls {
 }
 
 impl CallRouter for Calls {
+    fn ship(self: Arc<Self>, delivery: Delivery) -> Receipted {
+        Box::pin(async move { self.send_batch(delivery).await })
+    }
+
     fn call_all(self: Arc<Self>, calls: Vec<Envelope>) -> Replies {
         Box::pin(async move {
             match self.parts().cluster() {

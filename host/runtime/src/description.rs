@@ -8,8 +8,9 @@ mod form;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use granary_core::api::Durability;
+use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::fingerprint::fingerprint;
+use granary_core::message::Principal;
 use granary_core::placement::Policy;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -48,6 +49,9 @@ pub struct Method {
     pub doc: String,
     /// Whether the method's turns commit.
     pub kind: MethodKind,
+    /// Who may call the method.
+    #[serde(default, skip_serializing_if = "Visibility::is_public")]
+    pub visibility: Visibility,
     /// How old a read's reply may be, in milliseconds. Without it, a reply tells of all that was acknowledged before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
@@ -70,6 +74,33 @@ pub enum MethodKind {
     Read,
     /// Commits what it changes.
     Write,
+}
+
+/// Who may call a method.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Visibility {
+    /// Everybody with the right to call the type.
+    #[default]
+    Public,
+    /// Only grains, schedules and callbacks.
+    Internal,
+}
+
+impl Visibility {
+    /// Whether clients may call the method.
+    pub fn is_public(&self) -> bool {
+        *self == Visibility::Public
+    }
+
+    /// Refuses a caller that may not call `method`.
+    pub fn admit(self, method: &str, principal: Principal) -> Result<(), CallFailure> {
+        if self.is_public() || principal != Principal::Client {
+            return Ok(());
+        }
+        let detail = format!("`{method}` is an internal method: only grains and schedules can call it");
+        Err(CallFailure::before(Code::InternalMethod, detail))
+    }
 }
 
 /// One parameter.

@@ -3,7 +3,7 @@
 //! Looking: `status`, `state`, `list`, `digest`, `logs`, `activity`, `readiness`; `query` reads all grains of a type.
 //! Migrating grains to other hosts: `migrate` one, `drain` all, `balance` some when this host has more work than others
 //! (`migrations` says which). Upgrading grains to their type's current revision: `upgrade` on all hosts, each of which
-//! does its share by `bulk_upgrade`. Cleaning up: `vacancies`. Replacing a host's program: `restart`. Asking other hosts:
+//! does its share by `bulk_upgrade`. Cleaning up: `vacancies`. Schedules and messages: `wake` and `effects`. Replacing a host's program: `restart`. Asking other hosts:
 //! `peers`, who `answer`.
 //!
 //! **Not here:** calls (`calls`), deploys (`modules`).
@@ -14,6 +14,7 @@ mod balance;
 mod bulk_upgrade;
 mod digest;
 mod drain;
+mod effects;
 mod health;
 mod list;
 mod logs;
@@ -28,6 +29,7 @@ mod status;
 mod upgrade;
 mod vacancies;
 mod views;
+mod wake;
 mod wire;
 
 use std::fmt;
@@ -39,6 +41,7 @@ use granary_core::query::Pace;
 
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
+pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};

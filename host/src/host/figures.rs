@@ -1,8 +1,10 @@
 //! Figures in `/metrics` of parts that count for themselves.
 
+use std::sync::Arc;
+
 use granary_base::telemetry::Figure;
 use granary_cluster::MemberCounts;
-use granary_storage::StorageStats;
+use granary_storage::{Storage, StorageStats};
 
 /// Figures in `/metrics` of this process' own log.
 pub(super) const LOG_FIGURES: [Figure<u64>; 1] = [(
@@ -10,6 +12,20 @@ pub(super) const LOG_FIGURES: [Figure<u64>; 1] = [(
     "Log records dropped because the log output failed or was read too slowly.",
     |dropped| *dropped,
 )];
+
+/// Figures in `/metrics` of the due index.
+pub(super) const DUE_FIGURES: [Figure<Arc<dyn Storage>>; 2] = [
+    (
+        "granary_due_grains",
+        "Grains stored on this host that are waiting for a schedule or have pending messages.",
+        |storage| storage.due().lock().sleeping() as u64,
+    ),
+    (
+        "granary_dead_letter_grains",
+        "Grains stored on this host that have dead letters.",
+        |storage| storage.due().lock().dead_letter_grains() as u64,
+    ),
+];
 
 /// Figures in `/metrics` of storage.
 pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [

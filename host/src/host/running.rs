@@ -31,6 +31,7 @@ impl Running {
     /// Stops for good while `requests` end.
     pub(super) async fn exit(self, requests: impl Future<Output = ()>) {
         tracing::info!(restarts = false, "stopping");
+        self.operations.calls().stop_effects();
         self.operations.stop_bulk_upgrades().await;
         self.stop(requests, Purpose::Exit).await;
     }
@@ -39,6 +40,7 @@ impl Running {
     /// hold for some of them.
     pub(super) async fn restart(self, keeps_memories: bool, records: EarlierRecords) -> Vec<EncodedGrain> {
         tracing::info!(restarts = true, "stopping");
+        self.operations.calls().stop_effects();
         self.operations.stop_bulk_upgrades().await;
         let catalog = self.operations.catalog().clone();
         if keeps_memories && catalog.parts.cluster().is_none() {

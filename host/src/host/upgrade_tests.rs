@@ -412,7 +412,10 @@ fn what_a_deleted_grain_keeps_for_repeats_is_ended_when_it_is_too_old() {
         world.catalog.evict_all();
         world.operations.end_due_vacancies().await;
         let stored = || world.storage.load(&grain("a")).unwrap().unwrap();
-        assert!(stored().is_vacant() && stored().replies.len() == 1, "a repeat may come");
+        assert!(
+            stored().is_vacant() && stored().system.replies.len() == 1,
+            "a repeat may come"
+        );
         assert!(!world.operations.status(&grain("a")).await.unwrap().exists);
         // The grain seems to have left memory when the host started.
         let clock = (TableTime::default(), TableTime::default());

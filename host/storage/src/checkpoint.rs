@@ -19,7 +19,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use granary_core::id::{GrainName, Lsn};
-use granary_core::reply_table::ReplyTable;
+use granary_core::system::SystemState;
 
 use self::pace::{LogExtent, Pace};
 use super::config::StorageConfig;
@@ -354,7 +354,12 @@ impl Checkpointer {
         if self.index.entries(grain).is_empty() {
             return Ok(());
         }
-        let assembled = self.sources().assemble_of(gathered, grain, durable)?;
+        let mut assembled = self.sources().assemble_of(gathered, grain, durable)?;
+        // A rollback can do without this image, so damage to it must not keep the grain's commits in the log.
+        let before = match self.sources().take_before(grain, &mut assembled) {
+            Err(StorageError::Corrupt(_)) => None,
+            before => before?.flatten(),
+        };
         let old = assembled.old_value;
         chunk.written.push((grain.clone(), assembled.upto));
         let Some(stored) = assembled.stored else {
@@ -378,15 +383,16 @@ impl Checkpointer {
             if old.as_ref().is_some_and(|old| old.image.is_none()) {
                 chunk.together.push((grain_key(Table::Tombstone, grain), None));
             }
-            let packed = PackedImage::pack(&merged(&stored.parts), &stored.replies);
+            let packed = PackedImage::pack(&merged(&stored.parts), &stored.system);
             Some(self.place(&key, packed, self.inline_limit, chunk)?)
         };
-        let before = match assembled.before {
+        let before = match before {
             None => None,
             Some(before) => Some(self.place_before(grain, before, image.as_ref(), chunk)?),
         };
         let value = HeadValue {
             vacant: stored.is_vacant(),
+            agenda: stored.system.agenda(),
             head: stored.head,
             image,
             before,
@@ -451,7 +457,7 @@ impl Checkpointer {
             Some(ImagePlace::Inline(after)) => after.bytes.len(),
             _ => 0,
         };
-        let packed = PackedImage::pack(&merged(&before.parts), &ReplyTable::new());
+        let packed = PackedImage::pack(&merged(&before.parts), &SystemState::default());
         let key = grain_key(Table::Before, grain);
         Ok(BeforeImage {
             module: before.module,

@@ -43,7 +43,7 @@ pub fn image_file(bytes: &[u8]) {
 }
 
 fn unpack(packed: &PackedImage) {
-    let Ok((image, replies)) = packed.unpack() else { return };
-    let again = PackedImage::pack(&image, &replies).unpack();
-    assert_eq!(again, Ok((image, replies)));
+    let Ok((image, system)) = packed.unpack() else { return };
+    let again = PackedImage::pack(&image, &system).unpack();
+    assert_eq!(again, Ok((image, system)));
 }

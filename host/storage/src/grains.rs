@@ -13,7 +13,7 @@ use std::ops::Bound;
 
 use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{GrainName, Lsn, Seq};
-use granary_core::reply_table::ReplyTable;
+use granary_core::system::SystemState;
 
 use super::heads::value::{BeforeImage, HeadValue, ImagePlace};
 use super::heads::{Heads, Table, grain_in_key, grain_key};
@@ -41,8 +41,10 @@ pub(crate) struct Sources<'a> {
 pub(crate) struct Assembled {
     /// `None` when the grain never committed, or nothing is left of it.
     pub(crate) stored: Option<Stored>,
-    /// The state from before the last commit, if that commit is in the log and upgraded the grain.
-    pub(crate) before: Option<Before>,
+    /// The state from before the last change of memory, if that commit is in the log and upgraded the grain.
+    before: Option<Before>,
+    /// Whether no commit in the log has changed the memory, so that a pre-upgrade image in `old_value` still counts.
+    has_image_memory: bool,
     pub(crate) old_value: Option<HeadValue>,
     /// The place of the last indexed commit in the state; 0 when none is.
     pub(crate) upto: Lsn,
@@ -140,7 +142,7 @@ impl Sources<'_> {
         }
         // Nothing before a deletion matters but for the numbering.
         let deletion = last_deletion(fresh);
-        let (mut stored, mut before) = (None, None);
+        let (mut stored, mut before, mut has_image_memory) = (None, None, true);
         if deletion.is_none()
             && copy.is_none()
             && let Some(value) = &old_value
@@ -166,7 +168,11 @@ impl Sources<'_> {
             if deletion.is_none() && !entry.whole {
                 check_chain(&commit, stored.as_ref())?;
             }
-            before = apply(&mut stored, commit, hash);
+            let changes_memory = commit.change != CommitChange::SystemOnly;
+            let upgraded = apply(&mut stored, commit, hash);
+            if changes_memory {
+                (before, has_image_memory) = (upgraded, false);
+            }
         }
         stored.take_if(|stored| stored.head.is_nothing());
         if let Some(stored) = &mut stored {
@@ -175,6 +181,7 @@ impl Sources<'_> {
         Ok(Some(Assembled {
             stored,
             before,
+            has_image_memory,
             old_value,
             upto: entries.last().map_or(Lsn(0), |last| last.position.lsn),
         }))
@@ -225,18 +232,25 @@ impl Sources<'_> {
     /// The state from before an upgrade, see [`Storage::load_before`](super::Storage::load_before).
     pub(crate) fn load_before(&self, grain: &GrainName) -> Result<Option<Before>, StorageError> {
         for _ in 0..TRIES {
-            let assembled = self.assemble(grain, Lsn(u64::MAX))?;
-            let last = assembled.stored.map(|stored| stored.head);
-            // The stored value is of the last commit only if the log has no later one.
-            let image = assembled.old_value.filter(|value| Some(&value.head) == last.as_ref());
-            let Some(image) = image.and_then(|value| value.before) else {
-                return Ok(assembled.before);
-            };
-            if let Some(before) = self.before(grain, &image)? {
-                return Ok(Some(before));
+            if let Some(before) = self.take_before(grain, &mut self.assemble(grain, Lsn(u64::MAX))?)? {
+                return Ok(before);
             }
         }
         Err(missing_parts(grain))
+    }
+
+    /// An assembled grain's state from before an upgrade, if it has one. The outer `None` means that its image's file
+    /// is gone.
+    pub(crate) fn take_before(
+        &self,
+        grain: &GrainName,
+        assembled: &mut Assembled,
+    ) -> Result<Option<Option<Before>>, StorageError> {
+        let value = assembled.old_value.as_ref().filter(|_| assembled.has_image_memory);
+        match value.and_then(|value| value.before.as_ref()) {
+            Some(image) => Ok(self.before(grain, image)?.map(Some)),
+            None => Ok(Some(assembled.before.take())),
+        }
     }
 
     /// The state from before an upgrade in the snapshot store; `None` when the image's file is gone.
@@ -269,7 +283,7 @@ impl Sources<'_> {
             head: value.head.clone(),
             deleted: value.image.is_none(),
             parts: Vec::new(),
-            replies: Default::default(),
+            system: SystemState::default(),
             lsn: Lsn(0),
         };
         let Some(place) = &value.image else {
@@ -278,9 +292,9 @@ impl Sources<'_> {
         let Some(packed) = self.packed(place)? else {
             return Ok(None);
         };
-        let (delta, replies) = unpacked(grain, &packed)?;
+        let (delta, system) = unpacked(grain, &packed)?;
         stored.parts.push(delta);
-        stored.replies = replies;
+        stored.system = system;
         Ok(Some(stored))
     }
 
@@ -297,7 +311,7 @@ fn last_deletion(entries: &[Entry]) -> Option<usize> {
     entries.iter().rposition(|entry| entry.deletes)
 }
 
-fn unpacked(grain: &GrainName, packed: &PackedImage) -> Result<(Delta, ReplyTable), StorageError> {
+fn unpacked(grain: &GrainName, packed: &PackedImage) -> Result<(Delta, SystemState), StorageError> {
     let unpacked = packed.unpack();
     unpacked.map_err(|error| StorageError::Corrupt(format!("invalid image of {grain}: {error}")))
 }
@@ -342,25 +356,24 @@ pub(crate) fn apply(stored: &mut Option<Stored>, commit: Commit, hash: [u8; 16])
         head: head.clone(),
         deleted: false,
         parts: Vec::new(),
-        replies: Default::default(),
+        system: SystemState::default(),
         lsn: Lsn(0),
     });
     let existed = next.exists();
     next.deleted = commit.change.deletes();
     let mut before = None;
     match commit.change {
+        CommitChange::SystemOnly => {}
         CommitChange::Delete => {
             next.parts.clear();
-            next.replies = Default::default();
+            next.system = SystemState::default();
         }
         CommitChange::Whole { state, .. } => {
             next.parts = state.into_iter().collect();
-            next.replies = Default::default();
-            commit.replies.into_iter().for_each(|reply| next.replies.insert(reply));
+            next.system = SystemState::default();
         }
         CommitChange::Delta(vacancy) if vacancy.is_vacancy() => {
             next.parts = vec![vacancy];
-            commit.replies.into_iter().for_each(|reply| next.replies.insert(reply));
         }
         CommitChange::Delta(delta) => {
             if next.is_vacant() {
@@ -376,8 +389,10 @@ pub(crate) fn apply(stored: &mut Option<Stored>, commit: Commit, hash: [u8; 16])
                 });
             }
             next.parts.push(delta);
-            commit.replies.into_iter().for_each(|reply| next.replies.insert(reply));
         }
+    }
+    if !next.deleted {
+        next.system.apply(commit.system);
     }
     next.head = head;
     before

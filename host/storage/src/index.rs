@@ -17,6 +17,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use granary_core::commit::{Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, Lsn, ModuleHash, Seq};
+use granary_core::system::Agenda;
 
 use super::StoredHead;
 use super::log::{Incarnation, Position};
@@ -45,6 +46,7 @@ pub(crate) struct CommitLink {
     pub(crate) prev_hash: [u8; 16],
     /// The grain's head after the commit.
     pub(crate) head: Head,
+    pub(crate) agenda: Option<Agenda>,
 }
 
 /// A grain's commits since its image, in order.
@@ -53,6 +55,7 @@ struct Chain {
     entries: Vec<Entry>,
     /// The head after the last entry.
     last: Head,
+    agenda: Option<Agenda>,
     bytes: u64,
     /// Whether the chain was reported as too long and not checkpointed since.
     reported: bool,
@@ -173,7 +176,7 @@ impl Index {
                 } else {
                     chain.check(grain, entry.seq, link.prev_hash)?;
                 }
-                chain.last = link.head;
+                (chain.last, chain.agenda) = (link.head, link.agenda);
                 chain
             }
             None => {
@@ -184,6 +187,7 @@ impl Index {
                     Chain {
                         entries: Vec::new(),
                         last: link.head,
+                        agenda: link.agenda,
                         bytes: 0,
                         reported: false,
                     },
@@ -218,6 +222,7 @@ impl Index {
             head: chain.last.clone(),
             deleted: chain.entries.last().is_some_and(|entry| entry.deletes),
             vacant: chain.entries.last().is_some_and(|entry| entry.vacates),
+            agenda: chain.agenda,
         };
         Some((head, chain.entries.iter().any(|entry| entry.whole)))
     }
@@ -352,6 +357,7 @@ mod tests {
         };
         CommitLink {
             prev_hash: [1; 16],
+            agenda: None,
             head: Head {
                 ballot,
                 seq: Seq(seq),

@@ -8,6 +8,7 @@
 
 mod checkpoint;
 pub mod config;
+mod due;
 mod fatal;
 mod files;
 mod folder;
@@ -31,9 +32,10 @@ use std::sync::Arc;
 
 use granary_core::commit::{Commit, Delta, Head};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
-use granary_core::reply_table::ReplyTable;
+use granary_core::system::{Agenda, SystemState};
 
 pub use self::config::StorageConfig;
+pub use self::due::DueGrains;
 pub use self::folder::modules::read_module;
 pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
@@ -50,13 +52,13 @@ const SNAPSHOT_DIR: &str = "snapshots";
 pub struct Stored {
     /// The grain's last commit.
     pub head: Head,
-    /// Whether the last commit deleted the grain. Then `parts` and `replies` are empty, and only the numbering goes on.
+    /// Whether the last commit deleted the grain. Then `parts` and `system` are empty, and only the numbering goes on.
     pub deleted: bool,
     /// The state, to apply in order over the module's base image: the image first, then later deltas. A
     /// [vacancy](Delta::vacancy) is alone.
     pub parts: Vec<Delta>,
-    /// The replies kept for repeated calls.
-    pub replies: ReplyTable,
+    /// The replies kept for repeated calls, and the grain's effects.
+    pub system: SystemState,
     /// The last commit's place; [`Lsn`] 0 when the commit is in the snapshot store and so durable.
     pub lsn: Lsn,
 }
@@ -67,7 +69,7 @@ impl Stored {
         !self.deleted && !self.is_vacant()
     }
 
-    /// Whether the grain has no state, only replies for repeated calls.
+    /// Whether the grain has no state, only a [`SystemState`].
     pub fn is_vacant(&self) -> bool {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
     }
@@ -78,6 +80,7 @@ impl Stored {
             head: self.head.clone(),
             deleted: self.deleted,
             vacant: self.is_vacant(),
+            agenda: self.system.agenda(),
         }
     }
 }
@@ -89,8 +92,10 @@ pub struct StoredHead {
     pub head: Head,
     /// Whether the commit left neither state nor replies.
     pub deleted: bool,
-    /// Whether the commit left only replies for repeated calls.
+    /// Whether the commit left only a [`SystemState`].
     pub vacant: bool,
+    /// What the grain still has to do, if it has effects.
+    pub agenda: Option<Agenda>,
 }
 
 impl StoredHead {
@@ -250,6 +255,9 @@ pub trait Storage: Send + Sync {
     /// Sets the sink that hears of durability. Called once, before the first append.
     fn set_sink(&self, sink: Arc<dyn DurableSink>);
 
+    /// The due index. Every append updates it; grains from before the start are added with [`DueGrains::hint`].
+    fn due(&self) -> &DueGrains;
+
     /// The place up to which all is durable now.
     fn durable(&self) -> Lsn;
 
@@ -269,7 +277,7 @@ pub trait Storage: Send + Sync {
     /// The grain's last commit, durable or not; `None` when the grain has never committed. Cheap: no state is read.
     fn head(&self, grain: &GrainName) -> Result<Option<StoredHead>, StorageError>;
 
-    /// The state from before the grain's *last* commit, when that commit upgraded the grain. A rollback
+    /// The state from before the *last* commit that changed the grain's memory, if that was an upgrade. A rollback
     /// restores this state. `None` otherwise. May read the disk.
     fn load_before(&self, grain: &GrainName) -> Result<Option<Before>, StorageError>;
 

@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 
+use super::due::DueGrains;
 use super::grains::{apply, merged};
 use super::{
     Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
@@ -23,6 +24,7 @@ const UNPOISONED: &str = "no thread panics while it holds the memory storage's l
 /// A storage that keeps everything in memory.
 pub struct MemoryStorage {
     shared: Arc<Shared>,
+    due: DueGrains,
     teller: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -55,6 +57,7 @@ impl MemoryStorage {
         let teller = std::thread::spawn(move || teller.tell());
         Arc::new(MemoryStorage {
             shared,
+            due: DueGrains::default(),
             teller: Mutex::new(Some(teller)),
         })
     }
@@ -124,6 +127,7 @@ impl Storage for MemoryStorage {
         state.grains.remove(&commit.grain);
         match apply(&mut stored, commit.clone(), hash) {
             Some(before) => state.before.insert(commit.grain.clone(), before),
+            None if commit.change == CommitChange::SystemOnly => None,
             None => state.before.remove(&commit.grain),
         };
         if let Some(mut stored) = stored.filter(|stored| !stored.head.is_nothing()) {
@@ -134,6 +138,7 @@ impl Storage for MemoryStorage {
             state.grains.insert(commit.grain.clone(), stored);
         }
         drop(state);
+        self.due.appended(commit);
         self.shared.changed.notify_all();
         Appended {
             lsn,
@@ -145,6 +150,10 @@ impl Storage for MemoryStorage {
     fn set_sink(&self, sink: Arc<dyn DurableSink>) {
         // Only the first call counts, as with every storage.
         self.shared.sink.set(sink).ok();
+    }
+
+    fn due(&self) -> &DueGrains {
+        &self.due
     }
 
     fn durable(&self) -> Lsn {

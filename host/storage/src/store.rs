@@ -33,6 +33,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, 
 
 use super::checkpoint::Checkpointer;
 use super::config::StorageConfig;
+use super::due::DueGrains;
 use super::fatal::{Fatal, end_process};
 use super::files::{Files, RealFiles};
 use super::folder::identity;
@@ -77,6 +78,7 @@ pub struct SledStorage {
     revisions: Revisions,
     room: Arc<Room>,
     checkpointer: Arc<Checkpointer>,
+    due: DueGrains,
     appends: AtomicU64,
     append_bytes: AtomicU64,
     /// Empty once closed.
@@ -178,6 +180,7 @@ impl SledStorage {
             modules,
             room,
             checkpointer,
+            due: DueGrains::default(),
             appends: AtomicU64::new(0),
             append_bytes: AtomicU64::new(0),
             threads: Mutex::default(),
@@ -299,10 +302,12 @@ impl Storage for SledStorage {
         let link = CommitLink {
             prev_hash: commit.prev_hash,
             head: commit.head(hash),
+            agenda: commit.system.header().map(|header| header.agenda),
         };
         let pushed = self.index.push(&commit.grain, entry, link);
         drop(placed.hold);
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
+        self.due.appended(commit);
         self.appends.fetch_add(1, Ordering::Relaxed);
         self.append_bytes.fetch_add(encoded.len() as u64, Ordering::Relaxed);
         if long {
@@ -324,6 +329,10 @@ impl Storage for SledStorage {
 
     fn set_sink(&self, sink: Arc<dyn DurableSink>) {
         self.log.set_sink(sink);
+    }
+
+    fn due(&self) -> &DueGrains {
+        &self.due
     }
 
     fn durable(&self) -> Lsn {
@@ -496,6 +505,7 @@ fn enter_replayed(index: &Index, replayed: &Replayed<'_>) -> Result<Option<Grain
     let link = CommitLink {
         prev_hash: summary.prev_hash,
         head: summary.head(replayed.hash),
+        agenda: summary.header.map(|header| header.agenda),
     };
     let long = index
         .replay(&summary.grain, entry, link)

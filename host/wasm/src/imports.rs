@@ -5,10 +5,12 @@
 
 mod arguments;
 mod calls;
+mod effects;
 mod last_words;
 mod log;
 mod log_rate;
 mod poll;
+mod returned;
 mod wasi;
 
 use std::any::Any;
@@ -17,11 +19,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::api::{CallFailure, Code};
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
+pub use self::effects::{EffectOutcome, GuestEffect};
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
 pub(super) use self::log_rate::LogRate;
@@ -38,6 +42,20 @@ pub type Replies = Pin<Box<dyn Future<Output = Vec<Result<Vec<u8>, GuestCallErro
 pub trait TurnHost: Send + Sync {
     /// Makes these calls at the same time and answers all of them, in their order.
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies;
+
+    /// Records an effect for the turn's commit. Only a turn that commits can have effects.
+    fn effect(&self, _effect: GuestEffect) -> EffectOutcome<'_> {
+        let detail = "messages, schedules and self-deletion are only available in a grain's write methods";
+        Box::pin(std::future::ready(Err(CallFailure::before(
+            Code::EffectNotAllowed,
+            detail,
+        ))))
+    }
+
+    /// The grain's schedules, as the JSON array that the `effects` interface describes.
+    fn schedules(&self) -> Vec<u8> {
+        b"[]".to_vec()
+    }
 
     /// How long the turn may still wait. A longer wait ends the turn.
     fn time_left(&self) -> Duration;
@@ -259,6 +277,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
         take_result(&mut caller, ptr)
     })?;
     calls::add_to_linker(linker)?;
+    effects::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;
     poll::add_to_linker(linker)

@@ -17,6 +17,7 @@ use wasmtime::{InstancePre, ModuleExport};
 
 pub(super) use self::cache::{Cache, Kept, loaded, machine_code};
 use self::census::Census;
+pub(super) use self::check::EFFECTS;
 pub use self::debug::{debug_bytes, debug_remedy};
 pub use self::error::ModuleError;
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};
@@ -51,6 +52,7 @@ pub(super) struct Facts {
     pub(super) constructs: bool,
     /// Whether the module can save a state exactly, and so load one that was.
     pub(super) saves_exactly: bool,
+    imports_effects: bool,
 }
 
 impl CheckedModule {
@@ -83,6 +85,7 @@ impl CheckedModule {
                 stack_pointer: findings.stack_pointer,
                 constructs: !findings.constructors.is_empty(),
                 saves_exactly: findings.handler.exact.is_some(),
+                imports_effects: census.imports.iter().any(|import| check::is_for_effects(import.module)),
             },
         })
     }
@@ -141,6 +144,11 @@ impl Module {
     /// Whether the module's `save` and `load` know the form that loses nothing.
     pub fn saves_exactly(&self) -> bool {
         self.facts.saves_exactly
+    }
+
+    /// Whether the module imports an interface that needs format level 2.
+    pub fn imports_effects(&self) -> bool {
+        self.facts.imports_effects
     }
 
     /// The length in bytes that the module's memories begin with.

@@ -6,6 +6,7 @@
 //! **Not here:** promises of the host's parts, which `granary_host::fuzzing` checks next to their code.
 
 mod commit;
+mod effects;
 
 use granary_host::fuzzing;
 
@@ -15,6 +16,7 @@ pub type Target = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("commit", commit::commit),
+    ("effects", effects::effects),
     ("floats", fuzzing::fuzz_floats),
     ("head", fuzzing::head_value),
     ("http", fuzzing::http_arguments),

@@ -94,6 +94,7 @@ macro_rules! replays {
 
 replays! {
     commits_and_patches: "commit";
+    effects: "effects";
     float_states: "floats";
     head_values: "head";
     http_arguments: "http";

@@ -79,7 +79,7 @@ pub(crate) fn write(folder: &Path, grains: usize) -> Outcome<()> {
             module: ModuleHash([7; 32]),
             revision: Revision(1),
             change: change.clone(),
-            replies: Vec::new(),
+            system: Default::default(),
         });
     }
     storage.close();

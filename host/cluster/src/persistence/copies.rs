@@ -8,6 +8,7 @@ use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{GrainName, Lsn, Seq};
 use granary_core::replication::body::Body;
 use granary_core::replication::messages::GrainState;
+use granary_core::system::SystemState;
 use granary_storage::Stored;
 
 /// Turns a stored grain into a state to send.
@@ -29,7 +30,7 @@ pub(crate) fn state_of(grain: &GrainName, stored: &Stored) -> GrainState {
                 hash: head.hash,
                 state: Some(state),
             },
-            replies: stored.replies.iter().cloned().collect(),
+            system: stored.system.to_change(),
         };
         let mut bytes = Vec::new();
         copy.encode(&mut bytes);
@@ -59,8 +60,8 @@ pub(crate) fn commit_in(body: &Body, seq: Seq) -> Result<Commit, DecodeError> {
 pub(crate) fn stored_of(state: &GrainState) -> Result<Stored, DecodeError> {
     let copy = commit_in(&state.body, state.seq)?;
     let head = copy.head(state.hash);
-    let mut replies = granary_core::reply_table::ReplyTable::new();
-    copy.replies.into_iter().for_each(|reply| replies.insert(reply));
+    let mut system = SystemState::default();
+    system.apply(copy.system);
     let parts = match copy.change {
         CommitChange::Whole { state: Some(delta), .. } => vec![delta],
         _ => Vec::new(),
@@ -69,7 +70,7 @@ pub(crate) fn stored_of(state: &GrainState) -> Result<Stored, DecodeError> {
         head,
         deleted: state.deleted,
         parts,
-        replies,
+        system,
         lsn: Lsn(0),
     })
 }

@@ -1,11 +1,10 @@
 //! Inputs and outputs of an activation: its only contact with the world.
 
-use std::sync::Arc;
-
 use crate::api::{CallFailure, Durability};
-use crate::id::{Lsn, Revision, Seq};
+use crate::id::{GrainName, Lsn, Revision, Seq};
 use crate::message::{Reply, Request, Token};
-use crate::reply_table::{Outcome, ReplyTable, StoredReply, TableTime};
+use crate::reply_table::{Outcome, TableTime};
+use crate::system::{Receipt, Shipment, SystemChange, SystemState};
 use crate::time::Time;
 
 /// How much an activation takes in and lets run ahead.
@@ -47,6 +46,8 @@ impl Default for Limits {
 pub struct Now {
     /// This host's monotonic clock.
     pub time: Time,
+    /// Unix milliseconds, for effects only.
+    pub wall_ms: u64,
     /// The commit log is durable up to here.
     pub durable: Lsn,
     /// The revision that is current for the grain's type; 0 when none is known.
@@ -80,6 +81,8 @@ pub enum Input {
     },
     /// [`Now::durable`] has risen.
     Durable,
+    /// The batch for this target has ended, with a receipt or an unknown outcome; answers [`Output::Send`].
+    Delivered(GrainName, Option<Receipt>),
     /// The caller's deadline has passed.
     Withdraw(Token),
     /// The request is part of a circle of calls: it fails, if it hasn't begun.
@@ -107,8 +110,10 @@ pub struct Loaded {
     pub revision: Revision,
     /// The revision's durability.
     pub durability: Durability,
-    /// The grain's stored replies.
-    pub replies: ReplyTable,
+    /// The grain's stored replies and effects.
+    pub system: SystemState,
+    /// Random, for generations and tickets.
+    pub seed: u64,
     /// Time on the stored replies' clock, if this host has kept it since the grain was last in memory.
     pub shown: Option<TableTime>,
 }
@@ -167,6 +172,8 @@ pub enum Output {
     Commit(CommitOrder),
     /// Keep the turn's changes in memory, in case a `volatile` grain's instance has to be rebuilt.
     Keep,
+    /// Deliver messages whose commits are durable; answer with [`Input::Delivered`].
+    Send(Shipment),
     /// Let the caller go on.
     Answer {
         /// The waiting caller.
@@ -189,7 +196,9 @@ pub enum Output {
 pub enum Makes {
     /// The commit holds the turns' changes.
     Changes,
-    /// The grain is as if never called, but keeps its stored replies for repeats of earlier calls.
+    /// The commit changes only the host's part of the state, and needs no instance.
+    SystemOnly,
+    /// The grain is as if never called, but keeps its stored replies, pending messages, marks and dead letters.
     Vacancy,
     /// The grain is as if never called, without stored replies.
     Deletion,
@@ -202,6 +211,6 @@ pub struct CommitOrder {
     pub seq: Seq,
     /// The commit's effect.
     pub makes: Makes,
-    /// Stored replies to add.
-    pub replies: Vec<Arc<StoredReply>>,
+    /// Changes to the stored replies and effects.
+    pub system: SystemChange,
 }

@@ -24,7 +24,7 @@ impl Activation {
         self.at_work.clear();
         self.unsaved = None;
         match &mut self.phase {
-            Phase::Running(running) | Phase::Committing(running, ..) => {
+            Phase::Running(running) | Phase::Committing(running, ..) | Phase::Recording(running, ..) => {
                 if let Some(token) = running.token.take() {
                     self.fail(token, moved(Committed::Unknown), out);
                 }

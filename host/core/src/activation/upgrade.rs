@@ -35,8 +35,9 @@ impl Activation {
                 .as_ref()
                 .is_some_and(|refusal| refusal.target == now.target)
         };
-        match request.work {
-            Work::Call { .. } => is_away && !self.postponed && !has_failed(),
+        match &request.work {
+            Work::System(work) if !work.runs_turns() => false,
+            Work::Call { .. } | Work::System(_) => is_away && !self.postponed && !has_failed(),
             Work::Upgrade => is_away,
             // A deleted grain needs no new form.
             Work::Delete | Work::Expire => false,

@@ -402,7 +402,7 @@ impl Persistence {
         let at = match commit.change {
             CommitChange::Whole { .. } => files.append(&commit),
             // Stored as its author has encoded it. A peer's hash was checked when it came.
-            CommitChange::Delta(_) | CommitChange::Delete => {
+            CommitChange::Delta(_) | CommitChange::SystemOnly | CommitChange::Delete => {
                 files.append_encoded(&commit, body.as_bytes(), accepted.hash)
             }
         };

@@ -63,7 +63,9 @@ pub(super) fn names(grain: GrainId, accepted: &Accepted, body: &Body) -> bool {
     };
     let (hash, is_whole) = match commit.change {
         CommitChange::Whole { hash, .. } => (hash, true),
-        CommitChange::Delta(_) | CommitChange::Delete => (Commit::hash(body.as_bytes()), false),
+        CommitChange::Delta(_) | CommitChange::SystemOnly | CommitChange::Delete => {
+            (Commit::hash(body.as_bytes()), false)
+        }
     };
     let is_it = (commit.grain.id(), commit.seq, hash) == (grain, accepted.seq, accepted.hash);
     // Only a commit's own activation proposes it; a state may have been accepted by many.

@@ -33,13 +33,17 @@ impl Need {
             "/healthz" | "/readyz" | "/" | "/v1/openapi.json" => return Need::Nothing,
             _ if path.starts_with(dashboard::FOLDER) => return Need::Nothing,
             // The reply depends on the caller's rights: it has the types that the caller has a right on.
-            "/v1/modules" | "/v1/logs" => return Need::Nothing,
+            "/v1/modules" | "/v1/logs" | "/v1/dead-letters" => return Need::Nothing,
             // Its handler takes the path apart, as for a grain's.
-            _ if path.starts_with("/v1/query/") => return Need::Nothing,
+            _ if path.starts_with("/v1/query/") || path.starts_with("/v1/send/") => return Need::Nothing,
             _ => {}
         }
         if path.starts_with("/v1/cluster/") && !sees {
             return Need::Administer;
+        }
+        // A retry may run an internal method, and a drop discards data, so both are for whoever owns the code.
+        if let Some(kind) = path.strip_prefix("/v1/dead-letters/").and_then(type_of) {
+            return Need::Deploy(kind);
         }
         match path.strip_prefix("/v1/modules/").and_then(type_of) {
             Some(kind) if sees => Need::Describe(kind),

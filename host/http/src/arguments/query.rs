@@ -221,6 +221,7 @@ mod tests {
             name: "find".into(),
             doc: String::new(),
             kind: MethodKind::Read,
+            visibility: Default::default(),
             stale_ms: None,
             params,
             result: Value::Null,

@@ -12,8 +12,8 @@ use granary_runtime::operations::TurnRecord;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::documents;
 use super::invoke::deployed;
+use super::{documents, effects};
 use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::query;
@@ -22,7 +22,7 @@ use crate::error::HttpError;
 use crate::{Response, full, headers};
 
 /// What a grain's status has when it's asked for.
-const STATUS_OPTIONS: [&str; 3] = ["digest", "turns", "state"];
+const STATUS_OPTIONS: [&str; 4] = ["digest", "turns", "state", "effects"];
 /// Keys on a page unless the caller says otherwise.
 const PAGE_DEFAULT: usize = 100;
 /// Keys on a page at most: bounds a reply to about 1 MiB.
@@ -43,11 +43,11 @@ pub(crate) async fn one<H: Backend>(
                 STATUS_OPTIONS,
                 "A status request",
             )?;
-            let [_, _, with_state] = options;
+            let [_, _, with_state, _] = options;
             if with_state {
                 caller.may(Act::Inspect(&grain.kind))?;
             }
-            status(api, grain, options).await
+            status(api, caller, grain, options).await
         }
         Method::DELETE => {
             caller.may(Act::Call(&grain.kind))?;
@@ -63,8 +63,9 @@ pub(crate) async fn one<H: Backend>(
 
 async fn status<H: Backend>(
     api: &Arc<Api<H>>,
+    caller: &Caller,
     grain: GrainName,
-    [with_digest, with_turns, with_state]: [bool; 3],
+    [with_digest, with_turns, with_state, with_effects]: [bool; 4],
 ) -> Result<Response, HttpError> {
     let current = deployed(&api.backend, &grain.kind).await?.revision;
     let status = api.backend.status(&grain).await?;
@@ -94,6 +95,11 @@ async fn status<H: Backend>(
         document["turns"] = turns.iter().map(turn).collect();
     }
     let mut document = document.to_string();
+    if with_effects {
+        let listing = api.backend.effects(&grain).await?;
+        document.pop();
+        document += &format!(r#","effects":{}}}"#, effects::listing(caller, &grain, &listing));
+    }
     if with_state {
         let state = api.backend.state(&grain).await?;
         document.pop();
@@ -209,11 +215,11 @@ fn page_length(text: &str) -> Result<usize, CallFailure> {
 }
 
 /// A key as a cursor: its bytes in hex, which passes through any query unchanged.
-fn cursor(key: &GrainKey) -> String {
+pub(super) fn cursor(key: &GrainKey) -> String {
     key.as_str().bytes().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn key_of(cursor: &str) -> Result<GrainKey, CallFailure> {
+pub(super) fn key_of(cursor: &str) -> Result<GrainKey, CallFailure> {
     let byte = |pair: &[u8]| {
         let pair = std::str::from_utf8(pair)
             .ok()

@@ -9,7 +9,7 @@ use axum::http::{self, Method, Uri};
 use granary_base::timeout;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType};
-use granary_core::message::{Reply, RestsOn};
+use granary_core::message::{Principal, Reply, RestsOn};
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
 use granary_runtime::description::{self, MethodKind};
 use hyper::body::Body;
@@ -127,7 +127,7 @@ async fn respond<H>(api: &Api<H>, kind: MethodKind, mut reply: Reply) -> Result<
 
 /// A type's current module, and how much of `timeout` is left. A host that has not heard of the type needs a quorum
 /// to look it up. A request that is safe to repeat waits for one.
-async fn deployed_within<H: Backend>(
+pub(super) async fn deployed_within<H: Backend>(
     backend: &H,
     kind: &GrainType,
     request: &Parts,
@@ -172,7 +172,7 @@ pub(crate) async fn deployed_by<H: Backend>(backend: &H, kind: &str, uri: &Uri) 
 }
 
 /// A type's method, if the caller may call it.
-fn method_of<'a>(
+pub(super) fn method_of<'a>(
     deployment: &'a Deployed,
     method: &str,
     caller: &Caller,
@@ -180,6 +180,7 @@ fn method_of<'a>(
     let Some((_, described)) = deployment.contract.method(method) else {
         return Err(unknown_method(deployment, method));
     };
+    described.visibility.admit(method, Principal::Client)?;
     if described.kind == MethodKind::Write {
         caller.may(Act::Call(&deployment.kind))?;
     }
@@ -222,6 +223,7 @@ fn unknown_method(deployment: &Deployed, method: &str) -> HttpError {
         .description
         .methods
         .iter()
+        .filter(|method| method.visibility.is_public())
         .map(|method| method.name.as_str())
         .collect();
     let method: String = method.chars().take(80).collect();

@@ -13,6 +13,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revis
 use granary_core::message::Reply;
 use granary_core::query::Completeness;
 use granary_core::release::ReleaseNumber;
+use granary_core::system::Listing;
 use granary_runtime::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::RevisionSummary;
@@ -21,6 +22,7 @@ use granary_runtime::operations::{
     LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
     UpgradeFailure, UpgradeStatus,
 };
+use granary_runtime::operations::{DeadLetterFilter, DeadLetterPage};
 use granary_runtime::restart::Checked;
 use prometheus::Registry;
 use serde_json::{Value, json};
@@ -246,6 +248,22 @@ impl Backend for Script {
             }
             _ => reply(Ok(args)),
         }
+    }
+
+    async fn post(&self, call: Invocation, _: Duration) -> Reply {
+        self.invoke(call).await
+    }
+
+    async fn effects(&self, _: &GrainName) -> Result<Listing, CallFailure> {
+        Ok(Listing::default())
+    }
+
+    async fn dead_letters(&self, _: DeadLetterFilter) -> Result<DeadLetterPage, CallFailure> {
+        Ok(DeadLetterPage::default())
+    }
+
+    async fn resolve(&self, _: &GrainName, _: Option<u64>, _: bool) -> Result<u64, CallFailure> {
+        Ok(0)
     }
 
     async fn delete(&self, _: Deletion) -> Reply {

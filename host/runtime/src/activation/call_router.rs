@@ -6,15 +6,31 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use granary_core::id::Lsn;
+use granary_core::id::{Ballot, GrainName, Lsn, Seq};
 use granary_core::message::{Envelope, Reply};
+use granary_core::system::{Receipt, Shipment};
 
 /// Replies, each with the place up to which it has seen commits of this host's log.
 pub(crate) type Replies = Pin<Box<dyn Future<Output = Vec<(Reply, Lsn)>> + Send>>;
+
+/// A batch's receipt; `None` if its outcome is unknown.
+pub(crate) type Receipted = Pin<Box<dyn Future<Output = Option<Receipt>> + Send>>;
+
+/// A batch of messages with the activation that sends it.
+#[derive(Debug)]
+pub struct Delivery {
+    pub(crate) shipment: Shipment,
+    pub(crate) sender: GrainName,
+    pub(crate) ballot: Ballot,
+    pub(crate) seq: Seq,
+}
 
 /// Takes calls to their grains, wherever those are.
 pub trait CallRouter: Send + Sync {
     /// Makes the calls of one turn, those to the same grain one after the other. Replies come in the order of the
     /// calls.
     fn call_all(self: Arc<Self>, calls: Vec<Envelope>) -> Replies;
+
+    /// Makes one attempt to deliver a batch of messages.
+    fn ship(self: Arc<Self>, delivery: Delivery) -> Receipted;
 }

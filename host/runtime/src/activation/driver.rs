@@ -6,6 +6,7 @@
 //!
 //! **Not here:** decisions. A condition on what a caller or a turn did belongs into the machine.
 
+mod effects;
 mod record;
 mod state;
 
@@ -17,6 +18,7 @@ use granary_core::api::{Code, Durability};
 use granary_core::balance::GrainWork;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision, Seq};
 use granary_core::message::{Caller, Reply, Request, Token};
+use granary_core::system::Shipment;
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +65,7 @@ struct After {
     answers: Vec<(Waiter, Reply, Lsn)>,
     returned: Option<(Request, Waiter)>,
     dropped: Option<Box<ResidentInstance>>,
+    shipments: Vec<Shipment>,
     spawn: bool,
     gone: bool,
     register: Option<Lsn>,
@@ -131,6 +134,7 @@ impl Driver {
 
     /// Takes a request, or gives it back when this activation has ended.
     pub(crate) fn arrive(self: &Arc<Self>, request: Request, waiter: Waiter) -> Option<(Request, Waiter)> {
+        let waiter = self.admit_post(&request, waiter)?;
         let mut state = self.lock();
         state.waiters.insert(request.token, waiter);
         self.step(state, Input::Arrive(request))
@@ -280,6 +284,7 @@ impl Driver {
         } = &*self.grain;
         Now {
             time: parts.clock.time(),
+            wall_ms: granary_base::clock::wall_millis(),
             durable: commits.durable(parts),
             target: revisions.revision(),
         }
@@ -333,6 +338,7 @@ impl Driver {
                 let appended = state.commit(&self.grain, order);
                 state.machine.handle(self.now(), appended, out);
             }
+            Output::Send(shipment) => after.shipments.push(shipment),
             Output::Keep => state.keep_changes(),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result
@@ -369,6 +375,7 @@ impl Driver {
             waiter.answer(reply, horizon);
         }
         drop(after.dropped);
+        after.shipments.into_iter().for_each(|shipment| self.ship(shipment));
         if let Some(place) = after.register {
             commits.notify(parts, place, self.clone());
         }
@@ -459,14 +466,14 @@ impl Driver {
     }
 
     async fn turn(self: &Arc<Self>, request: Request) {
-        let (resident, seq) = {
+        let (resident, seq, effects) = {
             let mut state = self.lock();
-            (state.resident.take(), state.machine.seq())
+            (state.resident.take(), state.machine.seq(), state.machine.begin_turn())
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
-        let turn = turn::run(&self.grain, seq, &mut resident, request);
-        let (Turn { end, changes, seen }, time) = work_meter::measure(turn).await;
+        let turn = turn::run(&self.grain, seq, &mut resident, request, effects);
+        let ((Turn { end, changes, seen }, effects), time) = work_meter::measure(turn).await;
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);
@@ -475,6 +482,7 @@ impl Driver {
         }
         state.put_back(resident);
         state.changes = changes;
+        state.machine.stage(effects);
         self.step(state, Input::Ended { end, seen });
     }
 

@@ -3,7 +3,7 @@
 //!
 //! [`load`] brings the grain into memory and [`upgrade`] to its type's current revision. [`turn`] runs a request.
 //! [`admission`] lets the turn begin, and [`translate`] fits its arguments to the revision that runs. [`turn_calls`]
-//! makes the guest's calls, and [`answer`] turns the guest's answer into the turn's end. [`copy_read`] answers a read
+//! makes the guest's calls, [`effects`] records its messages and schedules, and [`answer`] turns the guest's answer into the turn's end. [`copy_read`] answers a read
 //! without an activation, and [`stateless`] a call of a type that has no state.
 //!
 //! **Not here:** which job is next (the machine), what its result leads to (the driver).
@@ -11,6 +11,7 @@
 pub(super) mod admission;
 mod answer;
 pub(super) mod copy_read;
+pub(super) mod effects;
 pub(super) mod load;
 mod log_only;
 mod stall;

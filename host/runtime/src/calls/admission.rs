@@ -13,7 +13,7 @@ use std::time::Duration;
 use granary_core::admission::{Admission, Pacer, Settings, Source, Ticket, Verdict};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
-use granary_core::message::{Envelope, Work};
+use granary_core::message::{Envelope, Principal, Work};
 use granary_core::time::Time;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -207,7 +207,7 @@ impl Drop for AdmittedCall<'_> {
 
 /// Whether a client waits for the request, rather than a turn or a host. Only such requests are queued and limited.
 pub(super) fn is_from_outside(envelope: &Envelope) -> bool {
-    envelope.chain.is_empty() && matches!(envelope.work, Work::Call { .. })
+    envelope.principal() == Principal::Client && envelope.work != Work::Delete
 }
 
 fn hash(grain: &GrainName) -> u64 {

@@ -1,6 +1,7 @@
 //! Requests and replies in their form between hosts.
 
 use std::num::NonZeroU64;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, 
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::message::{Envelope, Once, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
+use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
@@ -88,6 +90,8 @@ enum SentWork {
     Delete,
     Upgrade,
     Expire,
+    /// An encoded [`SystemWork`]. Sent only at format level 2, so no host of wire version 5 receives it.
+    System(Vec<u8>),
 }
 
 impl SentEnvelope {
@@ -111,6 +115,7 @@ impl SentEnvelope {
                 Work::Delete => SentWork::Delete,
                 Work::Upgrade => SentWork::Upgrade,
                 Work::Expire => SentWork::Expire,
+                Work::System(work) => SentWork::System(work.to_bytes()),
             },
             once: envelope.once.map(|once| {
                 let client = once.legacy.map_or(once.client, NonZeroU64::get);
@@ -146,6 +151,7 @@ impl SentEnvelope {
             SentWork::Delete => Work::Delete,
             SentWork::Upgrade => Work::Upgrade,
             SentWork::Expire => Work::Expire,
+            SentWork::System(work) => Work::System(Arc::new(SystemWork::from_bytes(&work).ok()?)),
         };
         let has_legacy_id = self.number & LEGACY_ID != 0;
         let once = self.once.map(|(call, fingerprint, client)| Once {

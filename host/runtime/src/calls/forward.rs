@@ -161,6 +161,12 @@ impl Calls {
         if matches!(envelope.work, Work::Call { revision, .. } if revisions.is_pending(revision)) {
             Box::pin(adapt_to_host(modules, &revisions, &mut envelope.work)).await?;
         }
+        // A method that this host does not know yet would turn the message into a dead letter.
+        if let Work::System(work) = &envelope.work
+            && let Some(revision) = work.revision().filter(|revision| revisions.is_pending(*revision))
+        {
+            Box::pin(modules.wait_for(&revisions, revision)).await?;
+        }
         Ok(envelope)
     }
 

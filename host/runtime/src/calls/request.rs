@@ -57,7 +57,7 @@ pub struct IdempotencyKey {
 
 impl IdempotencyKey {
     /// Returns the id of the call that the key names. The same key sent to another grain names another call.
-    fn once(&self, grain: &GrainName, fingerprint: [u8; 16]) -> Once {
+    pub(super) fn once(&self, grain: &GrainName, fingerprint: [u8; 16]) -> Once {
         idempotency::once(&self.scope, &self.key, grain.id(), fingerprint)
     }
 }

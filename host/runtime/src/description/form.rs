@@ -35,10 +35,11 @@ const TYPE: [Field; 7] = [
     ("version", Form::Version, false),
     ("methods", Form::List, true),
 ];
-const METHOD: [Field; 7] = [
+const METHOD: [Field; 8] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("kind", Form::Text, true),
+    ("visibility", Form::Text, false),
     ("stale_ms", Form::Age, false),
     ("params", Form::List, false),
     ("result", Form::Schema, false),

@@ -51,7 +51,13 @@ impl Shared {
         allow_breaking: bool,
     ) -> Result<(Arc<Deployment>, bool), CallFailure> {
         let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
-        let (_, contract) = self.prepare(module, bytes.clone(), Contract::read_new).await?;
+        let (code, contract) = self.prepare(module, bytes.clone(), Contract::read_new).await?;
+        // Older hosts cannot link the imports, and would let clients call internal methods.
+        let mut methods = contract.description.methods.iter();
+        if code.imports_effects() || methods.any(|method| !method.visibility.is_public()) {
+            let what = "a module that uses messages, schedules, outgoing HTTP, configuration or internal methods";
+            by.format_level().require_effects(Code::BadModule, what)?;
+        }
         // Kept first: a current module that all hosts have lost is made good by deploying it again.
         let shared = self.clone();
         self.store(move || shared.storage.put_module(&bytes).map(drop)).await?;

@@ -60,6 +60,9 @@ fn strength(durability: Durability) -> u8 {
 
 fn of_method(old: &Method, new: &Method, found: &mut Vec<String>) {
     let name = &old.name;
+    if old.visibility.is_public() && !new.visibility.is_public() {
+        found.push(format!("`{name}` became internal: clients can no longer call it"));
+    }
     match (old.kind, new.kind) {
         (MethodKind::Read, MethodKind::Write) => {
             found.push(format!(

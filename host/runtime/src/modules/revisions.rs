@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
-use granary_core::message::Work;
+use granary_core::message::{Principal, Work};
 use granary_storage::ModuleRecord;
 
 use super::failed_upgrades::FailedUpgrades;
 use super::{Deployment, RevisionSummary};
-use crate::description::MethodKind;
+use crate::description::{Method, MethodKind};
 
 /// How many older revisions keep their code although no grain in memory has it. The next grain of a bulk upgrade will
 /// want it again.
@@ -73,6 +73,25 @@ impl Target {
             read: self.read,
             revision: self.revision,
         }
+    }
+}
+
+impl Deployment {
+    /// A method that `principal` may call, and its name to keep.
+    pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<(&Arc<str>, &Method), CallFailure> {
+        let (method, found) = self.contract.method(name).ok_or_else(|| {
+            let methods = self.contract.description.methods.iter();
+            let visible = methods.filter(|method| method.visibility.admit(&method.name, principal).is_ok());
+            let names: Vec<_> = visible.map(|method| method.name.as_str()).collect();
+            let detail = format!(
+                "`{}` has no method `{name}`; available methods: {}",
+                self.kind,
+                names.join(", ")
+            );
+            CallFailure::before(Code::UnknownMethod, detail)
+        })?;
+        found.visibility.admit(name, principal)?;
+        Ok((method, found))
     }
 }
 
@@ -143,20 +162,16 @@ impl TypeRevisions {
         &self.failed_upgrades
     }
 
-    /// A method of the current revision.
+    /// A method of the current revision that clients may call.
     pub(crate) fn method(&self, name: &str) -> Result<Target, CallFailure> {
+        self.method_for(Principal::Client, name)
+    }
+
+    /// A method of the current revision that `principal` may call.
+    pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
         let current = self.current();
         let contract = &current.contract;
-        let (method, found) = contract.method(name).ok_or_else(|| {
-            let methods = contract.description.methods.iter();
-            let names: Vec<_> = methods.map(|method| method.name.as_str()).collect();
-            let detail = format!(
-                "`{}` has no method `{name}`; available methods: {}",
-                self.kind,
-                names.join(", ")
-            );
-            CallFailure::before(Code::UnknownMethod, detail)
-        })?;
+        let (method, found) = current.method_for(principal, name)?;
         Ok(Target {
             method: method.clone(),
             read: found.kind == MethodKind::Read,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use granary_cluster::{decode, encode};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 
+use super::effects::sent_name;
 use super::wire::{SentStatus, ViewRequest, ViewResponse};
 use super::{ActivityFilter, KeyPage, Operations};
 
@@ -71,6 +72,15 @@ impl Operations {
             ViewRequest::Health { host, health } => {
                 self.cluster()?.note_health(self.parts().clock.time(), host, health);
                 ViewResponse::HealthNoted
+            }
+            ViewRequest::DeadLetterGrains(from) => {
+                let from = from.and_then(|(kind, key)| name(&kind, &key));
+                ViewResponse::Grains(
+                    self.dead_letter_grains_here(from.as_ref())
+                        .iter()
+                        .map(sent_name)
+                        .collect(),
+                )
             }
             ViewRequest::ListForQuery { .. } | ViewRequest::Read(_) => self.answer_query(ask).await?,
         };

@@ -112,6 +112,8 @@ pub(super) enum ViewRequest {
         host: HostId,
         health: Health,
     },
+    /// Which of your grains have dead letters, from this type and key on? Asked only at format level 2.
+    DeadLetterGrains(Option<(String, String)>),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -147,6 +149,8 @@ pub(super) enum ViewResponse {
     /// The code and the text of why there's no answer.
     Refused(String, String),
     HealthNoted,
+    /// Types and keys.
+    Grains(Vec<(String, String)>),
 }
 
 /// Purpose of a question about a bulk upgrade.

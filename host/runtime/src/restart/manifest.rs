@@ -141,7 +141,7 @@ mod tests {
             seq: Seq(1),
             hash: [2; 16],
             uncommitted: vec![15],
-            replies: ReplyTable::new(),
+            system: Default::default(),
             reply_time: TableTime(0),
         };
         vec![grain(3), grain(5)]

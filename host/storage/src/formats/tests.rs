@@ -93,7 +93,7 @@ fn newer_headers_are_refused() {
 fn a_newer_commit_is_refused_wherever_it_is() {
     for count in [0, 4] {
         check_formats(directory(count, 1).path()).unwrap();
-        assert_refused(directory(count, 2).path(), "commit format 2");
+        assert_refused(directory(count, 3).path(), "commit format 3");
     }
 }
 
@@ -109,6 +109,7 @@ fn a_newer_head_is_refused() {
         (Table::Grain, 1),
         (Table::Grain, 2),
         (Table::Grain, 3),
+        (Table::Grain, 4),
     ] {
         check_formats(dir.path()).unwrap();
         mirror
@@ -116,7 +117,7 @@ fn a_newer_head_is_refused() {
             .unwrap();
         mirror.sync(1).unwrap();
     }
-    assert_refused(dir.path(), "head format 3");
+    assert_refused(dir.path(), "head format 4");
 }
 
 #[test]

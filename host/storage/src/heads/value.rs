@@ -3,6 +3,7 @@
 use granary_core::codec::{DecodeError, Reader, put_bytes, put_varint};
 use granary_core::commit::Head;
 use granary_core::id::{Ballot, HostId, ModuleHash, Revision, Seq};
+use granary_core::system::{Agenda, Encoding};
 
 use crate::StoredHead;
 use crate::images::compression::PackedImage;
@@ -12,6 +13,8 @@ use crate::version::NewerFormat;
 const FORM: u8 = 1;
 /// The form of a value with an image from before an upgrade.
 const FORM_MOVED: u8 = 2;
+/// The format of a grain with effects: its image holds them, and its agenda ends the value.
+const FORM_EFFECTS: u8 = 3;
 /// The second byte says where the image is, and in its upper half where the image from before an upgrade is.
 const NOWHERE: u8 = 0;
 const INLINE: u8 = 1;
@@ -26,10 +29,12 @@ pub(crate) struct HeadValue {
     pub(crate) head: Head,
     /// `None` when the head's commit deleted the grain.
     pub(crate) image: Option<ImagePlace>,
-    /// Whether only replies are left, which are in the image.
+    /// Whether only the system state is left, which is in the image.
     pub(crate) vacant: bool,
-    /// The state from before the head's commit, if that commit upgraded the grain.
+    /// The state from before the last commit that changed the memory, if that commit upgraded the grain.
     pub(crate) before: Option<BeforeImage>,
+    /// Set if the image has effects.
+    pub(crate) agenda: Option<Agenda>,
 }
 
 /// A grain's state under the module that it was upgraded from.
@@ -120,6 +125,7 @@ impl HeadValue {
             head: self.head.clone(),
             deleted: self.image.is_none(),
             vacant: self.vacant,
+            agenda: self.agenda,
         }
     }
 
@@ -145,7 +151,11 @@ impl HeadValue {
     /// The stored form.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let before = self.before.as_ref();
-        let mut out = vec![if before.is_some() { FORM_MOVED } else { FORM }];
+        let mut out = vec![match (self.agenda, before) {
+            (Some(_), _) => FORM_EFFECTS,
+            (None, Some(_)) => FORM_MOVED,
+            (None, None) => FORM,
+        }];
         let before_tag = ImagePlace::tag(before.map(|before| &before.place));
         let vacant = if self.vacant { VACANT } else { 0 };
         out.push(ImagePlace::tag(self.image.as_ref()) | vacant | before_tag << BEFORE_SHIFT);
@@ -163,20 +173,21 @@ impl HeadValue {
             put_varint(&mut out, before.revision.0);
             before.place.encode(&mut out);
         }
+        self.agenda.iter().for_each(|agenda| agenda.put(&mut out));
         out
     }
 
     /// Returns the format of an encoded value if it is newer than ours.
     pub(crate) fn newer_format(bytes: &[u8]) -> Option<NewerFormat> {
-        NewerFormat::of("head", *bytes.first()?, FORM_MOVED)
+        NewerFormat::of("head", *bytes.first()?, FORM_EFFECTS)
     }
 
     /// Reads the stored form.
     pub(crate) fn decode(bytes: &[u8]) -> Result<HeadValue, DecodeError> {
         let mut reader = Reader::new(bytes);
         let form = reader.byte()?;
-        if ![FORM, FORM_MOVED].contains(&form) {
-            return Err(reader.error("a head in format 1 or 2"));
+        if ![FORM, FORM_MOVED, FORM_EFFECTS].contains(&form) {
+            return Err(reader.error("a head in format 1, 2 or 3"));
         }
         let (tag, before_tag) = split(reader.byte()?);
         if form == FORM && before_tag != NOWHERE {
@@ -199,7 +210,7 @@ impl HeadValue {
             return Err(reader.error("the location of a vacant grain's cached replies"));
         }
         let mut before = None;
-        if form == FORM_MOVED {
+        if form == FORM_MOVED || before_tag != NOWHERE {
             let (module, revision) = (ModuleHash(reader.array()?), Revision(reader.varint()?));
             let place = ImagePlace::decode(before_tag, &mut reader)?;
             let place = place.ok_or_else(|| reader.error("the location of the pre-upgrade image"))?;
@@ -209,12 +220,14 @@ impl HeadValue {
                 place,
             });
         }
+        let agenda = (form == FORM_EFFECTS).then(|| Agenda::take(&mut reader)).transpose()?;
         reader.finish()?;
         Ok(HeadValue {
             head,
             image,
             vacant,
             before,
+            agenda,
         })
     }
 }
@@ -228,7 +241,7 @@ fn split(tags: u8) -> (u8, u8) {
 mod tests {
     use granary_core::commit::Delta;
     use granary_core::page::{PAGE_SIZE, Patches};
-    use granary_core::reply_table::ReplyTable;
+    use granary_core::system::SystemState;
 
     use super::*;
 
@@ -249,6 +262,7 @@ mod tests {
             image,
             vacant: false,
             before: None,
+            agenda: None,
         }
     }
 
@@ -261,8 +275,8 @@ mod tests {
             globals: vec![1, u128::MAX],
             patches,
         };
-        let packed = PackedImage::pack(&image, &ReplyTable::new());
-        assert_eq!(packed.unpack(), Ok((image, ReplyTable::new())));
+        let packed = PackedImage::pack(&image, &SystemState::default());
+        assert_eq!(packed.unpack(), Ok((image, SystemState::default())));
         assert!(packed.bytes.len() < 100, "a page of equal bytes compresses well");
         let place = ImageRef {
             file: 1,
@@ -287,6 +301,8 @@ mod tests {
                 ..value(Some(image.clone()))
             }));
         }
+        let agenda = Some(Agenda::at(1 << 41));
+        values.extend(values.clone().into_iter().map(|value| HeadValue { agenda, ..value }));
         for value in values {
             let bytes = value.encode();
             assert_eq!(HeadValue::decode(&bytes), Ok(value.clone()));

@@ -4,9 +4,9 @@
 
 use granary_core::codec::{DecodeError, Reader};
 use granary_core::commit::Delta;
-use granary_core::reply_table::ReplyTable;
+use granary_core::system::SystemState;
 
-/// A grain's state and stored replies, compressed.
+/// A grain's memory and system state, compressed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PackedImage {
     /// Bytes before compression.
@@ -19,19 +19,19 @@ pub(crate) struct PackedImage {
 const BEST_RATIO: u64 = 256;
 
 impl PackedImage {
-    /// Compresses a state and its replies.
-    pub(crate) fn pack(image: &Delta, replies: &ReplyTable) -> PackedImage {
+    /// Compresses a memory and its system state.
+    pub(crate) fn pack(image: &Delta, system: &SystemState) -> PackedImage {
         let mut raw = Vec::new();
         image.encode(&mut raw);
-        replies.encode(&mut raw);
+        system.encode(&mut raw);
         PackedImage {
             raw_len: raw.len() as u64,
             bytes: lz4_flex::block::compress(&raw),
         }
     }
 
-    /// Decompresses the state and its replies.
-    pub(crate) fn unpack(&self) -> Result<(Delta, ReplyTable), DecodeError> {
+    /// Decompresses the memory and its system state.
+    pub(crate) fn unpack(&self) -> Result<(Delta, SystemState), DecodeError> {
         let wrong = |expected| DecodeError {
             expected,
             bytes_left: self.bytes.len(),
@@ -43,9 +43,9 @@ impl PackedImage {
             .map_err(|_| wrong("an LZ4 block of the given length"))?;
         let mut reader = Reader::new(&raw);
         let image = Delta::decode(&mut reader)?;
-        let replies = ReplyTable::decode(&mut reader)?;
+        let system = SystemState::decode(&mut reader)?;
         reader.finish()?;
-        Ok((image, replies))
+        Ok((image, system))
     }
 }
 

@@ -256,6 +256,7 @@ impl Examination {
         if !has_image {
             value.image = None;
             value.vacant = false;
+            value.agenda = None;
         }
         let before = value.before.as_ref().map(|before| &before.place);
         let has_before = images.can_read(before)?;
@@ -283,6 +284,7 @@ impl Examination {
                     head: head.clone(),
                     image: None,
                     vacant: false,
+                    agenda: None,
                     before: None,
                 };
                 self.put(key, value.encode());
@@ -394,6 +396,7 @@ fn deleted_before(next: &Seen) -> HeadValue {
         head,
         image: None,
         vacant: false,
+        agenda: None,
         before: None,
     }
 }

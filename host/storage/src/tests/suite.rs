@@ -50,7 +50,7 @@ pub(crate) fn commit(grain: &GrainName, before: Option<&Head>, change: CommitCha
         module: ModuleHash([7; 32]),
         revision: Revision(1),
         change,
-        replies: Vec::new(),
+        system: Default::default(),
     }
 }
 
@@ -65,6 +65,7 @@ pub(crate) fn known(head: Head, deleted: bool) -> StoredHead {
         head,
         deleted,
         vacant: false,
+        agenda: None,
     }
 }
 
@@ -256,7 +257,7 @@ fn a_deleted_grain_starts_anew_and_keeps_its_numbering() {
         let (first, _) = append(bench.storage(), &write(&name, None, 8, 1));
         let (gone, lsn) = append(bench.storage(), &commit(&name, Some(&first), CommitChange::Delete));
         let stored = bench.storage().load(&name).unwrap().unwrap();
-        assert!(stored.deleted && stored.parts.is_empty() && stored.replies.is_empty());
+        assert!(stored.deleted && stored.parts.is_empty() && stored.system.replies.is_empty());
         assert_eq!(stored.head, gone);
         wait_durable(bench.storage(), lsn);
         let (again, lsn) = append(bench.storage(), &write(&name, Some(&gone), 16, 2));
@@ -284,15 +285,15 @@ fn replies_are_stored_with_their_commit() {
             })
         };
         let mut first = write(&name, None, 0, 1);
-        first.replies = vec![reply(1), reply(2)];
+        first.system.replies = vec![reply(1), reply(2)];
         let (head, _) = append(bench.storage(), &first);
         let mut second = write(&name, Some(&head), 0, 2);
-        second.replies = vec![reply(3)];
+        second.system.replies = vec![reply(3)];
         let (_, lsn) = append(bench.storage(), &second);
         wait_durable(bench.storage(), lsn);
         for _ in 0..2 {
             let stored = bench.storage().load(&name).unwrap().unwrap();
-            let replies: Vec<_> = stored.replies.iter().cloned().collect();
+            let replies: Vec<_> = stored.system.replies.iter().cloned().collect();
             assert_eq!(replies, [reply(1), reply(2), reply(3)]);
             bench.reopen();
         }

@@ -19,7 +19,7 @@ fn replying(call: u8, commit: Commit) -> Commit {
         outcome: None,
     };
     Commit {
-        replies: vec![Arc::new(reply)],
+        system: vec![Arc::new(reply)].into(),
         ..commit
     }
 }
@@ -29,7 +29,7 @@ fn vacancy(grain: &GrainName, before: &Head) -> Commit {
 }
 
 fn calls(stored: &Stored) -> Vec<u8> {
-    stored.replies.iter().map(|reply| reply.call.0[0]).collect()
+    stored.system.replies.iter().map(|reply| reply.call.0[0]).collect()
 }
 
 fn keys(storage: &dyn Storage) -> Vec<GrainKey> {
@@ -106,7 +106,7 @@ fn of_a_vacancy_that_is_deleted_for_good_nothing_is_left() {
         let (head, lsn) = append(bench.storage(), &commit(&name, Some(&head), CommitChange::Delete));
         for _ in 0..2 {
             let stored = bench.storage().load(&name).unwrap().unwrap();
-            assert!(stored.deleted && !stored.is_vacant() && stored.replies.is_empty());
+            assert!(stored.deleted && !stored.is_vacant() && stored.system.replies.is_empty());
             assert_eq!(stored.head, head);
             wait_durable(bench.storage(), lsn);
             bench.reopen();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use wasmtime::{Caller, Linker};
 
+use super::returned::Returned;
 use super::{GuestState, TurnKind, memory_and_state};
 use crate::abi::{CALL_RESULT, GuestMemory, Shape, call_result, place, reply_buffers};
 use crate::abi::{GuestCall, GuestCallError};
@@ -22,6 +23,8 @@ pub(super) struct Reply {
     /// `invoke-all`: the result is a list, which needs a buffer, too.
     many: bool,
     shapes: Vec<Shape>,
+    /// Set for the result of any import other than a call.
+    returned: Option<Returned>,
     buffers: Vec<Vec<u8>>,
     /// Addresses of the buffers that are filled, and of the list behind them.
     placed: Vec<u32>,
@@ -126,6 +129,7 @@ impl Reply {
             result,
             many,
             shapes: Vec::new(),
+            returned: None,
             buffers: Vec::new(),
             placed: Vec::new(),
         };
@@ -135,6 +139,15 @@ impl Reply {
             reply.shapes.push(shape);
         }
         reply
+    }
+
+    /// The result of an import that is not a call.
+    pub(super) fn of(result: u32, mut returned: Returned) -> Reply {
+        Reply {
+            buffers: returned.take_buffers(),
+            returned: Some(returned),
+            ..Reply::new(result, false, Vec::new())
+        }
     }
 
     /// Alignment and length of the next buffer: those of the replies, then the list of them.
@@ -161,6 +174,9 @@ impl Reply {
 
     /// Writes the result to the place that the guest's result pointer names.
     fn finish(&self, memory: &mut [u8]) -> Result<(), TurnFailure> {
+        if let Some(returned) = &self.returned {
+            return returned.write(memory, self.result, &self.placed);
+        }
         if !self.many {
             let range = place(memory.len(), self.result, CALL_RESULT, 4, "the return area")?;
             self.write_results(&mut memory[range]);

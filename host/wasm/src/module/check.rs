@@ -17,11 +17,21 @@ use crate::snapshot::BaseImage;
 const EXACT: &str = "granary:grain/exact@0.1.0#save";
 /// Prefix of names that are the host's own.
 pub(super) const RESERVED: &str = "granary:host/";
-/// The imports of the world and how many i32 they take; none returns anything in the canonical ABI.
-pub(super) const IMPORTS: [(&str, &str, usize); 3] = [
-    ("granary:grain/calls@0.1.0", "invoke", 9),
-    ("granary:grain/calls@0.1.0", "invoke-all", 3),
-    ("granary:grain/log@0.1.0", "write", 3),
+const CALLS: &str = "granary:grain/calls@0.1.0";
+const LOG: &str = "granary:grain/log@0.1.0";
+pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
+
+/// The imports of the world and their parameters, `i` for i32 and `L` for i64; none returns anything in the canonical
+/// ABI.
+const IMPORTS: &[(&str, &str, &str)] = &[
+    (CALLS, "invoke", "iiiiiiiii"),
+    (CALLS, "invoke-all", "iii"),
+    (LOG, "write", "iii"),
+    (EFFECTS, "send", "iiiiiiiiLi"),
+    (EFFECTS, "schedule", "iiiLiiiiiiiii"),
+    (EFFECTS, "cancel", "iii"),
+    (EFFECTS, "schedules", "i"),
+    (EFFECTS, "delete-self", "i"),
 ];
 /// WASI preview 1.
 const WASI: &str = "wasi_snapshot_preview1";
@@ -220,6 +230,16 @@ fn check_memory(census: &Census<'_>, config: &WasmConfig) -> Result<(u64, Option
     Ok((bytes, memory.maximum.map(|pages| pages << 16)))
 }
 
+/// Whether the functions of an imported interface return buffers, which the guest has to allocate.
+pub(super) fn returns_buffers(module: &str) -> bool {
+    ![WASI, LOG].contains(&module)
+}
+
+/// Whether an imported interface is one that release 8bdc53f lacks.
+pub(super) fn is_for_effects(module: &str) -> bool {
+    ![WASI, LOG, CALLS].contains(&module)
+}
+
 fn check_imports(census: &Census<'_>) -> Result<(), ModuleError> {
     for import in &census.imports {
         let unknown = || ModuleError::UnknownImport {
@@ -238,7 +258,8 @@ fn check_imports(census: &Census<'_>) -> Result<(), ModuleError> {
             .iter()
             .find(|(module, name, _)| (*module, *name) == (import.module, import.name));
         let (_, _, params) = ours.ok_or_else(unknown)?;
-        let expected = FuncType::new(vec![ValType::I32; *params], []);
+        let param = |letter| if letter == 'L' { ValType::I64 } else { ValType::I32 };
+        let expected = FuncType::new(params.chars().map(param), []);
         if census.types.get(ty as usize).and_then(Option::as_ref) != Some(&expected) {
             return Err(ModuleError::ImportType {
                 import: format!("`{}` `{}`", import.module, import.name),

@@ -5,7 +5,7 @@
 //! - the base image and the constructors replace data segments and the start function, which must not take effect again
 //!   in a restored instance;
 //! - entry functions in wasm, one for each function of the world and one for the constructors ([`Entry`]);
-//! - `invoke` and `invoke-all` are wrapped: every use of the import is a use of the wrapper.
+//! - imports that return buffers are wrapped: every use of the import is a use of the wrapper.
 //!
 //! Entries and wrappers do in wasm the part of a canonical ABI's host that calls the guest: allocating by
 //! `cabi_realloc`, freeing by `cabi_post_*`. So a turn is one entry into wasm on one stack. A hostile `cabi_realloc`
@@ -104,8 +104,8 @@ pub(super) fn rewrite(census: &Census<'_>, findings: &Findings) -> Result<Vec<u8
 struct Plan<'a> {
     census: &'a Census<'a>,
     findings: &'a Findings,
-    /// Imports that are wrapped: their function index and how many i32 they take.
-    wrapped: Vec<(u32, usize)>,
+    /// Imports that are wrapped: their function index and type index.
+    wrapped: Vec<(u32, u32)>,
     /// The index of the first wrapper; entries follow.
     first_new: u32,
     first_type: u32,
@@ -119,8 +119,6 @@ enum Ty {
     Nullary = 2,
     Two = 3,
     Four = 4,
-    Three = 5,
-    Nine = 6,
 }
 
 type Encoded<T> = Result<T, reencode::Error>;
@@ -133,10 +131,9 @@ impl<'a> Plan<'a> {
             .filter(|import| matches!(import.ty, wasmparser::TypeRef::Func(_)));
         let wrapped = functions
             .enumerate()
-            .filter(|(_, import)| import.module == check::IMPORTS[0].0)
-            .filter_map(|(index, import)| {
-                let known = check::IMPORTS.iter().find(|known| known.1 == import.name)?;
-                Some((index as u32, known.2))
+            .filter_map(|(index, import)| match import.ty {
+                wasmparser::TypeRef::Func(ty) if check::returns_buffers(import.module) => Some((index as u32, ty)),
+                _ => None,
             })
             .collect();
         Plan {
@@ -237,8 +234,8 @@ impl<'a> Plan<'a> {
     }
 
     fn declare_functions(&self, functions: &mut FunctionSection) {
-        for (_, params) in &self.wrapped {
-            functions.function(self.ty(if *params == 9 { Ty::Nine } else { Ty::Three }));
+        for (_, ty) in &self.wrapped {
+            functions.function(*ty);
         }
         for entry in Entry::ALL {
             functions.function(self.ty(match entry.params() {
@@ -261,8 +258,12 @@ impl<'a> Plan<'a> {
     }
 
     fn add_code(&self, code: &mut CodeSection) {
-        for (import, params) in &self.wrapped {
-            code.function(&self.wrapper(*import, *params as u32));
+        for (import, _) in &self.wrapped {
+            let ty = self
+                .census
+                .function_type(*import)
+                .expect("the check has found its type");
+            code.function(&self.wrapper(*import, ty.params().len() as u32));
         }
         for entry in Entry::ALL {
             code.function(&self.entry(entry));
@@ -390,7 +391,7 @@ fn push_arguments(sink: &mut InstructionSink<'_>, entry: Entry, params: u32) {
 fn add_types(types: &mut TypeSection) {
     let i32s = |n: usize| vec![ValType::I32; n];
     types.ty().function([], [ValType::I64]);
-    for params in [1, 0, 2, 4, 3, 9] {
+    for params in [1, 0, 2, 4] {
         types.ty().function(i32s(params), []);
     }
 }

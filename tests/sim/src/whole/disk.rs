@@ -381,6 +381,7 @@ fn apply(grains: &mut BTreeMap<GrainName, Stored>, commit: &Commit) -> Result<()
         CommitChange::Delta(state) => Some(state.clone()),
         CommitChange::Whole { state, .. } => state.clone(),
         CommitChange::Delete => None,
+        CommitChange::SystemOnly => return Err(format!("storage: {} has no effects", commit.grain)),
     };
     match head.is_nothing() {
         true => grains.remove(&commit.grain),
@@ -391,7 +392,7 @@ fn apply(grains: &mut BTreeMap<GrainName, Stored>, commit: &Commit) -> Result<()
 
 fn kind_of(commit: &Commit) -> &'static str {
     match &commit.change {
-        CommitChange::Delta(_) => "commit",
+        CommitChange::Delta(_) | CommitChange::SystemOnly => "commit",
         CommitChange::Delete => "deletion",
         CommitChange::Whole { hash, .. } if *hash == NOTHING => "absence",
         CommitChange::Whole { state: None, .. } => "copy of a deletion",

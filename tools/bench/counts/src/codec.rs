@@ -36,7 +36,7 @@ pub(crate) fn commit(rounds: u64) -> u64 {
                 globals: vec![65_536],
                 patches,
             }),
-            replies: Vec::new(),
+            system: Default::default(),
         };
         bytes.clear();
         commit.encode(&mut bytes);

@@ -82,6 +82,7 @@ impl Default for World {
         World {
             machine: Activation::new(Durability::Committed, Limits::default()),
             now: Now {
+                wall_ms: 0,
                 target: Revision(1),
                 ..Now::default()
             },

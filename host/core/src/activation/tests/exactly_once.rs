@@ -63,6 +63,7 @@ impl World {
 
     fn now(&self) -> Now {
         Now {
+            wall_ms: 0,
             time: Time(self.real - self.started),
             durable: Lsn(self.durable as u64),
             target: self.revision,
@@ -108,10 +109,12 @@ impl World {
                     revision: self.revision,
                     durability: Durability::Committed,
                     shown: self.absent.resume(&grain(), state, replies.newest(), time),
-                    replies,
+                    system: crate::system::SystemState { replies, effects: None },
+                    seed: 0,
                 };
                 self.input(Input::Loaded(loaded));
             }
+            Output::Send(_) => unreachable!("these grains send no messages"),
             Output::Run(request) => self.running = Some(request),
             Output::Upgrade => {
                 let upgraded = Upgraded {
@@ -141,7 +144,7 @@ impl World {
 
     fn commit(&mut self, order: CommitOrder) {
         assert_eq!(order.seq.0, self.log.len() as u64 + 1);
-        let added = order.replies.last().map(|reply| u64::from(reply.call.0[0]));
+        let added = order.system.replies.last().map(|reply| u64::from(reply.call.0[0]));
         let effect = added.map(|key| (key, self.real));
         if let Some((key, _)) = effect
             && let Some(earlier) = self.effects(key).last()
@@ -155,7 +158,7 @@ impl World {
         }
         self.log.push(Record {
             makes: order.makes,
-            replies: order.replies,
+            replies: order.system.replies,
             effect,
         });
         self.input(Input::Appended {

@@ -115,7 +115,7 @@ fn a_volatile_grain_keeps_no_more_replies_than_repeats_can_get() {
     let Some(Output::Commit(order)) = out.pop() else {
         panic!("{out:?}")
     };
-    assert_eq!(order.replies.len(), 11, "of ten minutes");
+    assert_eq!(order.system.replies.len(), 11, "of ten minutes");
 }
 
 /// Another host may still take the grain for the rest of a deleted one.

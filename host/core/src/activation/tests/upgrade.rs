@@ -219,7 +219,7 @@ fn a_volatile_grain_takes_its_unsaved_replies_into_the_commit() {
         .machine
         .handle(world.now, Input::Upgraded(UpgradeEnd::Done(upgraded)), &mut out);
     assert!(
-        matches!(&out[..], [Output::Commit(order)] if order.replies.len() == 1 && order.seq == Seq(1)),
+        matches!(&out[..], [Output::Commit(order)] if order.system.replies.len() == 1 && order.seq == Seq(1)),
         "{out:?}"
     );
     world.input(Input::Appended { lsn: Lsn(1), bytes: 1 });

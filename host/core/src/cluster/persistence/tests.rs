@@ -219,7 +219,7 @@ impl Life {
             module: ModuleHash([3; 32]),
             revision: Revision(self.rng.below(1 << 30) as u32),
             change,
-            replies: Vec::new(),
+            system: Default::default(),
         };
         let mut bytes = Vec::new();
         commit.encode(&mut bytes);

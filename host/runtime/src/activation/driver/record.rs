@@ -5,6 +5,7 @@ use std::sync::Arc;
 use granary_core::activation::Input;
 use granary_core::id::Seq;
 use granary_core::resident::{EncodedGrain, ResidentGrain};
+use granary_core::system::SystemState;
 use granary_core::time::Time;
 
 use super::{Driver, DriverState};
@@ -38,7 +39,10 @@ impl Driver {
             return None;
         }
         let reply_time = state.machine.reply_clock(self.grain.parts.clock.time());
-        let replies = state.machine.replies().clone();
+        let system = SystemState {
+            replies: state.machine.replies().clone(),
+            effects: state.machine.effects().cloned(),
+        };
         let (seq, last) = (state.machine.seq(), state.last_commit()?);
         let resident = state.resident.as_mut()?;
         let uncommitted = resident.uncommitted();
@@ -56,7 +60,7 @@ impl Driver {
             seq,
             hash: last.hash,
             uncommitted: uncommitted.ok()?,
-            replies,
+            system,
             reply_time: reply_time.map(|(shown, _)| shown).unwrap_or_default(),
         })
     }

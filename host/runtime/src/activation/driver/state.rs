@@ -9,7 +9,7 @@ use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{Ballot, Lsn};
 use granary_core::time::Time;
 
-use super::Job;
+use super::{Job, effects};
 use crate::activation::commit_path::LastCommit;
 use crate::activation::grain::Grain;
 use crate::activation::jobs::load::{CommitContext, Unsaved};
@@ -122,8 +122,8 @@ impl DriverState {
     pub(super) fn commit(&mut self, grain: &Grain, order: CommitOrder) -> Input {
         let context = self.commit_context.as_mut();
         let context = context.expect("the grain was loaded before it commits");
-        if order.makes != Makes::Changes {
-            self.unsaved_changes = None;
+        if matches!(order.makes, Makes::Vacancy | Makes::Deletion) {
+            (self.changes, self.unsaved_changes) = (None, None);
             grain.revisions.failed_upgrades().forget(grain.id);
         }
         let change = match order.makes {
@@ -132,9 +132,13 @@ impl DriverState {
                 let delta = unsaved.or(self.changes.take());
                 CommitChange::Delta(delta.expect("a turn that commits has left its changes"))
             }
+            Makes::SystemOnly => CommitChange::SystemOnly,
             Makes::Vacancy => CommitChange::Delta(Delta::vacancy()),
             Makes::Deletion => CommitChange::Delete,
         };
+        if let Some(change) = &order.system.effects {
+            effects::report(grain, change);
+        }
         let commit = Commit {
             grain: grain.name.clone(),
             ballot: context.ballot,
@@ -143,7 +147,7 @@ impl DriverState {
             module: context.deployment.module,
             revision: context.deployment.revision,
             change,
-            replies: order.replies,
+            system: order.system,
         };
         let appended = grain.commits.append(&grain.parts, &commit);
         context.prev_hash = appended.hash;

@@ -9,7 +9,7 @@ use granary_storage::StorageError;
 use crate::activation::grain::Grain;
 
 /// Whether the grain's next commit will be accepted, as far as anybody can say now.
-pub(super) fn admit(grain: &Grain, may_commit: bool) -> Result<(), CallFailure> {
+pub(in crate::activation) fn admit(grain: &Grain, may_commit: bool) -> Result<(), CallFailure> {
     grain.commits.admit()?;
     if !may_commit {
         return Ok(());

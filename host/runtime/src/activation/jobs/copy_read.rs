@@ -9,11 +9,13 @@ use std::time::{Duration, Instant};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
+use granary_core::system::Effects;
 use granary_storage::Stored;
 use granary_wasm::Instance;
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
+use super::effects::WithSchedules;
 use super::log_only::LogOnly;
 use super::translate;
 use super::upgrade::WAIT_LIMIT;
@@ -43,6 +45,7 @@ struct StoredCopy {
     deployment: Arc<Deployment>,
     seq: Seq,
     revision: Revision,
+    effects: Option<Arc<Effects>>,
     _room: Charge,
 }
 
@@ -66,6 +69,7 @@ async fn stored_copy(
         Some(head) => parts.modules.revision(revisions, head.revision, head.module).await?,
         None => revisions.current(),
     };
+    let effects = stored.as_ref().and_then(|stored| stored.system.effects.clone());
     let deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     reservation::charge(&mut room, &deltas)?;
     let (seq, revision) = head.map_or((Seq(0), Revision(0)), |head| (head.seq, head.revision));
@@ -74,6 +78,7 @@ async fn stored_copy(
         deployment,
         seq,
         revision,
+        effects,
         _room: room,
     })
 }
@@ -125,6 +130,7 @@ pub(crate) async fn read_copy(
         until: Instant::now() + read.timeout,
         refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });
+    let host = Arc::new(WithSchedules(host, copy.effects.take()));
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy.instance.call(host, key, &id, &read.target.method, &args);
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;

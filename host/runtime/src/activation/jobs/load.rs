@@ -97,7 +97,8 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
             exists: true,
             revision: deployment.revision,
             durability: deployment.contract.durability,
-            replies: left.replies,
+            system: left.system,
+            seed: seed(),
             shown,
             ..Loaded::default()
         },
@@ -141,6 +142,7 @@ async fn restore<B: Before + 'static>(
     let deployment = deployment(grain, stored.as_ref(), unsaved.as_ref()).await?;
     let mut loaded = Loaded {
         seq,
+        seed: seed(),
         revision: deployment.revision,
         durability: deployment.contract.durability,
         ..Loaded::default()
@@ -150,7 +152,7 @@ async fn restore<B: Before + 'static>(
         loaded.exists = stored.exists();
         loaded.lsn = stored.lsn;
         loaded.shown = reply_clock(grain, &stored);
-        loaded.replies = stored.replies;
+        loaded.system = stored.system;
         if loaded.exists {
             deltas = stored.parts;
         }
@@ -171,6 +173,10 @@ async fn restore<B: Before + 'static>(
     })
 }
 
+fn seed() -> u64 {
+    getrandom::u64().expect("the kernel's random numbers are there once the system has started")
+}
+
 /// The clock of the grain's stored replies, if this host has kept it.
 fn reply_clock(grain: &Grain, stored: &Stored) -> Option<TableTime> {
     let parts = &grain.parts;
@@ -178,7 +184,7 @@ fn reply_clock(grain: &Grain, stored: &Stored) -> Option<TableTime> {
     absent.resume(
         &grain.name,
         stored.head.hash,
-        stored.replies.newest(),
+        stored.system.replies.newest(),
         parts.clock.time(),
     )
 }

@@ -4,11 +4,12 @@
 //! Arguments come by position, and the contract that they were made for gives them names. By these names they are
 //! brought into the order of the contract that runs.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Revision;
-use granary_core::message::{Request, Work};
+use granary_core::message::{Caller, Principal, Request, Work};
 use serde_json::value::RawValue;
 
 use crate::activation::grain::Grain;
@@ -31,6 +32,11 @@ pub(super) async fn translate(
     else {
         return Ok(request);
     };
+    if request.caller == Caller::Effect {
+        let (_, found) = running.method_for(Principal::Host, method)?;
+        *args = by_position(args, found).map_err(|what| CallFailure::before(Code::BadArguments, what))?;
+        return Ok(request);
+    }
     if *revision == running.revision {
         return Ok(request);
     }
@@ -125,6 +131,44 @@ fn reorder(args: &[u8], meant: &Method, found: &Method) -> Result<Vec<u8>, Strin
     for (param, value) in meant.params.iter().zip(&given) {
         named.push((&param.name, value.get()));
     }
+    order(named, found)
+}
+
+/// A message's arguments, given as a JSON array or object, as the object that is stored.
+pub(super) fn by_name(args: &[u8], method: &Method) -> Result<Vec<u8>, String> {
+    let invalid = |error| {
+        format!(
+            "the arguments of `{}` must be a JSON array or object: {error}",
+            method.name
+        )
+    };
+    let mut named = args.to_vec();
+    if !args.trim_ascii_start().starts_with(b"{") {
+        let given: Vec<&RawValue> = serde_json::from_slice(args).map_err(invalid)?;
+        if given.len() > method.params.len() {
+            let (name, most) = (&method.name, method.params.len());
+            return Err(format!(
+                "`{name}` takes {most} arguments, but {} were given",
+                given.len()
+            ));
+        }
+        let names = method.params.iter().map(|param| &param.name);
+        named = serde_json::to_vec(&names.zip(given).collect::<BTreeMap<_, _>>()).map_err(invalid)?;
+    }
+    // The sender can still handle a missing or unknown argument. At the receiver it would be a dead letter.
+    by_position(&named, method).map(|_| named)
+}
+
+fn by_position(args: &[u8], found: &Method) -> Result<Vec<u8>, String> {
+    let given: BTreeMap<String, &RawValue> = serde_json::from_slice(args).map_err(|error| error.to_string())?;
+    order(
+        given.iter().map(|(name, value)| (&**name, value.get())).collect(),
+        found,
+    )
+}
+
+/// Named arguments as the array that `found` takes.
+fn order(mut named: Vec<(&str, &str)>, found: &Method) -> Result<Vec<u8>, String> {
     let mut ordered = Vec::with_capacity(found.params.len());
     for param in &found.params {
         let value = match named.iter().position(|(name, _)| *name == param.name) {

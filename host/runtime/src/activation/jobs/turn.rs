@@ -10,11 +10,13 @@ use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{Lsn, Seq};
-use granary_core::message::{Request, Work};
+use granary_core::message::{Caller, Request, Work};
+use granary_core::system::TurnEffects;
 use granary_wasm::{Instance, LogLevel};
 
 use super::admission::admit_soon;
 use super::answer::{turn_end, turn_failure};
+use super::effects::Recorder;
 use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use crate::activation::grain::Grain;
@@ -29,17 +31,19 @@ pub(in crate::activation) struct Turn {
     pub(in crate::activation) seen: Lsn,
 }
 
-/// Runs a request. `seq` is the grain's last commit.
+/// Runs a request. `seq` is the grain's last commit. Returns `effects` with those that the turn has added.
 pub(in crate::activation) async fn run(
     grain: &Arc<Grain>,
     seq: Seq,
     resident: &mut ResidentInstance,
     mut request: Request,
-) -> Turn {
+    mut effects: TurnEffects,
+) -> (Turn, TurnEffects) {
     resident.is_resting = false;
     grain.parts.metrics.turns.inc();
     let span = begin_span(grain, &mut request);
-    let calls = TurnCalls::new(grain, seq, &request);
+    let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
+    let calls = TurnCalls::new(grain, seq, &request, recorder);
     let may_commit = request.may_commit();
     let admitted = match admit_soon(grain, &request).await {
         Ok(()) => translate(grain, request, &resident.deployment).await,
@@ -61,16 +65,25 @@ pub(in crate::activation) async fn run(
         }
     }
     let seen = calls.seen();
-    Turn { end, changes, seen }
+    (Turn { end, changes, seen }, calls.take_effects().unwrap_or(effects))
 }
 
 /// Begins the span of a turn, if its request is traced.
 pub(super) fn begin_span(grain: &Grain, request: &mut Request) -> Option<OpenSpan> {
-    let name = || "turn".to_owned();
-    grain
-        .parts
-        .spans
-        .begin(request.id, &mut request.span, SpanKind::Internal, name)
+    // A message has no call around its turn, so the turn's span says what it is.
+    let method = match &request.work {
+        Work::Call { method, .. } if request.caller == Caller::Effect => Some(method),
+        _ => None,
+    };
+    let name = || method.map_or_else(|| "turn".to_owned(), |method| format!("{}.{method}", grain.name.kind));
+    let spans = &grain.parts.spans;
+    let mut span = spans.begin(request.id, &mut request.span, SpanKind::Internal, name)?;
+    if let Some(method) = method {
+        span.set_attribute("granary.type", grain.name.kind.as_str());
+        span.set_attribute("granary.key", grain.name.key.as_str());
+        span.set_attribute("granary.method", &**method);
+    }
+    Some(span)
 }
 
 /// Calls the request's method.

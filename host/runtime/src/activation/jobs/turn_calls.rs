@@ -9,10 +9,12 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
-use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Request};
+use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request};
+use granary_core::system::TurnEffects;
 use granary_core::time::Time;
-use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
+use granary_wasm::{EffectOutcome, GuestCall, GuestCallError, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
 
+use super::effects::{Recorder, not_allowed};
 use crate::activation::grain::Grain;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
@@ -36,10 +38,17 @@ pub(super) struct TurnCalls {
     seen: AtomicU64,
     /// The turn's span, if it's traced: its calls are parts of it.
     span: Option<SpanId>,
+    /// Set if the module imports effects and the grain has state.
+    effects: Option<Box<Recorder>>,
 }
 
 impl TurnCalls {
-    pub(super) fn new(grain: &Arc<Grain>, seq: Seq, request: &Request) -> Arc<TurnCalls> {
+    pub(super) fn new(
+        grain: &Arc<Grain>,
+        seq: Seq,
+        request: &Request,
+        effects: Option<Box<Recorder>>,
+    ) -> Arc<TurnCalls> {
         Arc::new(TurnCalls {
             grain: grain.clone(),
             seq,
@@ -55,7 +64,13 @@ impl TurnCalls {
             }),
             seen: AtomicU64::new(0),
             span: request.span,
+            effects,
         })
+    }
+
+    /// The effects of the turn, once it has ended.
+    pub(super) fn take_effects(&self) -> Option<TurnEffects> {
+        self.effects.as_ref().map(|recorder| recorder.take())
     }
 
     /// The highest place in the log that a reply to the turn's calls rests on.
@@ -120,7 +135,7 @@ impl TurnCalls {
             GrainKey::new(&call.key).map_err(bad)?,
         );
         let revisions = self.grain.parts.modules.find(&grain.kind).await?;
-        let target = revisions.method(&call.method)?;
+        let target = revisions.method_for(Principal::Grain, &call.method)?;
         let chain = self.chain();
         if chain.len() >= CALL_DEPTH_LIMIT {
             let detail =
@@ -175,6 +190,19 @@ impl TurnHost for TurnCalls {
             let results = self.call_all(calls).await;
             results.into_iter().map(|result| result.map_err(call_error)).collect()
         })
+    }
+
+    fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
+        Box::pin(async move {
+            let recorder = self.effects.as_ref().ok_or_else(|| not_allowed("a stateless type"))?;
+            recorder.record(&self.grain, effect).await
+        })
+    }
+
+    fn schedules(&self) -> Vec<u8> {
+        self.effects
+            .as_ref()
+            .map_or_else(|| b"[]".to_vec(), |recorder| recorder.schedules())
     }
 
     fn time_left(&self) -> Duration {

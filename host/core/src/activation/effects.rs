@@ -1,0 +1,421 @@
+//! How an activation commits, sends and runs effects. The rules are in [`system`](crate::system).
+//!
+//! A batch of messages or a wake-up is one request in the mailbox that may run many turns. After each turn's commit
+//! it returns to the mailbox, and looks at the committed state again to find its next task.
+
+use std::sync::Arc;
+
+use super::departing::departing;
+use super::pipeline::Pending;
+use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
+use crate::api::{CallFailure, Code, Durability};
+use crate::id::{GrainName, Lsn, RequestId};
+use crate::message::{Caller, Once, Request, RestsOn, Work};
+use crate::reply_table::Outcome;
+use crate::system::rules::Rule;
+use crate::system::{Effects, EffectsChange, Encoding, Ledger, Origin, Receipt, SystemWork, Task, TurnEffects};
+use crate::time::Time;
+
+/// How long one request may keep running turns before the requests behind it get theirs.
+const SLICE_NANOS: u64 = 5_000_000;
+/// How long the turn of a message or schedule may wait for other grains.
+const TURN_NANOS: u64 = 30_000_000_000;
+
+/// Allocated when a grain first meets an effect, so that other grains pay only for a null check.
+#[derive(Debug)]
+pub(super) struct ActiveEffects {
+    ledger: Ledger,
+    /// The running turn's effects.
+    staged: Option<TurnEffects>,
+    /// The running turn's task, and the request that it came from.
+    task: Option<(Task, Request)>,
+    /// The request to put back in the mailbox after the commit that is being appended.
+    unfinished: Option<Request>,
+    slice_ends: Option<Time>,
+}
+
+impl Activation {
+    /// The grain's committed effects.
+    pub fn effects(&self) -> Option<&Arc<Effects>> {
+        self.effects.as_ref()?.ledger.state()
+    }
+
+    /// The effects that the turn of [`Output::Run`] starts with.
+    pub fn begin_turn(&self) -> TurnEffects {
+        let begin = |active: &ActiveEffects| active.ledger.begin_turn(active.task.as_ref().map(|(task, _)| task));
+        self.effects.as_deref().map_or_else(TurnEffects::default, begin)
+    }
+
+    /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
+    pub fn stage(&mut self, effects: TurnEffects) {
+        if !effects.is_empty() {
+            self.active().staged = Some(effects);
+        }
+    }
+
+    fn active(&mut self) -> &mut ActiveEffects {
+        let seed = self.seed;
+        let new = || ActiveEffects::new(Ledger::new(None, Lsn(0), seed));
+        self.effects.get_or_insert_with(new)
+    }
+
+    fn ledger(&mut self, now: Now) -> &mut Ledger {
+        let ledger = &mut self.active().ledger;
+        ledger.wall_ms = now.wall_ms;
+        ledger
+    }
+
+    /// Only an activation's first load counts. After a trap, the ledger already matches the last commit.
+    pub(super) fn load_effects(&mut self, effects: Option<Arc<Effects>>, lsn: Lsn, seed: u64) {
+        if self.reply_clock.is_none() {
+            self.seed = seed;
+            self.effects = effects.map(|effects| ActiveEffects::new(Ledger::new(Some(effects), lsn, seed)));
+        }
+    }
+
+    /// Whether the grain has entries that must outlive its deletion.
+    pub(super) fn has_entries(&self) -> bool {
+        self.effects.as_ref().is_some_and(|active| active.ledger.has_entries())
+    }
+
+    /// The commit that the effect gate is waiting for.
+    pub(super) fn gate_waits_for(&self) -> Option<Lsn> {
+        let is_active = !self.ousted && !self.departing && !matches!(self.phase, Phase::Gone);
+        self.effects.as_ref().filter(|_| is_active)?.ledger.waits_for()
+    }
+
+    /// Releases the messages whose commits are durable.
+    pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
+        if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
+            out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable)).map(Output::Send));
+        }
+    }
+
+    pub(super) fn delivered(&mut self, now: Now, target: GrainName, receipt: Option<Receipt>) {
+        if matches!(receipt, Some(Receipt::Through(_))) {
+            // Evicting a sender that is making progress would only make it repeat some of that.
+            self.last_used = now.time;
+        }
+        self.ledger(now).delivered(target, receipt);
+    }
+
+    /// Commits acknowledgements if no turn is likely to carry them. Returns whether it did.
+    pub(super) fn commit_acknowledged(&mut self, now: Now, out: &mut Vec<Output>) -> bool {
+        let is_busy = !self.mailbox.is_empty();
+        let is_wanted = self
+            .effects
+            .as_ref()
+            .is_some_and(|active| active.ledger.wants_commit(is_busy));
+        if is_wanted {
+            self.record(now, Running::of(None), Vec::new(), out);
+        }
+        is_wanted
+    }
+
+    /// Answers a system request that needs neither a turn nor a commit, and returns whether it did. Such requests
+    /// bypass the mailbox, so that a slow turn cannot delay other grains' messages.
+    pub(super) fn answer_system(&mut self, now: Now, request: &Request, out: &mut Vec<Output>) -> bool {
+        let (Work::System(work), true) = (&request.work, self.reply_clock.is_some()) else {
+            return false;
+        };
+        let ledger = self.ledger(now);
+        let reply = match &**work {
+            SystemWork::Deliver(batch) => match ledger.next_message(batch) {
+                Ok(_) => return false,
+                Err(ticket @ Receipt::Ticket(_)) => {
+                    // A ticket promises nothing, so it waits for no commit and no quorum.
+                    let (whom, reply) = ((Some(request.token), Caller::Grain), Ok(ticket.to_bytes()));
+                    self.answer(now, whom, reply, RestsOn::Nothing, 0, out);
+                    return true;
+                }
+                Err(receipt) => receipt.to_bytes(),
+            },
+            SystemWork::Wake => match ledger.asleep() {
+                Some(awake) => awake.to_bytes(),
+                None => return false,
+            },
+            SystemWork::Probe {
+                target,
+                generation,
+                number,
+            } => ledger.is_pending(target, *generation, *number).to_bytes(),
+            SystemWork::List { after } => ledger.listing(*after).to_bytes(),
+            SystemWork::Forget(_) | SystemWork::Post { .. } | SystemWork::Resolve { .. } => return false,
+        };
+        self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
+        true
+    }
+
+    /// Starts a system request that [`Activation::answer_system`] could not answer. Returns whether the activation is
+    /// now busy.
+    pub(super) fn start_system(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+        let (Work::System(work), running) = (&request.work, Running::of(Some(&request))) else {
+            return false;
+        };
+        let (work, ledger) = (work.clone(), self.ledger(now));
+        let result = match &*work {
+            SystemWork::Deliver(batch) => {
+                ledger.witness(batch.clock);
+                let task = ledger
+                    .next_message(batch)
+                    .expect("otherwise the request has been answered");
+                return self.run_task(now, task, request, out);
+            }
+            SystemWork::Wake => {
+                ledger.promote();
+                if ledger.has_edits() {
+                    self.active().unfinished = Some(request);
+                    Ok(Vec::new())
+                } else if let Some(task) = ledger.next_schedule() {
+                    return self.run_task(now, task, request, out);
+                } else {
+                    Ok(ledger.sweep().to_bytes())
+                }
+            }
+            SystemWork::Forget(marks) => {
+                ledger.forget(marks);
+                Ok(Vec::new())
+            }
+            SystemWork::Post { message, delay_ms } => {
+                let mut turn = ledger.begin_turn(None);
+                let sent = turn.send(message.clone(), *delay_ms, now.wall_ms);
+                ledger.accept(turn);
+                sent.map(|()| Vec::new())
+            }
+            SystemWork::Resolve { id, retries } => ledger.resolve(*id, *retries).map(|count| count.to_bytes()),
+            SystemWork::Probe { .. } | SystemWork::List { .. } => unreachable!("these are always answered at once"),
+        };
+        let commits = self.ledger(now).has_edits();
+        match result {
+            Ok(reply) if commits => self.record(now, running, reply, out),
+            result => self.reply(now, running, result, RestsOn::State, 0, out),
+        }
+        commits
+    }
+
+    fn run_task(&mut self, now: Now, task: Task, request: Request, out: &mut Vec<Output>) -> bool {
+        let message = &task.message;
+        let (id, span) = match task.origin {
+            Origin::Message(..) => (message.request, message.span),
+            // A schedule may repeat forever, so each run is a request of its own.
+            Origin::Schedule(..) => (RequestId(task.call.0), None),
+        };
+        out.push(Output::Run(Request {
+            token: request.token,
+            id,
+            work: Work::Call {
+                method: message.method.clone(),
+                args: message.args.to_vec(),
+                read: false,
+                revision: message.revision,
+            },
+            caller: Caller::Effect,
+            deadline: now.time.plus_nanos(TURN_NANOS),
+            chain: Arc::default(),
+            // Only the root of the turn's own calls. The mark or the schedule prevents a second run.
+            once: Some(Once {
+                call: task.call,
+                fingerprint: [0; 16],
+                client: 0,
+                legacy: None,
+            }),
+            span,
+        }));
+        self.phase = Phase::Running(Running::of(Some(&request)));
+        let active = self.active();
+        active.slice_ends.get_or_insert(now.time.plus_nanos(SLICE_NANOS));
+        active.task = Some((task, request));
+        true
+    }
+
+    /// Ends the effects of a turn. Returns the turn if it is to end like any other.
+    pub(super) fn end_effects(
+        &mut self,
+        now: Now,
+        mut running: Running,
+        end: TurnEnd,
+        out: &mut Vec<Output>,
+    ) -> Option<(Running, TurnEnd)> {
+        let Some(active) = &mut self.effects else {
+            return Some((running, end));
+        };
+        let (staged, task, ledger) = (active.staged.take(), active.task.take(), &mut active.ledger);
+        ledger.wall_ms = now.wall_ms;
+        let (failure, has_run) = match end {
+            TurnEnd::Done(outcome) if running.may_commit => {
+                running.delete = staged.is_some_and(|staged| ledger.accept(staged));
+                let Some((task, request)) = task else {
+                    return Some((running, TurnEnd::Done(outcome)));
+                };
+                // Nobody waits for the method's own result, and an error counts as delivered.
+                if let Origin::Message(sender, number) = &task.origin {
+                    ledger.advance_mark(sender, *number, 0);
+                }
+                let reply = active.after(&task, request);
+                return Some((running, TurnEnd::Done(Outcome::Value(reply))));
+            }
+            TurnEnd::Refused(failure) if task.is_some() => (failure, false),
+            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) if task.is_some() => (failure, true),
+            end => return Some((running, end)),
+        };
+        drop(staged);
+        if has_run {
+            self.phase = Phase::Cold;
+            out.push(Output::Drop);
+        }
+        self.task_failed(now, running, task?, (failure, has_run), out);
+        None
+    }
+
+    fn task_failed(
+        &mut self,
+        now: Now,
+        running: Running,
+        (task, request): (Task, Request),
+        (failure, has_run): (CallFailure, bool),
+        out: &mut Vec<Output>,
+    ) {
+        let is_misfit = matches!(failure.code, Code::UnknownMethod | Code::BadArguments);
+        // A grain that is still waiting for its upgrade may have the method afterwards.
+        let is_up_to_date = self.revision == now.target || self.refusal.is_some();
+        let counts = match is_misfit {
+            true => is_up_to_date,
+            false => has_run && failure.code != Code::Overloaded,
+        };
+        let progress = match &task.origin {
+            Origin::Message(_, number) => Some(Receipt::Through(number - 1).to_bytes()),
+            Origin::Schedule(..) => None,
+        };
+        if !counts {
+            return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
+        }
+        let is_finished = self.ledger(now).fail(&task, &failure, is_misfit);
+        let reply = match progress {
+            Some(receipt) if !is_finished => receipt,
+            _ => self.active().after(&task, request),
+        };
+        self.record(now, running, reply, out);
+    }
+
+    /// Commits the ledger's edits without running a turn.
+    fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
+        self.ledger(now);
+        let stored = self.stored_reply(now, &running, &Outcome::Value(reply.clone()));
+        let stored = stored
+            .map(Arc::new)
+            .inspect(|stored| self.replies.insert(stored.clone()));
+        let (makes, replies) = match &mut self.unsaved {
+            // Storage may not know this `volatile` grain yet, so the commit has to bring its memory.
+            Some(count) => {
+                *count += usize::from(stored.is_some());
+                (Makes::Changes, self.unsaved_replies())
+            }
+            None if self.exists => (Makes::SystemOnly, stored.into_iter().collect()),
+            None => (Makes::Vacancy, stored.into_iter().collect()),
+        };
+        let has_instance = matches!(self.phase, Phase::Idle);
+        self.order_commit(makes, replies, out);
+        self.phase = Phase::Recording(running, reply, has_instance);
+    }
+
+    /// Whether the next commit must be made even for a `volatile` grain. `deletes` cancels its schedules.
+    pub(super) fn prepare_effects(&mut self, now: Now, deletes: bool) -> bool {
+        if self.effects.is_none() {
+            return false;
+        }
+        let ledger = self.ledger(now);
+        if deletes {
+            ledger.vacate();
+        }
+        ledger.has_edits()
+    }
+
+    /// The effects' part of the commit that is being ordered.
+    pub(super) fn take_effects(&mut self, makes: Makes) -> Option<Box<EffectsChange>> {
+        let ledger = &mut self.effects.as_mut()?.ledger;
+        if makes == Makes::Deletion {
+            ledger.clear();
+        }
+        ledger.take_change(makes == Makes::Vacancy)
+    }
+
+    /// Notes the position of a commit. If it has effects, the activation stays until it is durable.
+    pub(super) fn effects_appended(&mut self, now: Now, lsn: Lsn) {
+        if self.effects.as_mut().is_some_and(|active| active.ledger.appended(lsn)) && lsn > now.durable {
+            self.pipeline.push(Pending {
+                place: lsn,
+                bytes: 0,
+                answer: None,
+            });
+        }
+    }
+
+    /// Answers a system request, or puts it back in the mailbox if it has more to do.
+    pub(super) fn reply(
+        &mut self,
+        now: Now,
+        mut running: Running,
+        result: Result<Vec<u8>, CallFailure>,
+        mut rests_on: RestsOn,
+        bytes: usize,
+        out: &mut Vec<Output>,
+    ) {
+        self.forget_call(running.once);
+        let active = self.active();
+        let (unfinished, lsn) = (active.unfinished.take(), active.ledger.lsn);
+        if let Some((request, token)) = unfinished.and_then(|request| Some((request, running.token.take()?))) {
+            let has_time = self.active().slice_ends.take_if(|ends| *ends <= now.time).is_none();
+            match (self.departing, has_time) {
+                (true, _) => self.fail(token, departing(), out),
+                (false, true) => self.mailbox.push_front(request),
+                (false, false) => self.mailbox.push(request),
+            }
+        }
+        if (running.token.is_some() || self.durability == Durability::Committed) && Rule::DurableReplies.holds() {
+            // Other grains act on these replies, so they are durable whatever the type promises its clients.
+            self.horizon = self.horizon.max(lsn);
+        }
+        if rests_on == RestsOn::OwnChange {
+            rests_on = RestsOn::OwnCommit;
+        }
+        self.answer(now, (running.token, running.caller), result, rests_on, bytes, out);
+    }
+}
+
+impl ActiveEffects {
+    fn new(ledger: Ledger) -> Box<ActiveEffects> {
+        Box::new(ActiveEffects {
+            ledger,
+            staged: None,
+            task: None,
+            unfinished: None,
+            slice_ends: None,
+        })
+    }
+
+    /// Returns the request's reply if `task` was its last. Otherwise the request continues after the task's commit.
+    fn after(&mut self, task: &Task, request: Request) -> Vec<u8> {
+        if let (Origin::Message(_, number), Work::System(work)) = (&task.origin, &request.work)
+            && matches!(&**work, SystemWork::Deliver(batch) if batch.messages.last().is_some_and(|last| last.0 == *number))
+        {
+            self.slice_ends = None;
+            return Receipt::Through(*number).to_bytes();
+        }
+        self.unfinished = Some(request);
+        Vec::new()
+    }
+}
+
+impl Running {
+    /// The work of a system request, or of the activation itself.
+    fn of(request: Option<&Request>) -> Running {
+        Running {
+            token: request.map(|request| request.token),
+            caller: Caller::Outside,
+            may_commit: true,
+            delete: false,
+            is_system: true,
+            once: request.and_then(|request| request.once),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The part of a grain's state that the host owns: cached replies, messages, schedules and dead letters.
+//!
+//! It is committed together with the grain's memory, but does not depend on the module, so it survives upgrades and
+//! rollbacks. [`SystemState::apply`] is pure: activations, log replay and replicas all reach the same state.
+//!
+//! A grain that has never had an effect has no [`Effects`], and its commits and images stay in format 1.
+//!
+//! # Messages
+//!
+//! 1. A message is numbered by the commit that makes it sendable, and leaves only when that commit is durable.
+//! 2. Per target, one batch is in flight at a time, starting at the oldest unacknowledged message ([`Lanes`]).
+//! 3. The receiver commits a [`Mark`] per sender with each message's turn, skips messages up to the mark, and
+//!    acknowledges only what is durable.
+//! 4. A mark is dropped only after the sender has confirmed that it durably removed every message up to the mark.
+//! 5. A receiver without a mark cannot tell a first message from a late copy. It issues a *ticket*, which is valid
+//!    until it drops a mark or is activated again. The sender confirms with a quorum that it still owns its grain,
+//!    and sends the batch again with the ticket. So the messages were pending after the ticket was issued, and any
+//!    run since then has left a mark.
+//!
+//! **Not here:** when turns run and commits are made ([`activation`](crate::activation)).
+
+mod due;
+mod edit;
+mod effects;
+mod encoding;
+mod entries;
+mod lanes;
+mod ledger;
+pub(crate) mod rules;
+mod staged;
+#[cfg(test)]
+mod tests;
+mod timing;
+mod work;
+
+use std::sync::Arc;
+
+pub use self::due::DueIndex;
+pub use self::edit::Edit;
+pub use self::effects::{
+    ARGUMENT_LIMIT, Agenda, DEAD_LETTER_LIMIT, Effects, Header, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT,
+    SCHEDULE_NAME_LIMIT, Stamp, TRAP_LIMIT,
+};
+pub use self::encoding::Encoding;
+pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+pub use self::lanes::{Lanes, Shipment};
+pub(crate) use self::ledger::{Ledger, Origin, Task};
+pub use self::staged::TurnEffects;
+pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
+pub use self::work::{Awake, Batch, Listing, Receipt, SystemWork};
+use crate::codec::{DecodeError, Reader, put_varint};
+use crate::reply_table::{ReplyTable, StoredReply};
+
+/// Everything that the host stores for a grain besides its memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SystemState {
+    /// Cached replies for repeated calls.
+    pub replies: ReplyTable,
+    /// `None` until the grain's first effect.
+    pub effects: Option<Arc<Effects>>,
+}
+
+/// What one commit changes in a [`SystemState`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SystemChange {
+    /// Replies to add.
+    pub replies: Vec<Arc<StoredReply>>,
+    /// Set in every commit of a grain that has [`Effects`]. It selects commit format 2.
+    pub effects: Option<Box<EffectsChange>>,
+}
+
+/// What one commit changes in a grain's [`Effects`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EffectsChange {
+    /// The header after the commit.
+    pub header: Header,
+    /// Applied in order.
+    pub edits: Vec<Edit>,
+}
+
+impl SystemState {
+    /// Applies the next commit's change.
+    pub fn apply(&mut self, change: SystemChange) {
+        change.replies.into_iter().for_each(|reply| self.replies.insert(reply));
+        if let Some(change) = change.effects {
+            let effects = Arc::make_mut(self.effects.get_or_insert_default());
+            effects.header = change.header;
+            change.edits.into_iter().for_each(|edit| effects.apply(edit));
+        }
+    }
+
+    /// The change that turns an empty state into this one.
+    pub fn to_change(&self) -> SystemChange {
+        SystemChange {
+            replies: self.replies.iter().cloned().collect(),
+            effects: self.effects.as_ref().map(|effects| Box::new(effects.to_change())),
+        }
+    }
+
+    /// What the due index needs to know, if the grain has effects.
+    pub fn agenda(&self) -> Option<Agenda> {
+        self.effects.as_ref().map(|effects| effects.header.agenda)
+    }
+
+    /// Appends the encoding, which must come last in its record. Without effects, it equals format 1.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        self.replies.encode(out);
+        if let Some(effects) = &self.effects {
+            effects.put(out);
+        }
+    }
+
+    /// Decodes the rest of the input.
+    pub fn decode(reader: &mut Reader<'_>) -> Result<SystemState, DecodeError> {
+        let replies = ReplyTable::decode(reader)?;
+        let effects = (!reader.is_empty()).then(|| Encoding::take(reader)).transpose()?;
+        Ok(SystemState { replies, effects })
+    }
+}
+
+impl From<Vec<Arc<StoredReply>>> for SystemChange {
+    fn from(replies: Vec<Arc<StoredReply>>) -> SystemChange {
+        SystemChange { replies, effects: None }
+    }
+}
+
+impl SystemChange {
+    /// The header of a commit in format 2.
+    pub fn header(&self) -> Option<Header> {
+        self.effects.as_ref().map(|change| change.header)
+    }
+
+    /// Appends everything but the header, which a commit stores before its delta.
+    pub(crate) fn encode_body(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.replies.len() as u64);
+        self.replies.iter().for_each(|reply| reply.encode(out));
+        if let Some(change) = &self.effects {
+            change.edits.put(out);
+        }
+    }
+
+    pub(crate) fn decode_body(header: Option<Header>, reader: &mut Reader<'_>) -> Result<SystemChange, DecodeError> {
+        let count: usize = reader.varint()?;
+        let mut replies = Vec::with_capacity(count.min(reader.rest().len()));
+        for _ in 0..count {
+            replies.push(Arc::new(StoredReply::decode(reader)?));
+        }
+        let with_edits = |header| Encoding::take(reader).map(|edits| Box::new(EffectsChange { header, edits }));
+        let effects = header.map(with_edits).transpose()?;
+        Ok(SystemChange { replies, effects })
+    }
+}

@@ -1,0 +1,142 @@
+//! The grains that a host must wake, by time.
+//!
+//! The index is only a hint, derived from the [`Agenda`] of each grain's last commit on this host. Every replica
+//! keeps one, because any of them may have missed that commit. Waking a grain too early is harmless: its activation
+//! decides what is due and replies with the true time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::effects::Agenda;
+use crate::id::{GrainKey, GrainName, GrainType};
+
+/// How long messages may stay unacknowledged before a replica checks that their sender is still active.
+const RESEND_MS: u64 = 2000;
+/// How long a replica leaves a due grain to each replica before it.
+const STAGGER_MS: u64 = 500;
+
+/// Due times of grains, and the grains that have dead letters.
+#[derive(Debug, Default)]
+pub struct DueIndex {
+    /// Keyed by `type/key` in one allocation that both maps share, because there may be millions.
+    by_grain: BTreeMap<Arc<str>, u64>,
+    by_time: BTreeSet<(u64, Arc<str>)>,
+    /// Grains whose time has come, but that another replica should wake first.
+    deferred: BTreeSet<Arc<str>>,
+    dead_letters: BTreeSet<GrainName>,
+    /// The index counts in wall time plus the sum of all backward jumps. After a jump, entries that stand for a
+    /// duration are still on time, and the others are early.
+    jumps_ms: u64,
+    last_wall_ms: u64,
+}
+
+impl DueIndex {
+    /// Records a grain's newest agenda. Returns whether the grain is now the first that is due.
+    pub fn set(&mut self, grain: &GrainName, agenda: Agenda, wall_ms: u64) -> bool {
+        let name = self.remove(grain);
+        if !agenda.has_dead_letters {
+            self.dead_letters.remove(grain);
+        }
+        self.merge(grain, name, agenda, wall_ms)
+    }
+
+    /// Like [`DueIndex::set`] for an agenda that may be outdated: it never postpones a wake-up.
+    pub fn hint(&mut self, grain: &GrainName, agenda: Agenda, wall_ms: u64) -> bool {
+        self.merge(grain, grain.to_string().into(), agenda, wall_ms)
+    }
+
+    /// Removes a grain that is due, and returns it if this host should wake it now.
+    ///
+    /// `rank` counts the replicas that go first. Each gets half a second, and normally the commit that it causes
+    /// replaces the entry here before that time is up.
+    pub fn pop(&mut self, wall_ms: u64, rank: impl FnOnce(&GrainName) -> u64) -> Option<GrainName> {
+        if self.wait_ms(wall_ms)? > 0 {
+            return None;
+        }
+        let (_, name) = self.by_time.pop_first()?;
+        self.by_grain.remove(&name);
+        let (kind, key) = name.split_once('/')?;
+        let grain = GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?);
+        let rank = if self.deferred.remove(&name) { 0 } else { rank(&grain) };
+        if rank == 0 {
+            return Some(grain);
+        }
+        self.merge(&grain, name.clone(), Agenda::at(wall_ms + rank * STAGGER_MS), wall_ms);
+        self.deferred.insert(name);
+        None
+    }
+
+    /// The time until the first grain is due.
+    pub fn wait_ms(&mut self, wall_ms: u64) -> Option<u64> {
+        let now = self.observe(wall_ms);
+        self.by_time.first().map(|(due, _)| due.saturating_sub(now))
+    }
+
+    /// The number of grains that are waiting for a wake-up.
+    pub fn sleeping(&self) -> usize {
+        self.by_grain.len()
+    }
+
+    /// The grains with dead letters from `from` on, in order.
+    pub fn dead_letters(&self, from: Bound<&GrainName>) -> impl Iterator<Item = &GrainName> {
+        self.dead_letters.range((from, Bound::Unbounded))
+    }
+
+    /// The number of grains with dead letters.
+    pub fn dead_letter_grains(&self) -> usize {
+        self.dead_letters.len()
+    }
+
+    fn merge(&mut self, grain: &GrainName, name: Arc<str>, agenda: Agenda, wall_ms: u64) -> bool {
+        if agenda.has_dead_letters {
+            self.dead_letters.insert(grain.clone());
+        }
+        self.observe(wall_ms);
+        let Some(due) = agenda.wake_ms(wall_ms).map(|due| due.saturating_add(self.jumps_ms)) else {
+            return false;
+        };
+        match self.by_grain.get(&name) {
+            Some(known) if *known <= due => return false,
+            Some(_) => drop(self.remove(grain)),
+            None => {}
+        }
+        let is_first = self.by_time.first().is_none_or(|(first, _)| due < *first);
+        self.by_grain.insert(name.clone(), due);
+        self.by_time.insert((due, name));
+        is_first
+    }
+
+    /// Removes a grain's due time and returns its key.
+    fn remove(&mut self, grain: &GrainName) -> Arc<str> {
+        let name: Arc<str> = grain.to_string().into();
+        if let Some(due) = self.by_grain.remove(&name) {
+            self.by_time.remove(&(due, name.clone()));
+            self.deferred.remove(&name);
+        }
+        name
+    }
+
+    /// Returns the index's own time.
+    fn observe(&mut self, wall_ms: u64) -> u64 {
+        self.jumps_ms += self.last_wall_ms.saturating_sub(wall_ms);
+        self.last_wall_ms = wall_ms;
+        wall_ms + self.jumps_ms
+    }
+}
+
+impl Agenda {
+    /// An agenda with nothing but a due time.
+    pub fn at(due_ms: u64) -> Agenda {
+        Agenda {
+            next_due_ms: Some(due_ms),
+            ..Agenda::default()
+        }
+    }
+
+    /// When to wake the grain, as seen at `wall_ms`.
+    pub(super) fn wake_ms(&self, wall_ms: u64) -> Option<u64> {
+        let resend = self.is_sending.then_some(wall_ms + RESEND_MS);
+        self.next_due_ms.into_iter().chain(resend).min()
+    }
+}

@@ -1,0 +1,174 @@
+//! A grain's messages, marks, schedules and dead letters, as committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::EffectsChange;
+use super::edit::Edit;
+use super::encoding::{Encoding, fields};
+use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use crate::codec::{DecodeError, Reader};
+
+/// Pending messages per grain. Every image and full copy of the grain carries them.
+pub const OUTBOX_LIMIT: usize = 100_000;
+/// Bytes of pending messages and schedules per grain, and separately of its dead letters.
+pub const OUTBOX_BYTE_LIMIT: usize = 32 << 20;
+/// Bytes of one message's arguments.
+pub const ARGUMENT_LIMIT: usize = 1 << 20;
+/// Schedules per grain. A guest can list all of them at once.
+pub const SCHEDULE_LIMIT: usize = 1024;
+/// Bytes of a schedule's name.
+pub const SCHEDULE_NAME_LIMIT: usize = 256;
+/// Dead letters per grain. Beyond this, a failing message stays with its sender and is retried.
+pub const DEAD_LETTER_LIMIT: usize = 10_000;
+/// Traps after which a message becomes a dead letter, so that it stops blocking those behind it.
+pub const TRAP_LIMIT: u32 = 5;
+
+/// The fields that commit format 2 adds before the delta, where they can be read without decoding it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Header {
+    /// Random, and new after a deletion. Sequence numbers and ballots restart then, so they cannot identify messages.
+    pub generation: u64,
+    /// When the commit was made.
+    pub stamp: Stamp,
+    /// What the grain still has to do.
+    pub agenda: Agenda,
+}
+fields!(Header: generation, stamp, agenda);
+
+/// The time of a commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stamp {
+    /// A Lamport clock: a message's turn has a higher value than the commit that sent the message.
+    pub clock: u64,
+    /// Unix milliseconds. Only a label, because the clocks of hosts differ.
+    pub wall_ms: u64,
+}
+fields!(Stamp: clock, wall_ms);
+
+/// What a host must know about a grain that is not in memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Agenda {
+    /// The earliest schedule, delayed message or cleanup, in Unix milliseconds.
+    pub next_due_ms: Option<u64>,
+    /// Whether messages are waiting for an acknowledgement.
+    pub is_sending: bool,
+    /// Whether the grain has dead letters.
+    pub has_dead_letters: bool,
+}
+fields!(Agenda: next_due_ms, is_sending, has_dead_letters);
+
+/// A grain's effects. Only [`Edit`]s change its sections.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Effects {
+    pub(super) header: Header,
+    pub(super) counters: Counters,
+    pub(super) outbox: BTreeMap<u64, Arc<Message>>,
+    pub(super) delayed: BTreeMap<(u64, u64), Arc<Message>>,
+    pub(super) marks: BTreeMap<Sender, Mark>,
+    pub(super) schedules: BTreeMap<Arc<str>, Arc<Schedule>>,
+    pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
+    unknown: BTreeMap<(u8, Box<[u8]>), Box<[u8]>>,
+    /// Schedules by due time, so that no commit has to scan them.
+    pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
+    /// The cost of messages and schedules.
+    pub(super) bytes: usize,
+    pub(super) dead_letter_bytes: usize,
+}
+
+impl Effects {
+    /// Messages that are unacknowledged or delayed.
+    pub fn pending_messages(&self) -> usize {
+        self.outbox.len() + self.delayed.len()
+    }
+
+    /// Whether no section has an entry, so that deleting the grain loses nothing.
+    pub fn is_empty(&self) -> bool {
+        self.pending_messages() == 0
+            && self.marks.is_empty()
+            && self.schedules.is_empty()
+            && self.dead_letters.is_empty()
+            && self.unknown.is_empty()
+    }
+
+    pub(super) fn apply(&mut self, edit: Edit) {
+        match edit {
+            Edit::Counters(counters) => self.counters = counters,
+            Edit::Outbox(key, value) => set(&mut self.outbox, key, value, &mut self.bytes, |m| m.cost()),
+            Edit::Delayed(key, value) => set(&mut self.delayed, key, value, &mut self.bytes, |m| m.cost()),
+            Edit::Mark(key, value) => set(&mut self.marks, key, value, &mut 0, |_| 0),
+            Edit::Schedule(name, value) => {
+                if let Some(old) = self.schedules.get(&name) {
+                    self.by_time.remove(&(old.due_ms(), name.clone()));
+                }
+                self.by_time
+                    .extend(value.as_ref().map(|new| (new.due_ms(), name.clone())));
+                set(&mut self.schedules, name, value, &mut self.bytes, |s| s.message.cost());
+            }
+            Edit::DeadLetter(key, value) => {
+                let bytes = &mut self.dead_letter_bytes;
+                set(&mut self.dead_letters, key, value, bytes, |dead| dead.message.cost());
+            }
+            Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
+        }
+    }
+
+    /// The agenda that follows from the sections.
+    pub(super) fn agenda(&self) -> Agenda {
+        let schedule = self.by_time.first().map(|(due_ms, _)| *due_ms);
+        let delayed = self.delayed.keys().next().map(|(due_ms, _)| *due_ms);
+        Agenda {
+            next_due_ms: [schedule, delayed, self.counters.sweep_ms].into_iter().flatten().min(),
+            is_sending: !self.outbox.is_empty(),
+            has_dead_letters: !self.dead_letters.is_empty(),
+        }
+    }
+
+    /// The change that builds these effects from nothing.
+    pub(super) fn to_change(&self) -> EffectsChange {
+        let edits = [Edit::Counters(self.counters)]
+            .into_iter()
+            .chain(edits(&self.outbox, Edit::Outbox))
+            .chain(edits(&self.delayed, Edit::Delayed))
+            .chain(edits(&self.marks, Edit::Mark))
+            .chain(edits(&self.schedules, Edit::Schedule))
+            .chain(edits(&self.dead_letters, Edit::DeadLetter))
+            .chain(edits(&self.unknown, Edit::Unknown));
+        EffectsChange {
+            header: self.header,
+            edits: edits.collect(),
+        }
+    }
+}
+
+impl Encoding for Effects {
+    fn put(&self, out: &mut Vec<u8>) {
+        let change = self.to_change();
+        change.header.put(out);
+        change.edits.put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Effects, DecodeError> {
+        let mut effects = Effects {
+            header: Header::take(reader)?,
+            ..Effects::default()
+        };
+        Vec::take(reader)?.into_iter().for_each(|edit| effects.apply(edit));
+        Ok(effects)
+    }
+}
+
+/// Sets or removes an entry, and keeps `bytes` equal to the cost of all entries.
+fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>, bytes: &mut usize, cost: fn(&V) -> usize) {
+    *bytes += value.as_ref().map_or(0, cost);
+    let old = match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+    *bytes -= old.as_ref().map_or(0, cost);
+}
+
+fn edits<K: Clone, V: Clone>(map: &BTreeMap<K, V>, edit: fn(K, Option<V>) -> Edit) -> impl Iterator<Item = Edit> {
+    map.iter()
+        .map(move |(key, value)| edit(key.clone(), Some(value.clone())))
+}

@@ -1,0 +1,119 @@
+//! The binary encoding of effects, on disk and between hosts, built from the primitives in [`codec`](crate::codec).
+
+use std::sync::Arc;
+
+use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
+use crate::id::{GrainName, RequestId, Revision, SpanId};
+
+/// A value with a stable binary encoding.
+pub trait Encoding: Sized {
+    /// Appends the encoding.
+    fn put(&self, out: &mut Vec<u8>);
+
+    /// Decodes one value.
+    fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError>;
+
+    /// The encoding.
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.put(&mut out);
+        out
+    }
+
+    /// Decodes an input that holds exactly one value.
+    fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let value = Self::take(&mut reader)?;
+        reader.finish().map(|()| value)
+    }
+}
+
+/// Encodes a struct as the listed fields, in that order. The list is the stored format and must never change.
+macro_rules! fields {
+    ($name:ident: $($field:ident),+) => {
+        impl $crate::system::encoding::Encoding for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                $($crate::system::encoding::Encoding::put(&self.$field, out);)+
+            }
+
+            fn take(reader: &mut $crate::codec::Reader<'_>) -> Result<$name, $crate::codec::DecodeError> {
+                Ok($name { $($field: $crate::system::encoding::Encoding::take(reader)?),+ })
+            }
+        }
+    };
+}
+pub(super) use fields;
+
+macro_rules! primitives {
+    ($($name:ty: |$value:ident, $out:ident| $put:expr, |$reader:ident| $take:expr;)+) => {$(
+        impl Encoding for $name {
+            fn put(&self, $out: &mut Vec<u8>) {
+                let $value = self;
+                $put;
+            }
+
+            fn take($reader: &mut Reader<'_>) -> Result<$name, DecodeError> {
+                $take
+            }
+        }
+    )+};
+}
+
+primitives! {
+    u32: |value, out| put_varint(out, *value), |reader| reader.varint();
+    u64: |value, out| put_varint(out, *value), |reader| reader.varint();
+    Arc<str>: |value, out| put_bytes(out, value.as_bytes()), |reader| reader.text().map(Arc::from);
+    Box<[u8]>: |value, out| put_bytes(out, value), |reader| reader.bytes().map(Box::from);
+    GrainName: |value, out| value.encode(out), |reader| GrainName::decode(reader);
+    Revision: |value, out| put_varint(out, value.0), |reader| reader.varint().map(Revision);
+    RequestId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(RequestId);
+    SpanId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(SpanId);
+    bool: |value, out| out.push(u8::from(*value)), |reader| match reader.byte()? {
+        byte @ (0 | 1) => Ok(byte == 1),
+        _ => Err(reader.error("0 or 1")),
+    };
+}
+
+impl<T: Encoding> Encoding for Option<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_some().put(out);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Option<T>, DecodeError> {
+        bool::take(reader)?.then(|| T::take(reader)).transpose()
+    }
+}
+
+impl<T: Encoding> Encoding for Arc<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Arc<T>, DecodeError> {
+        T::take(reader).map(Arc::new)
+    }
+}
+
+impl<T: Encoding> Encoding for Vec<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.len() as u64);
+        self.iter().for_each(|value| value.put(out));
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Vec<T>, DecodeError> {
+        // Collecting results reserves nothing in advance, so a damaged count allocates no memory.
+        (0..u64::take(reader)?).map(|_| T::take(reader)).collect()
+    }
+}
+
+impl<A: Encoding, B: Encoding> Encoding for (A, B) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<(A, B), DecodeError> {
+        Ok((A::take(reader)?, B::take(reader)?))
+    }
+}

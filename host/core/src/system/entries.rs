@@ -1,0 +1,121 @@
+//! The values in the sections of a grain's [`Effects`](super::Effects).
+
+use std::sync::Arc;
+
+use super::encoding::fields;
+use super::timing::Repeat;
+use crate::id::{GrainName, RequestId, Revision, SpanId};
+
+/// What an entry counts for in byte limits, besides its names and arguments.
+const ENTRY_COST: usize = 64;
+
+/// A call that nobody waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Message {
+    /// The receiver.
+    pub target: GrainName,
+    /// The receiver's method.
+    pub method: Arc<str>,
+    /// A JSON object of arguments by name, because messages outlive revisions.
+    pub args: Box<[u8]>,
+    /// The revision of the target's type that the message was checked against.
+    pub revision: Revision,
+    /// The request that caused the message.
+    pub request: RequestId,
+    /// The sending turn's span, if the request is traced.
+    pub span: Option<SpanId>,
+}
+fields!(Message: target, method, args, revision, request, span);
+
+impl Message {
+    /// Bytes that the message counts for in limits.
+    pub fn cost(&self) -> usize {
+        let target = self.target.kind.as_str().len() + self.target.key.as_str().len();
+        ENTRY_COST + target + self.method.len() + self.args.len()
+    }
+}
+
+/// One lifetime of a sending grain. Message numbers restart when a grain is deleted and created again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Sender {
+    /// The grain.
+    pub grain: GrainName,
+    /// See [`Header::generation`](super::Header::generation).
+    pub generation: u64,
+}
+fields!(Sender: grain, generation);
+
+/// How far a receiver has processed one sender's messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// Every message up to this number has run or is a dead letter.
+    pub number: u64,
+    /// How often the next message has trapped.
+    pub traps: u32,
+    /// When the mark last changed. It only selects the marks that are worth checking.
+    pub at_ms: u64,
+}
+fields!(Mark: number, traps, at_ms);
+
+/// A call of a grain's own method at a later time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    /// Distinguishes the schedule from earlier ones of the same name. Assigned at commit.
+    pub number: u64,
+    /// The next run, in Unix milliseconds.
+    pub next_ms: u64,
+    /// The runs after that.
+    pub repeat: Repeat,
+    /// The call to make.
+    pub message: Arc<Message>,
+    /// How often the next run has trapped.
+    pub traps: u32,
+    /// After a trap, the time of the next attempt.
+    pub retry_ms: Option<u64>,
+}
+fields!(Schedule: number, next_ms, repeat, message, traps, retry_ms);
+
+impl Schedule {
+    /// When the next attempt is due.
+    pub fn due_ms(&self) -> u64 {
+        self.retry_ms.unwrap_or(self.next_ms)
+    }
+
+    /// The schedule after its run at `now_ms`, unless that was the last one.
+    pub(super) fn advanced(&self, now_ms: u64) -> Option<Schedule> {
+        Some(Schedule {
+            next_ms: self.repeat.next(self.next_ms, now_ms)?,
+            traps: 0,
+            retry_ms: None,
+            ..self.clone()
+        })
+    }
+}
+
+/// A message or a scheduled run that its receiver has given up on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The call that failed.
+    pub message: Arc<Message>,
+    /// The sender of a message.
+    pub sender: Option<GrainName>,
+    /// The name of a schedule.
+    pub schedule: Option<Arc<str>>,
+    /// The code of the last failure.
+    pub code: Arc<str>,
+    /// Its description.
+    pub detail: Arc<str>,
+    /// When the receiver gave up, in Unix milliseconds.
+    pub at_ms: u64,
+}
+fields!(DeadLetter: message, sender, schedule, code, detail, at_ms);
+
+/// The values of a grain that belong to no entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// The last number given to a message, schedule or dead letter.
+    pub last_number: u64,
+    /// When to check which marks can be dropped.
+    pub sweep_ms: Option<u64>,
+}
+fields!(Counters: last_number, sweep_ms);

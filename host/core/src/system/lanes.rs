@@ -1,0 +1,161 @@
+//! The sending side of an activation: which committed messages leave, and when.
+//!
+//! This is soft state. A new activation rebuilds it from the outbox, and receivers skip what they have already run.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::entries::{Message, Sender};
+use super::work::{Batch, Receipt};
+use crate::id::GrainName;
+
+/// Batches that one grain has in flight, not counting retries. Keeps a fan-out from starving other senders.
+const WINDOW: usize = 128;
+/// Messages in a batch.
+const BATCH_MESSAGES: usize = 256;
+/// Bytes after which a batch takes no more messages, well below a mailbox's limit.
+const BATCH_BYTES: usize = 256 << 10;
+const BACKOFF_FIRST_MS: u64 = 200;
+/// Bounds how long messages keep waiting after their receiver has recovered.
+const BACKOFF_MOST_MS: u64 = 10_000;
+
+/// A batch for the driver to deliver. It must report the outcome with
+/// [`Input::Delivered`](crate::activation::Input::Delivered).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shipment {
+    /// The receiver.
+    pub target: GrainName,
+    /// How long to wait first. Zero unless this is a retry.
+    pub backoff_ms: u64,
+    /// If set, the driver must first confirm with a quorum that the activation still owns its grain.
+    pub ticket: Option<u64>,
+    generation: u64,
+    clock: u64,
+    messages: Vec<(u64, Arc<Message>)>,
+}
+
+impl Shipment {
+    /// The batch, as sent by `grain`.
+    pub fn into_batch(self, grain: GrainName) -> Batch {
+        Batch {
+            sender: Sender {
+                grain,
+                generation: self.generation,
+            },
+            clock: self.clock,
+            ticket: self.ticket,
+            messages: self.messages,
+        }
+    }
+}
+
+/// The unacknowledged messages of one activation, by target.
+#[derive(Debug, Default)]
+pub struct Lanes {
+    /// Each lane has messages, and is either in `ready` or has one batch in flight.
+    lanes: BTreeMap<GrainName, Lane>,
+    /// Lanes waiting for room in the window, and lanes that need none.
+    ready: VecDeque<GrainName>,
+    retries: Vec<GrainName>,
+    in_flight: usize,
+    /// Acknowledged messages that are still in the outbox.
+    acknowledged: Vec<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    queue: VecDeque<(u64, Arc<Message>)>,
+    /// The number of the last message in flight.
+    last_sent: u64,
+    /// Whether the batch in flight counts against the window.
+    is_counted: bool,
+    /// Failed attempts to deliver the first message.
+    failures: u32,
+    ticket: Option<u64>,
+}
+
+impl Lanes {
+    /// Adds a message whose commit is durable. Numbers must ascend.
+    pub(super) fn push(&mut self, number: u64, message: Arc<Message>) {
+        let lane = self.lanes.entry(message.target.clone()).or_insert_with(|| {
+            self.ready.push_back(message.target.clone());
+            Lane::default()
+        });
+        lane.queue.push_back((number, message));
+    }
+
+    /// The next batch that may leave.
+    pub(super) fn next(&mut self, generation: u64, clock: u64) -> Option<Shipment> {
+        let has_room = self.in_flight < WINDOW;
+        let target = self.retries.pop().or_else(|| self.ready.pop_front_if(|_| has_room))?;
+        let lane = self.lanes.get_mut(&target)?;
+        let mut bytes = 0;
+        let fits = |(_, message): &&(u64, Arc<Message>)| {
+            let has_room = bytes < BATCH_BYTES;
+            bytes += message.cost();
+            has_room
+        };
+        let messages: Vec<_> = lane
+            .queue
+            .iter()
+            .take(BATCH_MESSAGES)
+            .take_while(fits)
+            .cloned()
+            .collect();
+        lane.last_sent = messages.last()?.0;
+        let ticket = lane.ticket.take();
+        // A failing receiver must not keep the others waiting, so retries are outside the window.
+        lane.is_counted = lane.failures == 0;
+        self.in_flight += usize::from(lane.is_counted);
+        Some(Shipment {
+            target,
+            backoff_ms: if ticket.is_some() { 0 } else { backoff_ms(lane.failures) },
+            ticket,
+            generation,
+            clock,
+            messages,
+        })
+    }
+
+    /// Ends the batch in flight to `target`. `None` means that its outcome is unknown.
+    pub(super) fn delivered(&mut self, target: GrainName, receipt: Option<Receipt>) {
+        let Some(lane) = self.lanes.get_mut(&target) else {
+            return;
+        };
+        self.in_flight -= usize::from(std::mem::take(&mut lane.is_counted));
+        match receipt {
+            Some(Receipt::Ticket(ticket)) => lane.ticket = Some(ticket),
+            Some(Receipt::Through(through)) => {
+                while let Some((number, _)) = lane.queue.pop_front_if(|(number, _)| *number <= through) {
+                    self.acknowledged.push(number);
+                    lane.failures = 0;
+                }
+                lane.failures = lane.failures.saturating_add(u32::from(through < lane.last_sent));
+            }
+            None => lane.failures = lane.failures.saturating_add(1),
+        }
+        if lane.queue.is_empty() {
+            self.lanes.remove(&target);
+        } else if lane.failures > 0 || lane.ticket.is_some() {
+            self.retries.push(target);
+        } else {
+            self.ready.push_back(target);
+        }
+    }
+
+    /// Whether acknowledgements are worth a commit of their own. If the grain `is_busy`, its next turn carries them.
+    pub(super) fn wants_commit(&self, is_busy: bool) -> bool {
+        let is_quiet = self.in_flight == 0 && self.ready.is_empty() && !is_busy;
+        self.acknowledged.len() >= BATCH_MESSAGES || (is_quiet && !self.acknowledged.is_empty())
+    }
+
+    pub(super) fn take_acknowledged(&mut self) -> Vec<u64> {
+        std::mem::take(&mut self.acknowledged)
+    }
+}
+
+/// The pause after this many failures in a row.
+pub(super) fn backoff_ms(failures: u32) -> u64 {
+    let doubled = |doublings: u32| (BACKOFF_FIRST_MS << doublings.min(16)).min(BACKOFF_MOST_MS);
+    failures.checked_sub(1).map_or(0, doubled)
+}

@@ -1,0 +1,429 @@
+//! An activation's effects: the committed state, the edits for the next commit, and the rules that produce them.
+//!
+//! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
+
+mod listing;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::EffectsChange;
+use super::edit::Edit;
+use super::effects::{DEAD_LETTER_LIMIT, Effects, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
+use super::encoding::Encoding;
+use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::lanes::{Lanes, Shipment, backoff_ms};
+use super::rules::Rule;
+use super::staged::TurnEffects;
+use super::work::{Awake, Batch, Receipt};
+use crate::api::CallFailure;
+use crate::id::{CallId, GrainName, Lsn};
+use crate::rng::Rng;
+
+/// A grain that exists keeps this many marks without ever checking them. That makes fan-out cheap.
+const MARKS_KEPT: usize = 256;
+/// The time between sweeps, and how long a mark must be unchanged to be probed.
+const SWEEP_MS: u64 = 60_000;
+/// Marks per sweep. Bounds the size of [`Awake`].
+const SWEEP_MARKS: usize = 2048;
+/// The time until the next sweep if one reached that limit.
+const SWEEP_AGAIN_MS: u64 = 2000;
+/// Delayed messages that one commit makes sendable.
+const PROMOTIONS: usize = 1024;
+/// Characters kept of a dead letter's failure.
+const DETAIL_LIMIT: usize = 1024;
+
+/// A turn that runs because of an effect.
+#[derive(Debug)]
+pub(crate) struct Task {
+    pub(crate) origin: Origin,
+    pub(crate) message: Arc<Message>,
+    /// The same in every attempt, so that a retried turn does not repeat its synchronous calls.
+    pub(crate) call: CallId,
+}
+
+/// The entry that a task's commit consumes.
+#[derive(Debug)]
+pub(crate) enum Origin {
+    Message(Sender, u64),
+    Schedule(Arc<str>, Arc<Schedule>),
+}
+
+/// The effects of one activation.
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    /// The committed state with `edits` applied.
+    state: Option<Arc<Effects>>,
+    edits: Vec<Edit>,
+    /// The effect gate: commits that are not durable yet, each with the last number that it assigned.
+    gate: VecDeque<(Lsn, u64)>,
+    /// Entries up to this number have passed the gate.
+    released: u64,
+    lanes: Lanes,
+    /// The position of the last commit with edits.
+    pub(crate) lsn: Lsn,
+    /// Whether the commit that is being appended has edits.
+    is_appending: bool,
+    ticket: u64,
+    rng: Rng,
+    pub(crate) wall_ms: u64,
+}
+
+impl Ledger {
+    /// Starts from the state of the commit at `lsn`. `seed` must differ between activations.
+    pub(crate) fn new(state: Option<Arc<Effects>>, lsn: Lsn, seed: u64) -> Ledger {
+        let mut rng = Rng::new(seed);
+        Ledger {
+            gate: state.iter().map(|state| (lsn, state.counters.last_number)).collect(),
+            state,
+            edits: Vec::new(),
+            released: 0,
+            lanes: Lanes::default(),
+            lsn,
+            is_appending: false,
+            ticket: rng.draw(),
+            rng,
+            wall_ms: 0,
+        }
+    }
+
+    pub(crate) fn state(&self) -> Option<&Arc<Effects>> {
+        self.state.as_ref()
+    }
+
+    /// Whether the grain has entries that must outlive its deletion.
+    pub(crate) fn has_entries(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| !state.is_empty()) && Rule::KeepOnDeletion.holds()
+    }
+
+    pub(crate) fn has_edits(&self) -> bool {
+        !self.edits.is_empty()
+    }
+
+    /// The next batch whose messages are all durable.
+    pub(crate) fn next_shipment(&mut self, durable: Lsn) -> Option<Shipment> {
+        let state = self.state.as_ref()?;
+        while let Some((_, last)) = self
+            .gate
+            .pop_front_if(|(lsn, _)| *lsn <= durable || !Rule::Gate.holds())
+        {
+            let released = state.outbox.range(self.released + 1..);
+            for (number, message) in released.take_while(|(number, _)| **number <= last) {
+                self.lanes.push(*number, message.clone());
+            }
+            self.released = last;
+        }
+        self.lanes.next(state.header.generation, state.header.stamp.clock)
+    }
+
+    /// The commit that the gate is waiting for.
+    pub(crate) fn waits_for(&self) -> Option<Lsn> {
+        self.gate.front().map(|(lsn, _)| *lsn)
+    }
+
+    pub(crate) fn delivered(&mut self, target: GrainName, receipt: Option<Receipt>) {
+        self.lanes.delivered(target, receipt);
+    }
+
+    pub(crate) fn wants_commit(&self, is_busy: bool) -> bool {
+        self.lanes.wants_commit(is_busy)
+    }
+
+    /// Whether a mark for messages to `target` is still needed.
+    pub(crate) fn is_pending(&self, target: &GrainName, generation: u64, number: u64) -> bool {
+        let state = self.state.iter().filter(|state| state.header.generation == generation);
+        let mut older = state.flat_map(|state| state.outbox.range(..=number));
+        older.any(|(_, message)| message.target == *target)
+    }
+
+    /// The batch's next message to run, or the reply if there is none.
+    pub(crate) fn next_message(&self, batch: &Batch) -> Result<Task, Receipt> {
+        let mark = self.mark(&batch.sender).map(|mark| mark.number);
+        if mark.is_none() && batch.ticket != Some(self.ticket) && Rule::RequireTicket.holds() {
+            return Err(Receipt::Ticket(self.ticket));
+        }
+        let mark = mark.unwrap_or(0);
+        let is_first_copy = |number: &u64| *number > mark || (*number < mark && !Rule::SkipDuplicates.holds());
+        let next = batch.messages.iter().find(|(number, _)| is_first_copy(number));
+        let (number, message) = next.ok_or(Receipt::Through(mark))?;
+        Ok(Task {
+            call: call_id(&(batch.sender.clone(), *number)),
+            origin: Origin::Message(batch.sender.clone(), *number),
+            message: message.clone(),
+        })
+    }
+
+    /// The schedule that has been due for longest.
+    pub(crate) fn next_schedule(&self) -> Option<Task> {
+        let state = self.state.as_ref()?;
+        let (_, name) = state.by_time.first().filter(|(due_ms, _)| *due_ms <= self.wall_ms)?;
+        let schedule = state.schedules.get(name)?;
+        Some(Task {
+            call: call_id(&(state.header.generation, (schedule.number, schedule.next_ms))),
+            origin: Origin::Schedule(name.clone(), schedule.clone()),
+            message: schedule.message.clone(),
+        })
+    }
+
+    /// The reply to a wake-up, unless something is due.
+    pub(crate) fn asleep(&self) -> Option<Awake> {
+        let awake = self.awake(Vec::new());
+        (awake.wait_ms != Some(0)).then_some(awake)
+    }
+
+    fn awake(&self, marks: Vec<(Sender, u64)>) -> Awake {
+        let wake_ms = self
+            .state
+            .as_ref()
+            .and_then(|state| state.agenda().wake_ms(self.wall_ms));
+        let wait_ms = wake_ms.map(|wake_ms| wake_ms.saturating_sub(self.wall_ms));
+        Awake { wait_ms, marks }
+    }
+
+    /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
+    pub(crate) fn begin_turn(&self, task: Option<&Task>) -> TurnEffects {
+        let mut turn = TurnEffects::new(self.state.clone());
+        if let Some(Origin::Schedule(name, schedule)) = task.map(|task| &task.origin) {
+            turn.replace(name, schedule.advanced(self.wall_ms));
+        }
+        turn
+    }
+
+    /// Takes over the effects of a turn that commits. Returns whether it deletes the grain.
+    pub(crate) fn accept(&mut self, turn: TurnEffects) -> bool {
+        // Editing the state while the turn still shares it would copy all of it.
+        drop(turn.base);
+        for (name, mut schedule) in turn.schedules {
+            if let Some(new) = schedule.as_mut().filter(|schedule| schedule.number == 0) {
+                Arc::make_mut(new).number = self.next_number();
+            }
+            self.edit(Edit::Schedule(name, schedule));
+        }
+        for (due_ms, message) in turn.messages {
+            let number = self.next_number();
+            self.edit(match due_ms {
+                None => Edit::Outbox(number, Some(message)),
+                Some(due_ms) => Edit::Delayed((due_ms, number), Some(message)),
+            });
+        }
+        turn.deletes
+    }
+
+    /// Notes that the message with this number has been processed.
+    pub(crate) fn advance_mark(&mut self, sender: &Sender, number: u64, traps: u32) {
+        let at_ms = self.wall_ms;
+        self.edit(Edit::Mark(sender.clone(), Some(Mark { number, traps, at_ms })));
+    }
+
+    /// Raises the Lamport clock to that of a sender.
+    pub(crate) fn witness(&mut self, clock: u64) {
+        let stamp = &mut self.state_mut().header.stamp;
+        stamp.clock = stamp.clock.max(clock);
+    }
+
+    /// Records a failed attempt, or a dead letter if `is_final` or the attempts are used up. Returns whether the task
+    /// is finished.
+    pub(crate) fn fail(&mut self, task: &Task, failure: &CallFailure, is_final: bool) -> bool {
+        let traps = match &task.origin {
+            Origin::Message(sender, _) => self.mark(sender).map_or(0, |mark| mark.traps),
+            Origin::Schedule(_, schedule) => schedule.traps,
+        };
+        let (traps, state) = (traps.saturating_add(1), self.state_mut());
+        let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
+            && state.dead_letter_bytes + task.message.cost() <= OUTBOX_BYTE_LIMIT;
+        let gives_up = has_room && (is_final || traps >= TRAP_LIMIT);
+        let (sender, schedule) = match &task.origin {
+            Origin::Message(sender, number) => {
+                // Batches have no gaps, so every earlier message of this sender is done.
+                let (number, traps) = if gives_up { (*number, 0) } else { (number - 1, traps) };
+                self.advance_mark(sender, number, traps);
+                (Some(sender.grain.clone()), None)
+            }
+            Origin::Schedule(name, schedule) => {
+                let retry = Schedule {
+                    traps,
+                    retry_ms: Some(self.wall_ms + backoff_ms(traps)),
+                    ..Schedule::clone(schedule)
+                };
+                let next = if gives_up {
+                    schedule.advanced(self.wall_ms)
+                } else {
+                    Some(retry)
+                };
+                self.edit(Edit::Schedule(name.clone(), next.map(Arc::new)));
+                (None, Some(name.clone()))
+            }
+        };
+        if gives_up {
+            let dead = DeadLetter {
+                message: task.message.clone(),
+                sender,
+                schedule,
+                code: failure.code.as_str().into(),
+                detail: failure.detail.chars().take(DETAIL_LIMIT).collect::<String>().into(),
+                at_ms: self.wall_ms,
+            };
+            let id = self.next_number();
+            self.edit(Edit::DeadLetter(id, Some(Arc::new(dead))));
+        }
+        gives_up
+    }
+
+    /// Makes delayed messages sendable if they are due. Only now do they get their place in the order.
+    pub(crate) fn promote(&mut self) {
+        let delayed = self
+            .state
+            .iter()
+            .flat_map(|state| state.delayed.range(..=(self.wall_ms, u64::MAX)));
+        let due = delayed.take(PROMOTIONS).map(|(key, message)| (*key, message.clone()));
+        for (key, message) in due.collect::<Vec<_>>() {
+            let number = self.next_number();
+            self.edit(Edit::Delayed(key, None));
+            self.edit(Edit::Outbox(number, Some(message)));
+        }
+    }
+
+    /// Selects the marks to probe, and schedules the next sweep.
+    pub(crate) fn sweep(&mut self) -> Awake {
+        let wall_ms = self.wall_ms;
+        let marks = self.state.iter().flat_map(|state| &state.marks);
+        let quiet = marks.filter(|(_, mark)| mark.at_ms.abs_diff(wall_ms) >= SWEEP_MS);
+        let marks: Vec<_> = quiet
+            .take(SWEEP_MARKS)
+            .map(|(sender, mark)| (sender.clone(), mark.number))
+            .collect();
+        let pause_ms = if marks.len() == SWEEP_MARKS {
+            SWEEP_AGAIN_MS
+        } else {
+            SWEEP_MS
+        };
+        self.set_sweep(Some(wall_ms + pause_ms));
+        self.awake(marks)
+    }
+
+    /// Drops marks that their senders no longer need.
+    pub(crate) fn forget(&mut self, marks: &[(Sender, u64)]) {
+        for (sender, number) in marks {
+            let is_unchanged = |mark: Mark| mark.number == *number || !Rule::CompareMark.holds();
+            if self.mark(sender).is_some_and(is_unchanged) {
+                self.edit(Edit::Mark(sender.clone(), None));
+                if Rule::ExpireTickets.holds() {
+                    self.ticket = self.rng.draw();
+                }
+            }
+        }
+    }
+
+    /// Removes dead letters and, if `retries`, sends them to the grain again. Returns their count.
+    pub(crate) fn resolve(&mut self, id: Option<u64>, retries: bool) -> Result<u64, CallFailure> {
+        let range = id.unwrap_or(0)..=id.unwrap_or(u64::MAX);
+        let (mut turn, mut ids) = (self.begin_turn(None), Vec::new());
+        for (id, dead) in self
+            .state
+            .iter()
+            .flat_map(|state| state.dead_letters.range(range.clone()))
+        {
+            if retries {
+                turn.send(dead.message.clone(), 0, self.wall_ms)?;
+            }
+            ids.push(*id);
+        }
+        self.accept(turn);
+        ids.iter().for_each(|id| self.edit(Edit::DeadLetter(*id, None)));
+        Ok(ids.len() as u64)
+    }
+
+    /// Prepares the grain's deletion, which cancels its schedules.
+    pub(crate) fn vacate(&mut self) {
+        self.remove_acknowledged();
+        let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
+        for name in names.collect::<Vec<_>>() {
+            self.edit(Edit::Schedule(name, None));
+        }
+    }
+
+    /// Forgets everything, for a commit that leaves nothing of the grain.
+    pub(crate) fn clear(&mut self) {
+        *self = Ledger {
+            wall_ms: self.wall_ms,
+            ..Ledger::new(None, self.lsn, self.rng.draw())
+        };
+    }
+
+    /// The change for the next commit. `is_vacant` says that the grain has no memory after it.
+    pub(crate) fn take_change(&mut self, is_vacant: bool) -> Option<Box<EffectsChange>> {
+        self.remove_acknowledged();
+        let state = self.state.as_ref()?;
+        // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
+        let wants_sweep = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };
+        if wants_sweep != state.counters.sweep_ms.is_some() {
+            self.set_sweep(wants_sweep.then_some(self.wall_ms + SWEEP_MS));
+        }
+        let (mut edits, wall_ms) = (std::mem::take(&mut self.edits), self.wall_ms);
+        self.is_appending = !edits.is_empty();
+        let state = self.state_mut();
+        if !edits.is_empty() {
+            edits.retain(|edit| !matches!(edit, Edit::Counters(_)));
+            edits.push(Edit::Counters(state.counters));
+        }
+        state.header.agenda = state.agenda();
+        state.header.stamp.clock = state.header.stamp.clock.saturating_add(1);
+        state.header.stamp.wall_ms = wall_ms;
+        let header = state.header;
+        Some(Box::new(EffectsChange { header, edits }))
+    }
+
+    /// Notes the position of the commit from [`Ledger::take_change`]. Returns whether it had edits.
+    pub(crate) fn appended(&mut self, lsn: Lsn) -> bool {
+        let had_edits = std::mem::take(&mut self.is_appending);
+        if let Some(state) = self.state.as_ref().filter(|_| had_edits) {
+            self.lsn = lsn;
+            self.gate.push_back((lsn, state.counters.last_number));
+        }
+        had_edits
+    }
+
+    fn remove_acknowledged(&mut self) {
+        for number in self.lanes.take_acknowledged() {
+            self.edit(Edit::Outbox(number, None));
+        }
+    }
+
+    fn mark(&self, sender: &Sender) -> Option<Mark> {
+        self.state.as_ref()?.marks.get(sender).copied()
+    }
+
+    fn set_sweep(&mut self, sweep_ms: Option<u64>) {
+        let counters = self.state_mut().counters;
+        self.edit(Edit::Counters(Counters { sweep_ms, ..counters }));
+    }
+
+    /// Every commit with edits also stores the counters, so this needs no edit of its own.
+    fn next_number(&mut self) -> u64 {
+        let counters = &mut self.state_mut().counters;
+        counters.last_number += 1;
+        counters.last_number
+    }
+
+    fn edit(&mut self, edit: Edit) {
+        self.state_mut().apply(edit.clone());
+        self.edits.push(edit);
+    }
+
+    fn state_mut(&mut self) -> &mut Effects {
+        Arc::make_mut(self.state.get_or_insert_with(|| {
+            let mut state = Effects::default();
+            if Rule::NewGeneration.holds() {
+                state.header.generation = self.rng.draw();
+            }
+            Arc::new(state)
+        }))
+    }
+}
+
+fn call_id(identity: &impl Encoding) -> CallId {
+    let mut id = [0; 16];
+    let mut hasher = blake3::Hasher::new_derive_key("granary 2026 call of an effect");
+    hasher.update(&identity.to_bytes()).finalize_xof().fill(&mut id);
+    CallId(id)
+}

@@ -1,0 +1,38 @@
+//! Rules of message delivery that the model in `activation/tests/messages.rs` breaks, to show that it notices.
+
+/// A rule that a test can break.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// A message leaves only when its commit is durable.
+    Gate,
+    /// A receiver skips messages up to its mark.
+    SkipDuplicates,
+    /// Acknowledgements and replies to probes and wake-ups wait until what they report is durable.
+    DurableReplies,
+    /// A receiver without a mark requires a ticket.
+    RequireTicket,
+    /// Dropping a mark invalidates tickets.
+    ExpireTickets,
+    /// A mark is dropped only if it has not changed since the probe.
+    CompareMark,
+    /// A grain that is created again has another generation.
+    NewGeneration,
+    /// Deletion keeps pending messages and marks.
+    KeepOnDeletion,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(crate) static BROKEN: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    /// Always true outside of tests.
+    pub(crate) fn holds(self) -> bool {
+        #[cfg(test)]
+        if BROKEN.get() == Some(self) {
+            return false;
+        }
+        true
+    }
+}

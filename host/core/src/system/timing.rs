@@ -1,0 +1,134 @@
+//! When schedules run. All times are Unix milliseconds.
+//!
+//! A schedule stores its next run as an instant, and each run computes the following one from the later of that
+//! instant and the clock. So a clock that jumps back repeats nothing, and runs missed by a jump forward or an outage
+//! collapse into one.
+
+use std::sync::Arc;
+
+use croner::parser::{CronParser, FixedTimeRule};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::encoding::Encoding;
+use crate::api::{CallFailure, Code};
+use crate::codec::{DecodeError, Reader};
+
+/// The shortest interval. Every run is a commit.
+pub const INTERVAL_LEAST_MS: u64 = 100;
+/// The latest time that can be scheduled: the start of the year 9999.
+pub const TIME_LIMIT_MS: u64 = 253_370_764_800_000;
+/// Bytes of a cron expression or a zone name. Both are parsed again for every run.
+const TEXT_LIMIT: usize = 512;
+
+/// When a guest wants a schedule to run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Timing {
+    /// Once, after this many milliseconds.
+    After(u64),
+    /// Once, at this time.
+    At(u64),
+    /// Repeatedly.
+    Repeat(Repeat),
+}
+
+/// The runs of a schedule after its next one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Repeat {
+    /// There are none.
+    Never,
+    /// At this interval in milliseconds.
+    Every(u64),
+    /// Whenever the expression matches the local time.
+    Cron {
+        /// Five fields, or six with seconds first.
+        expression: Arc<str>,
+        /// An IANA time zone.
+        zone: Arc<str>,
+    },
+}
+
+impl Timing {
+    /// The first run and the ones after it.
+    pub fn start(self, now_ms: u64) -> Result<(u64, Repeat), CallFailure> {
+        let bad = |detail: String| CallFailure::before(Code::BadSchedule, detail);
+        let (first_ms, repeat) = match self {
+            Timing::After(delay_ms) => (now_ms.saturating_add(delay_ms), Repeat::Never),
+            Timing::At(at_ms) => (at_ms, Repeat::Never),
+            Timing::Repeat(repeat) => match &repeat {
+                Repeat::Never => (now_ms, repeat),
+                Repeat::Every(ms) if *ms < INTERVAL_LEAST_MS => {
+                    return Err(bad(format!(
+                        "the interval is {ms} ms: the minimum is {INTERVAL_LEAST_MS} ms"
+                    )));
+                }
+                Repeat::Every(ms) => (now_ms.saturating_add(*ms), repeat),
+                Repeat::Cron { expression, zone } => (next_match(expression, zone, now_ms).map_err(bad)?, repeat),
+            },
+        };
+        if first_ms > TIME_LIMIT_MS {
+            return Err(bad(
+                "the time is after the year 9998: times are in milliseconds".to_owned()
+            ));
+        }
+        Ok((first_ms, repeat))
+    }
+}
+
+impl Repeat {
+    /// The run that follows the one due at `due_ms` and made at `now_ms`.
+    pub fn next(&self, due_ms: u64, now_ms: u64) -> Option<u64> {
+        let now_ms = now_ms.max(due_ms);
+        match self {
+            Repeat::Never => None,
+            Repeat::Every(ms) => now_ms.checked_add(ms - (now_ms - due_ms).checked_rem(*ms)?),
+            Repeat::Cron { expression, zone } => next_match(expression, zone, now_ms).ok(),
+        }
+    }
+}
+
+/// The first time after `after_ms` that a cron expression matches.
+fn next_match(expression: &str, zone: &str, after_ms: u64) -> Result<u64, String> {
+    if expression.len().max(zone.len()) > TEXT_LIMIT {
+        return Err(format!(
+            "a cron expression or time zone has more than {TEXT_LIMIT} bytes"
+        ));
+    }
+    // As in Vixie cron, `0 1,13 * * *` names fixed times, which daylight saving neither skips nor repeats.
+    let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
+    let cron = parser
+        .parse(expression)
+        .map_err(|error| format!("invalid cron expression `{expression}`: {error}"))?;
+    let zone = TimeZone::get(if zone.is_empty() { "UTC" } else { zone })
+        .map_err(|_| format!("unknown time zone `{zone}`: expected an IANA name such as `Europe/Berlin`"))?;
+    let never = || format!("the cron expression `{expression}` never matches again");
+    let after = Timestamp::from_second((after_ms / 1000) as i64).map_err(|_| never())?;
+    let next = cron.find_next_occurrence(&after.to_zoned_datetime(zone), false);
+    u64::try_from(next.map_err(|_| never())?.timestamp().as_millisecond()).map_err(|_| never())
+}
+
+impl Encoding for Repeat {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Repeat::Never => out.push(0),
+            Repeat::Every(ms) => {
+                out.push(1);
+                ms.put(out);
+            }
+            Repeat::Cron { expression, zone } => {
+                out.push(2);
+                expression.put(out);
+                zone.put(out);
+            }
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Repeat, DecodeError> {
+        match reader.byte()? {
+            0 => Ok(Repeat::Never),
+            1 => Encoding::take(reader).map(Repeat::Every),
+            2 => Encoding::take(reader).map(|(expression, zone)| Repeat::Cron { expression, zone }),
+            _ => Err(reader.error("a repetition from 0 to 2")),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+// Messages and scheduled runs that kept failing, with buttons to retry or drop them.
+
+import { askExactly, change } from './api.js';
+import { element, grainLink, show, table } from './dom.js';
+import * as format from './format.js';
+import { keep } from './live.js';
+
+const PAUSE = 5000;
+
+export const title = () => 'Dead letters';
+
+function row(dead, act) {
+  const path = `/v1/dead-letters/${dead.type}/${encodeURIComponent(dead.key)}`;
+  const button = (label, click) => element('button', { id: `${label} ${path} ${dead.id}`, type: 'button', click }, label);
+  const drop = () => confirm(`Drop dead letter ${dead.id}? It cannot be restored.`) && act('DELETE', `${path}?id=${dead.id}`);
+  return [
+    format.time(dead.at_ms).slice(0, 19),
+    grainLink(dead.type, dead.key),
+    element('details', {}, element('summary', {}, dead.method), element('pre', {}, format.pretty(dead.args))),
+    dead.sender ? grainLink(dead.sender.type, dead.sender.key) : `schedule ${dead.schedule}`,
+    element('details', {}, element('summary', {}, dead.code), element('pre', {}, dead.detail)),
+    [button('Retry', () => act('POST', `${path}/retry?id=${dead.id}`)), ' ', button('Drop', drop)],
+  ];
+}
+
+export function render(place, signal) {
+  const [list, outcome] = [element('div'), element('p', { role: 'status' })];
+  const hint = 'A message or schedule becomes a dead letter after five traps, or if its method or arguments no longer fit.';
+  place.append(element('p', { class: 'hint' }, hint), outcome, list);
+  let [cursor, shown] = [null, null];
+
+  async function load() {
+    const page = await askExactly(`/v1/dead-letters${cursor ? `?cursor=${cursor}` : ''}`, signal);
+    // Redrawing an unchanged page would close the details that the user has opened.
+    const content = format.pretty([cursor, page]);
+    if (content === shown) return;
+    shown = content;
+    const turn = (label, to) => element('button', { type: 'button', click: () => report(() => { cursor = to; }) }, label);
+    const rows = page.dead_letters.map((dead) => row(dead, (method, path) => report(() => change(method, path))));
+    show(list, table('Dead letters', ['When', 'Grain', 'Method', 'From', 'Failure', 'Actions'], rows, 'No dead letters.'),
+      element('p', {}, cursor && turn('First page', null), ' ', page.next && turn('Next page', page.next)));
+  }
+
+  async function report(action) {
+    try {
+      await action();
+      await load();
+      show(outcome);
+    } catch (error) {
+      show(outcome, error.message);
+    }
+  }
+
+  keep(PAUSE, signal, load);
+}

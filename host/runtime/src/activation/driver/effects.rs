@@ -1,0 +1,77 @@
+//! Carries out an activation's orders to send messages, and reports what its commits do to its effects.
+//!
+//! **Not here:** which messages may leave (the machine), how they reach their targets (`calls`).
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use granary_core::activation::Input;
+use granary_core::id::Lsn;
+use granary_core::message::{Reply, Request, Work};
+use granary_core::system::{Edit, EffectsChange, Shipment, SystemWork};
+use granary_wasm::LogLevel;
+
+use super::Driver;
+use crate::activation::grain::Grain;
+use crate::activation::jobs::admission::admit;
+use crate::activation::{Delivery, Waiter};
+
+impl Driver {
+    /// Refuses a client's message while storage takes no commits. It runs no turn, which would check that.
+    pub(super) fn admit_post(&self, request: &Request, waiter: Waiter) -> Option<Waiter> {
+        if let Work::System(work) = &request.work
+            && matches!(**work, SystemWork::Post { .. })
+            && let Err(failure) = admit(&self.grain, true)
+        {
+            waiter.answer(Reply::refused(failure), Lsn(0));
+            return None;
+        }
+        Some(waiter)
+    }
+
+    /// Delivers a batch in a task of its own. The grain may leave memory meanwhile; its next activation sends again.
+    pub(super) fn ship(self: &Arc<Self>, shipment: Shipment) {
+        self.grain.parts.runtime.spawn(deliver(Arc::downgrade(self), shipment));
+    }
+}
+
+async fn deliver(sender: Weak<Driver>, shipment: Shipment) -> Option<()> {
+    if shipment.backoff_ms > 0 {
+        tokio::time::sleep(Duration::from_millis(shipment.backoff_ms)).await;
+    }
+    let target = shipment.target.clone();
+    let receipt = {
+        let driver = sender.upgrade()?;
+        let last = driver.lock().last_commit()?;
+        driver.grain.parts.call_router()?.ship(Delivery {
+            shipment,
+            sender: driver.name().clone(),
+            ballot: last.ballot,
+            seq: last.seq,
+        })
+    };
+    let input = Input::Delivered(target, receipt.await);
+    let driver = sender.upgrade()?;
+    driver.step(driver.lock(), input);
+    Some(())
+}
+
+/// Counts a commit's messages, and logs its dead letters.
+pub(super) fn report(grain: &Grain, change: &EffectsChange) {
+    let metrics = &grain.parts.metrics;
+    for edit in &change.edits {
+        match edit {
+            Edit::Outbox(_, Some(_)) => metrics.messages_sent.inc(),
+            Edit::Outbox(_, None) => metrics.messages_delivered.inc(),
+            Edit::DeadLetter(id, Some(dead)) => {
+                metrics.dead_letters.inc();
+                let (method, code, detail) = (&dead.message.method, &dead.code, &dead.detail);
+                grain.note(
+                    LogLevel::Warn,
+                    format!("`{method}` became dead letter {id}: {code}: {detail}"),
+                );
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Requests about effects: batches of messages, wake-ups, and messages from clients.
+//!
+//! They take the same route to their grain as calls do. **Not here:** their rules (`granary_core::system`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainName, RequestId};
+use granary_core::message::{Principal, Reply, Work};
+use granary_core::system::{Encoding, Receipt, SystemWork};
+use tokio::sync::Semaphore;
+
+use super::{Calls, Invocation};
+use crate::activation::{Delivery, message_to};
+
+/// Batches in flight from this host. Leaves most of a peer's 1,024 concurrent requests to calls.
+const BATCHES: usize = 256;
+/// Retries in flight. They have their own limit, so that unreachable targets do not delay the others.
+const RETRIES: usize = 64;
+/// How long a system request may take. A receiver keeps what it has committed by then.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bounds the batches that this host sends.
+#[derive(Debug)]
+pub(super) struct Deliveries {
+    batches: Semaphore,
+    retries: Semaphore,
+    is_stopped: AtomicBool,
+}
+
+impl Deliveries {
+    pub(super) fn new() -> Deliveries {
+        Deliveries {
+            batches: Semaphore::new(BATCHES),
+            retries: Semaphore::new(RETRIES),
+            is_stopped: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Calls {
+    /// Stores a client's message for delivery after `delay`. Replies once it is durable.
+    pub async fn post(&self, call: Invocation, delay: Duration) -> Reply {
+        let delay_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        let prepare = || {
+            let level = self.parts().format_level();
+            level.require_effects(Code::EffectNotAllowed, "sending a message")?;
+            let receiver = self.parts().modules.revisions(&call.grain.kind)?.current();
+            let (target, trace) = (call.grain.clone(), (call.id, call.span));
+            let message = message_to(&receiver, target, Principal::Client, (&call.method, &call.args), trace)?;
+            let once = call.idempotency.as_ref().map(|key| {
+                // The same key on a call, or with another delay, is a different request.
+                let mut hasher = blake3::Hasher::new_derive_key("granary 2026 fingerprint of a message");
+                hasher.update(&receiver.contract.fingerprint(&call.method, &call.args));
+                let mut fingerprint = [0; 16];
+                hasher
+                    .update(&delay_ms.to_le_bytes())
+                    .finalize_xof()
+                    .fill(&mut fingerprint);
+                key.once(&call.grain, fingerprint)
+            });
+            let message = Arc::new(message);
+            let work = Work::System(Arc::new(SystemWork::Post { message, delay_ms }));
+            Ok(self.envelope(call.id, call.grain.clone(), work, once, call.timeout))
+        };
+        match prepare() {
+            Ok(envelope) => self.serve(envelope).await,
+            Err(failure) => Reply::refused(failure),
+        }
+    }
+
+    /// Starts no more deliveries or wake-ups, so that the host's grains come to rest. Committed messages and schedules
+    /// continue on another host or after the restart.
+    pub fn stop_effects(&self) {
+        self.deliveries.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_stopped_effects(&self) -> bool {
+        self.deliveries.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Makes a system request and returns the encoded reply.
+    pub(crate) async fn system_request(&self, grain: &GrainName, work: SystemWork) -> Result<Vec<u8>, CallFailure> {
+        let work = Work::System(Arc::new(work));
+        let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, TIMEOUT);
+        self.serve(envelope).await.result
+    }
+
+    /// Makes a system request whose reply is a `T`.
+    pub(crate) async fn system<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
+        let invalid = |error| CallFailure::before(Code::Internal, format!("invalid reply from {grain}: {error}"));
+        T::from_bytes(&self.system_request(grain, work).await?).map_err(invalid)
+    }
+
+    pub(super) async fn send_batch(&self, delivery: Delivery) -> Option<Receipt> {
+        let Delivery {
+            shipment,
+            sender,
+            ballot,
+            seq,
+        } = delivery;
+        let (metrics, is_retry) = (&self.parts().metrics, shipment.backoff_ms > 0);
+        let limit = match is_retry {
+            true => &self.deliveries.retries,
+            false => &self.deliveries.batches,
+        };
+        let _permit = limit.acquire().await.ok().filter(|_| !self.has_stopped_effects())?;
+        // A host that was frozen may hold messages that the grain's new host has delivered long ago.
+        if let Some(cluster) = self.parts().cluster().filter(|_| shipment.ticket.is_some()) {
+            let is_owner = tokio::time::timeout(TIMEOUT, cluster.read(sender.id(), ballot, seq)).await;
+            is_owner.ok().filter(|is_owner| *is_owner)?;
+        }
+        metrics.message_batches.inc();
+        metrics.message_retries.inc_by(is_retry.into());
+        let target = shipment.target.clone();
+        let receipt = self
+            .system(&target, SystemWork::Deliver(shipment.into_batch(sender)))
+            .await;
+        let failed = |failure: &CallFailure| tracing::debug!(%target, %failure, "cannot deliver messages; will retry");
+        receipt.inspect_err(failed).ok()
+    }
+}

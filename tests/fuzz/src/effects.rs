@@ -1,0 +1,35 @@
+//! A grain's effects, and the requests and replies about them, from any bytes.
+
+use std::fmt::Debug;
+
+use granary_core::system::{
+    Awake, Edit, EffectsChange, Encoding, Listing, Receipt, SystemChange, SystemState, SystemWork,
+};
+
+/// Whatever decodes is encoded and decoded again unchanged. Any edits apply, and a copy of the result is equal to it.
+pub(crate) fn effects(bytes: &[u8]) {
+    round_trip::<SystemWork>(bytes);
+    round_trip::<Receipt>(bytes);
+    round_trip::<Awake>(bytes);
+    round_trip::<Listing>(bytes);
+    let Some(edits) = round_trip::<Vec<Edit>>(bytes) else {
+        return;
+    };
+    let (mut state, mut copy) = (SystemState::default(), SystemState::default());
+    state.apply(SystemChange {
+        replies: Vec::new(),
+        effects: Some(Box::new(EffectsChange {
+            edits,
+            ..EffectsChange::default()
+        })),
+    });
+    copy.apply(state.to_change());
+    assert_eq!(copy, state, "derived counts and indexes match the entries");
+    assert_eq!(round_trip(&state.effects.to_bytes()), Some(state.effects));
+}
+
+fn round_trip<T: Encoding + PartialEq + Debug>(bytes: &[u8]) -> Option<T> {
+    let value = T::from_bytes(bytes).ok()?;
+    assert_eq!(T::from_bytes(&value.to_bytes()).as_ref(), Ok(&value));
+    Some(value)
+}
