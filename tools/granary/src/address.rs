@@ -44,7 +44,12 @@ impl Address {
 
     /// The grain's path.
     pub(crate) fn path(&self) -> String {
-        format!("/v1/grains/{}/{}", segment(&self.kind), segment(&self.key))
+        format!("/v1/grains/{}", self.segments())
+    }
+
+    /// The type and the key as two path segments.
+    pub(crate) fn segments(&self) -> String {
+        format!("{}/{}", segment(&self.kind), segment(&self.key))
     }
 
     /// The path of one of the grain's methods.

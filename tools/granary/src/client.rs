@@ -28,6 +28,8 @@ const ASKED_FROM: usize = 1 << 20;
 /// A host to talk to.
 pub(crate) struct Client {
     target: Target,
+    /// Sent with every request.
+    pub(crate) idempotency_key: Option<String>,
     agent: ureq::Agent,
     /// Sends by the owner's socket, which the command line names, or a host that wants a token.
     as_owner: OnceCell<ureq::Agent>,
@@ -44,6 +46,7 @@ impl Client {
         let by_socket = |data: &PathBuf| OnceCell::from(owner::agent(config(), owner::socket_in(data)));
         Client {
             target: target.clone(),
+            idempotency_key: None,
             agent: ureq::Agent::with_parts(
                 config(),
                 DefaultConnector::new().chain(EarlyAnswer),
@@ -115,6 +118,9 @@ impl Client {
             }
             if body.len() > ASKED_FROM {
                 request = request.header("expect", "100-continue");
+            }
+            if let Some(key) = &self.idempotency_key {
+                request = request.header("idempotency-key", key);
             }
             if let Some(id) = last_id {
                 request = request.header("last-event-id", id);

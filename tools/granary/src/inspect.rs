@@ -1,6 +1,9 @@
 //! `granary inspect`: what a host knows of a grain.
 
+use std::time::Duration;
+
 use clap::Args;
+use granary_host::clock;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -9,7 +12,7 @@ use ureq::http::Method;
 use crate::address::Address;
 use crate::client::Client;
 use crate::output::{Format, out};
-use crate::{Failure, Target};
+use crate::{Failure, Target, dead_letters, units};
 
 /// Show a grain's status or state
 #[derive(Args, Debug)]
@@ -19,6 +22,9 @@ pub(crate) struct Inspect {
     /// Show the last committed state, as serialized by the guest
     #[arg(long)]
     state: bool,
+    /// Show the grain's schedules, pending messages and dead letters
+    #[arg(long, conflicts_with = "state")]
+    effects: bool,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -32,6 +38,12 @@ struct Shown<'a> {
     state: &'a RawValue,
 }
 
+#[derive(Deserialize)]
+struct WithEffects<'a> {
+    #[serde(borrow)]
+    effects: &'a RawValue,
+}
+
 impl Inspect {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
@@ -41,10 +53,55 @@ impl Inspect {
             out!("{}", shown.state);
             return Ok(());
         }
+        if self.effects {
+            let answer = client.send(Method::GET, &format!("{}?effects=true", self.grain.path()), Vec::new())?;
+            let shown: WithEffects<'_> = answer.read()?;
+            let status = answer.value()?;
+            self.format.print(shown.effects, || effects(&status["effects"]));
+            return Ok(());
+        }
         let status = client.value(&self.grain.path())?;
         self.format.print(&status, || lines(&status));
         Ok(())
     }
+}
+
+/// A heading and a line for each schedule, pending message and dead letter. Names are quoted as in JSON.
+fn effects(effects: &Value) -> String {
+    let all = |name: &str| effects[name].as_array().map_or(&[][..], Vec::as_slice);
+    let until = |at: &Value| {
+        let wait_ms = at.as_u64().unwrap_or(0).saturating_sub(clock::wall_millis());
+        units::span(Duration::from_millis(wait_ms))
+    };
+    let mut lines = vec![format!("schedules: {}", all("schedules").len())];
+    for schedule in all("schedules") {
+        let repeats = match (&schedule["every_ms"], &schedule["cron"]) {
+            (Value::Null, Value::Null) => String::new(),
+            (Value::Null, cron) => format!(", then at {cron} in {}", schedule["zone"]),
+            (every_ms, _) => format!(", then every {every_ms} ms"),
+        };
+        let (name, method, wait) = (&schedule["name"], &schedule["method"], until(&schedule["next_ms"]));
+        lines.push(format!("  {name} calls {method} in {wait}{repeats}"));
+    }
+    lines.push(format!("pending messages: {}", effects["message_count"]));
+    for message in all("messages") {
+        let when = match &message["due_ms"] {
+            Value::Null => "now".to_owned(),
+            due_ms => format!("in {}", until(due_ms)),
+        };
+        lines.push(format!(
+            "  {} {} {when}",
+            dead_letters::address(message),
+            message["method"]
+        ));
+    }
+    lines.push(format!("dead letters: {}", effects["dead_letter_count"]));
+    lines.extend(
+        all("dead_letters")
+            .iter()
+            .map(|dead| format!("  {}", dead_letters::line(dead))),
+    );
+    lines.join("\n")
 }
 
 /// A line for each field.

@@ -13,6 +13,7 @@ mod bulk_upgrade;
 mod call;
 mod client;
 mod completions;
+mod dead_letters;
 mod deploy;
 mod dev;
 mod doctor;
@@ -39,6 +40,7 @@ mod restart;
 mod rm;
 mod rollback;
 mod rollout;
+mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
 mod signals;
@@ -82,6 +84,10 @@ enum Verb {
     Rollback(rollback::Rollback),
     /// Call a grain method and print the result
     Call(call::Call),
+    /// Send a durable message to a grain without waiting for it to run
+    Send(send::Send),
+    /// List, retry or drop messages that kept failing
+    DeadLetters(dead_letters::DeadLetters),
     /// Measure the throughput and latency of a method
     Bench(bench::Bench),
     /// Run a read method on every grain of a type and aggregate the results
@@ -203,6 +209,8 @@ fn main() -> ExitCode {
         Verb::Deploy(deploy) => deploy.run(),
         Verb::Rollback(rollback) => rollback.run(),
         Verb::Call(call) => call.run(),
+        Verb::Send(send) => send.run(),
+        Verb::DeadLetters(dead_letters) => dead_letters.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
         Verb::Balance(balance) => balance.run(),
