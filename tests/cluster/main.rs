@@ -24,6 +24,7 @@ mod joining;
 mod lifetimes;
 mod listing;
 mod logs;
+mod messages;
 mod migrating;
 mod overload;
 mod queries;

@@ -13,6 +13,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod collector;
+pub mod courier;
 pub mod flip;
 pub mod history;
 pub mod host;

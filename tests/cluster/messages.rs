@@ -1,0 +1,129 @@
+//! Messages and schedules in a cluster whose hosts die, freeze and hand grains over.
+
+use granary_tests::courier::{self, call, check_numbered, read, send, until_received};
+use granary_tests::{Cluster, Request, built, wait};
+use serde_json::json;
+
+fn start() -> Cluster {
+    let cluster = Cluster::start(3);
+    cluster.deploy("courier");
+    cluster
+}
+
+/// Places the sender on host 0 and the receiver on host 1, and returns once a burst has started to arrive.
+fn start_burst(cluster: &Cluster) {
+    let host = &cluster.hosts[2];
+    let before = read(host, "r", "count");
+    read(host, "s", "sent");
+    cluster.migrate(2, "courier/s", 0);
+    cluster.migrate(2, "courier/r", 1);
+    call(host, "s", "send_numbered", json!(["r", 600])).expect(200);
+    wait::until("a batch is under way", || {
+        (read(host, "r", "count") != before).then_some(())
+    });
+}
+
+/// Waits without touching the sender, so that only its replicas' due indexes can wake it.
+fn until_count(cluster: &Cluster, count: u64) {
+    wait::until_equal("all have arrived", json!(count), || {
+        read(&cluster.hosts[2], "r", "count")
+    });
+    check_numbered(&cluster.hosts[2], &["s"], "r");
+}
+
+#[test]
+fn messages_arrive_once_and_in_order_when_the_host_of_either_side_is_killed() {
+    let mut cluster = start();
+    for victim in [0, 1] {
+        start_burst(&cluster);
+        cluster.hosts[victim].kill();
+        until_count(&cluster, 600 * (victim as u64 + 1));
+        cluster.hosts[victim].start_again();
+        cluster.settle();
+    }
+}
+
+#[test]
+fn messages_arrive_once_and_in_order_through_migrations_and_a_frozen_sender() {
+    let cluster = start();
+    start_burst(&cluster);
+    for (grain, to) in [("r", 2), ("s", 1), ("r", 0), ("s", 2)] {
+        cluster.migrate(2, &format!("courier/{grain}"), to);
+    }
+    until_count(&cluster, 600);
+    start_burst(&cluster);
+    cluster.freeze(0, true);
+    until_count(&cluster, 1200);
+    cluster.freeze(0, false);
+    cluster.settle();
+    call(&cluster.hosts[2], "s", "send_numbered", json!(["r", 1])).expect(200);
+    until_count(&cluster, 1201);
+}
+
+#[test]
+fn schedules_client_messages_and_dead_letters_survive_their_host() {
+    let mut cluster = start();
+    let host = &cluster.hosts[2];
+    call(host, "a", "record", json!([0])).expect(200);
+    cluster.migrate(2, "courier/a", 0);
+    host.client()
+        .send(&send("courier/a/set_broken", json!(["no flag"])))
+        .expect(202);
+    courier::until_drained(host, "courier/a");
+    call(host, "a", "schedule", json!(["once", { "after": 1000 }, 1])).expect(200);
+    host.client()
+        .send(&send("courier/a/fan_out?delay=1s", json!(["r", 30, 2])))
+        .expect(202);
+    cluster.hosts[0].kill();
+    let host = &cluster.hosts[2];
+    (0..30).for_each(|index| until_received(host, &format!("r{index}"), json!([2])));
+    until_received(host, "a", json!([0, 1]));
+    let page = host.client().fetch("/v1/dead-letters").value();
+    assert_eq!(page["dead_letters"][0]["method"], "set_broken");
+    let dropped = host
+        .client()
+        .send(&Request::new("DELETE", "/v1/dead-letters/courier/a"));
+    assert_eq!(dropped.value()["count"], 1);
+}
+
+#[test]
+fn a_host_that_joins_later_gets_the_schedules_with_the_grains() {
+    let mut cluster = Cluster::start(1);
+    cluster.deploy("courier");
+    call(&cluster.hosts[0], "a", "schedule", json!(["tick", { "every": 100 }, 1])).expect(200);
+    let sleeping = call(
+        &cluster.hosts[0],
+        "b",
+        "schedule",
+        json!(["x", { "after": 3_600_000 }, 1]),
+    )
+    .value();
+    cluster.join();
+    cluster.join();
+    cluster.settle();
+    cluster.hosts[0].kill();
+    let host = &cluster.hosts[1];
+    let runs = read(host, "a", "count").as_u64().unwrap();
+    wait::until("it keeps running", || {
+        (read(host, "a", "count").as_u64() > Some(runs + 2)).then_some(())
+    });
+    assert_eq!(read(host, "b", "schedules"), sleeping);
+}
+
+#[test]
+fn a_cluster_with_an_older_host_refuses_effects() {
+    let cluster = Cluster::start_sabotaged(2, "older-wire");
+    cluster.deploy("counter");
+    let mut client = cluster.hosts[0].client();
+    let refused = client
+        .deploy("courier", &built::module_bytes("courier"))
+        .problem(422, "bad_module");
+    assert!(
+        refused["detail"].as_str().unwrap().contains("format level 2"),
+        "{refused}"
+    );
+    client
+        .send(&send("counter/a/add", json!([1])))
+        .problem(409, "effect_not_allowed");
+    assert_eq!(client.fetch("/v1/dead-letters").value()["dead_letters"], json!([]));
+}

@@ -1,0 +1,243 @@
+//! Durable messages on one host: from grains and from clients, through crashes, evictions, upgrades and deletions.
+
+use granary_tests::cli::granary;
+use granary_tests::collector::Collector;
+use granary_tests::courier::{self, call, check_numbered, effects, read, send, until_drained, until_received};
+use granary_tests::{Host, Request, soak, wait};
+use serde_json::{Value, json};
+
+fn refusal(host: &Host, method: &str, args: Value) -> Value {
+    call(host, "a", method, args).problem(422, "guest_error")["error"]["code"].take()
+}
+
+#[test]
+fn a_message_is_sent_if_and_only_if_its_turn_commits() {
+    let host = courier::start(&[]);
+    call(&host, "a", "forward", json!(["b", 1])).expect(200);
+    call(&host, "a", "send_then_trap", json!(["b", 2])).problem(500, "trap");
+    call(&host, "a", "send_then_fail", json!(["b", 3])).problem(422, "guest_error");
+    call(
+        &host,
+        "a",
+        "send",
+        json!(["courier", "b", "record_then_fail", { "value": 4 }]),
+    )
+    .expect(200);
+    call(&host, "a", "send", json!(["courier", "b", "record_internal", [5]])).expect(200);
+    call(&host, "a", "forward", json!(["a", "to itself"])).expect(200);
+    until_drained(&host, "courier/a");
+    assert_eq!(read(&host, "b", "received"), json!([1, 3, 4, 5]));
+    assert_eq!(read(&host, "a", "received"), json!(["to itself"]));
+    assert_eq!(host.metric("granary_messages_delivered_total"), Some(5.0));
+}
+
+#[test]
+fn a_delayed_message_takes_its_place_in_the_order_when_it_is_due() {
+    let mut host = courier::start(&[]);
+    call(
+        &host,
+        "a",
+        "send",
+        json!(["courier", "b", "record", ["never"], 3_600_000]),
+    )
+    .expect(200);
+    call(&host, "a", "forward", json!(["b", "first"])).expect(200);
+    call(&host, "a", "send", json!(["courier", "b", "record", ["second"], 300])).expect(200);
+    host.kill();
+    host.start_again();
+    until_received(&host, "b", json!(["first", "second"]));
+    let pending = || effects(&host, "courier/a")["messages"].take();
+    wait::until_equal("one message is left", 1, || pending().as_array().unwrap().len());
+    assert_eq!(pending()[0]["args"], json!({ "value": "never" }));
+}
+
+#[test]
+fn a_bad_message_is_refused_in_the_guest_and_nothing_is_recorded() {
+    let host = courier::start(&[]);
+    host.deploy("probe-stateless");
+    for (code, args) in [
+        ("unknown_type", json!(["nobody", "b", "record", [1]])),
+        ("bad_key", json!(["courier", "", "record", [1]])),
+        ("unknown_method", json!(["courier", "b", "nothing", [1]])),
+        ("bad_arguments", json!(["courier", "b", "record", [1, 2]])),
+        ("bad_arguments", json!(["courier", "b", "set_broken", {}])),
+        (
+            "bad_arguments",
+            json!(["courier", "b", "record", { "value": 1, "more": 2 }]),
+        ),
+        ("bad_arguments", json!(["courier", "b", "record", 1])),
+        ("bad_schedule", json!(["courier", "b", "record", [1], u64::MAX])),
+        ("effect_not_allowed", json!(["probe-stateless", "b", "count", []])),
+    ] {
+        assert_eq!(refusal(&host, "send", args.clone()), code, "{args}");
+    }
+    assert_eq!(refusal(&host, "send_large", json!(["b", 1 << 20, 1])), "too_large");
+    assert_eq!(
+        read(&host, "a", "effects_in_read"),
+        json!(vec!["effect_not_allowed"; 4])
+    );
+    assert_eq!(host.metric("granary_messages_sent_total"), Some(0.0));
+}
+
+#[test]
+fn internal_methods_are_for_grains_only() {
+    let host = courier::start(&[]);
+    let mut client = host.client();
+    call(&host, "b", "record_internal", json!([1])).problem(403, "internal_method");
+    client
+        .fetch("/v1/grains/courier/b/count_internal")
+        .problem(403, "internal_method");
+    client
+        .send(&send("courier/b/record_internal", json!([1])))
+        .problem(403, "internal_method");
+    client
+        .send(&Request::new("POST", "/v1/query/courier/count_internal"))
+        .problem(403, "internal_method");
+    let document = client.fetch("/v1/openapi.json").text();
+    assert!(document.contains("/v1/send/courier/{key}/record") && !document.contains("_internal\""));
+    call(&host, "a", "call_then_record", json!(["b", 2])).expect(200);
+    assert_eq!(read(&host, "b", "received"), json!([2]));
+}
+
+#[test]
+fn one_turn_reaches_many_recipients() {
+    let host = courier::start(&[]);
+    let count = soak::or(300, 10_000);
+    call(&host, "a", "fan_out", json!(["r", count, "news"])).expect(200);
+    until_drained(&host, "courier/a");
+    for index in 0..count {
+        assert_eq!(read(&host, &format!("r{index}"), "received"), json!(["news"]));
+    }
+}
+
+#[test]
+fn messages_arrive_once_and_in_order_through_kills_stops_restarts_evictions_and_an_upgrade() {
+    let mut host = courier::start(&["--idle-timeout", "50ms"]);
+    for round in 0..6 {
+        let before = read(&host, "r", "count");
+        for sender in ["a", "b"] {
+            call(&host, sender, "send_numbered", json!(["r", 300])).expect(200);
+        }
+        wait::until("a batch is under way", || {
+            (read(&host, "r", "count") != before).then_some(())
+        });
+        match round {
+            0 => drop(host.restart()),
+            1 => courier::deploy_variant(&mut host.client()),
+            2 => assert!(host.stop().success()),
+            _ => host.kill(),
+        }
+        if !host.is_running() {
+            host.start_again();
+        }
+    }
+    // No request touches the senders, so only the due index can have woken them.
+    wait::until_equal("all have arrived", json!(3600), || read(&host, "r", "count"));
+    check_numbered(&host, &["a", "b"], "r");
+}
+
+#[test]
+fn deletion_keeps_pending_messages_and_a_new_lifetime_is_not_taken_for_a_repeat() {
+    let mut host = courier::start(&[]);
+    call(&host, "a", "send", json!(["courier", "b", "record", ["delayed"], 300])).expect(200);
+    courier::delete(&host, "a");
+    host.kill();
+    host.start_again();
+    until_received(&host, "b", json!(["delayed"]));
+    assert_eq!(host.client().fetch("/v1/grains/courier").value()["keys"], json!(["b"]));
+    // Each lifetime of `c` numbers its messages from 1.
+    for lifetime in 0..3 {
+        call(&host, "c", "forward", json!(["d", lifetime])).expect(200);
+        until_drained(&host, "courier/c");
+        courier::delete(&host, "c");
+    }
+    assert_eq!(read(&host, "d", "received"), json!([0, 1, 2]));
+    courier::delete(&host, "d");
+    call(&host, "c", "delete_self", json!(["d"])).expect(200);
+    until_received(&host, "d", json!(["c"]));
+}
+
+#[test]
+fn a_client_sends_with_a_delay_and_an_idempotency_key() {
+    let mut host = courier::start(&[]);
+    let keyed = |path: &str, value: u64| send(path, json!({ "value": value })).header("idempotency-key", "k");
+    for _ in 0..2 {
+        host.client()
+            .send(&keyed("courier/a/record?delay=200ms", 1))
+            .expect(202);
+        host.kill();
+        host.start_again();
+    }
+    until_received(&host, "a", json!([1]));
+    let mut client = host.client();
+    client
+        .send(&keyed("courier/a/record?delay=200ms", 2))
+        .problem(422, "idempotency_mismatch");
+    client
+        .send(&keyed("courier/a/record", 1))
+        .problem(422, "idempotency_mismatch");
+    client
+        .send(&send("courier/a/record?delay=soon", json!([1])))
+        .problem(400, "bad_arguments");
+    client
+        .send(&send("courier/a/record", json!([1, 2])))
+        .problem(400, "bad_arguments");
+    client
+        .send(&send("courier/a/nothing", json!([])))
+        .problem(404, "unknown_method");
+    client
+        .send(&send("nobody/a/record", json!([])))
+        .problem(404, "unknown_type");
+    for _ in 0..2 {
+        granary(
+            &host,
+            &["send", "courier/a", "record", "value=3", "--idempotency-key", "cli"],
+        )
+        .ok();
+    }
+    until_drained(&host, "courier/a");
+    assert_eq!(read(&host, "a", "received"), json!([1, 3]));
+    granary(&host, &["send", "courier/a", "record", "value=4", "--delay", "2h"]).ok();
+    let shown = granary(&host, &["inspect", "courier/a", "--effects"]);
+    assert!(
+        shown.ok().contains("pending messages: 1\n  courier/a \"record\" in "),
+        "{shown:?}"
+    );
+}
+
+#[test]
+fn a_message_to_a_volatile_or_relaxed_grain_is_durable_once_acknowledged() {
+    let mut host = courier::start(&[]);
+    let kinds = ["probe-volatile", "probe-relaxed"];
+    for kind in kinds {
+        host.deploy(kind);
+        call(&host, "a", "send", json!([kind, "k", "add", [1]])).expect(200);
+        host.client()
+            .send(&send(&format!("{kind}/k/add"), json!([10])))
+            .expect(202);
+        until_drained(&host, &format!("{kind}/k"));
+    }
+    until_drained(&host, "courier/a");
+    host.kill();
+    host.start_again();
+    for kind in kinds {
+        assert_eq!(
+            host.client().call(&format!("{kind}/k/add"), "[0]").integer(),
+            11,
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn a_trace_follows_a_message() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let collector = Collector::start();
+    let host = courier::start(&["--otlp", collector.url(), "--traced-share", "0"]);
+    let request = Request::new("POST", "/v1/grains/courier/a/forward")
+        .header("traceparent", &format!("00-{TRACE}-00f067aa0ba902b7-01"))
+        .body(r#"["b", 1]"#);
+    host.client().send(&request).expect(200);
+    let expected = "POST /v1/grains/{type}/{key}/{method} 200\n  courier.forward\n    turn\n      courier.record\n";
+    wait::until_equal("all spans have arrived", expected.to_owned(), || collector.tree(TRACE));
+}
