@@ -14,6 +14,7 @@ mod call;
 mod client;
 mod completions;
 mod config;
+mod dead_letters;
 mod deploy;
 mod dev;
 mod doctor;
@@ -43,6 +44,7 @@ mod rm;
 mod rollback;
 mod rollout;
 mod secret;
+mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
 mod signals;
@@ -96,6 +98,10 @@ enum Verb {
     Origin(origin::Origin),
     /// Call a grain method and print the result
     Call(call::Call),
+    /// Send a durable message to a grain without waiting for it to run
+    Send(send::Send),
+    /// List, retry or drop messages that kept failing
+    DeadLetters(dead_letters::DeadLetters),
     /// Measure the throughput and latency of a method
     Bench(bench::Bench),
     /// Run a read method on every grain of a type and aggregate the results
@@ -220,6 +226,8 @@ fn main() -> ExitCode {
         Verb::Secret(secret) => secret.run(),
         Verb::Origin(origin) => origin.run(),
         Verb::Call(call) => call.run(),
+        Verb::Send(send) => send.run(),
+        Verb::DeadLetters(dead_letters) => dead_letters.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
         Verb::Balance(balance) => balance.run(),
