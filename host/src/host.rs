@@ -452,6 +452,7 @@ async fn open_parts(
         tracking,
         modules,
         configs: Arc::new(configs),
+        outgoing: granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?,
         release,
         budget,
         backlog,

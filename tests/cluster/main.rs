@@ -26,6 +26,7 @@ mod listing;
 mod logs;
 mod messages;
 mod migrating;
+mod outgoing;
 mod overload;
 mod queries;
 mod readiness;

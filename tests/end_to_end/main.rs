@@ -22,6 +22,7 @@ mod idempotency;
 mod logs;
 mod messages;
 mod metrics;
+mod outgoing;
 mod own_crate;
 mod own_log;
 mod pipes;

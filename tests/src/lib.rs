@@ -14,6 +14,7 @@ pub mod client;
 pub mod cluster;
 pub mod collector;
 pub mod courier;
+pub mod fetcher;
 pub mod flip;
 pub mod history;
 pub mod host;
@@ -30,6 +31,7 @@ pub mod soak;
 pub mod tool;
 pub mod trace;
 pub mod wait;
+pub mod web_server;
 
 pub use client::{Client, Reply, Request};
 pub use cluster::Cluster;

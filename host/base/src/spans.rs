@@ -286,6 +286,11 @@ impl OpenSpan {
     pub fn fail_with(&mut self, code: Option<Code>) {
         self.span.error = code.map(Code::as_str);
     }
+
+    /// Marks the span as failed with a code that no call has.
+    pub fn fail(&mut self, code: &'static str) {
+        self.span.error = Some(code);
+    }
 }
 
 impl Drop for OpenSpan {

@@ -76,6 +76,14 @@ metrics! {
     dead_letters: IntCounter = "granary_dead_letters_total";
     /// Requests by which this host woke a grain that was due.
     wakeups: IntCounter = "granary_wakeups_total";
+    /// Guests' HTTP requests that ended on this host, by outcome.
+    outgoing_requests: OutgoingRequests = "granary_outgoing_requests_total";
+    /// Attempts that those requests took, including retries.
+    outgoing_attempts: IntCounter = "granary_outgoing_attempts_total";
+    /// Guests' HTTP requests that this host is sending.
+    outgoing_active: IntGauge = "granary_outgoing_active";
+    /// Guests' HTTP requests that this host is sending, waiting to send, or watching another host send.
+    outgoing_pending: IntGauge = "granary_outgoing_pending";
     /// Calls that would have closed a circle of waits.
     deadlocks: IntCounter = "granary_deadlocks_total";
     /// Calls that reached their grain on this host in a cluster, by how often they were passed on.
@@ -158,6 +166,17 @@ labeled! {
         memory: "memory",
         /// The grain had calls with grains on the other host.
         calls: "calls",
+    }
+    /// Guests' HTTP requests, by what their callbacks got.
+    OutgoingRequests by "outcome" {
+        /// A status below 400.
+        success: "success",
+        http_error: "http_error",
+        timeout: "timeout",
+        connect_failed: "connect_failed",
+        unknown: "unknown",
+        /// The origin, address or secret was not allowed, or the response was too large.
+        refused: "refused",
     }
     /// Calls of grains, by where the called grain was.
     GrainCalls by "host" {

@@ -46,6 +46,8 @@ pub enum Topic {
     Format = 5,
     /// The types' configuration, secrets and allowed origins.
     TypeConfig = 6,
+    /// The outgoing HTTP requests that a host is sending.
+    Claims = 7,
 }
 
 /// Encodes a question on a topic.
@@ -62,6 +64,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         4 => Topic::Keys,
         5 => Topic::Format,
         6 => Topic::TypeConfig,
+        7 => Topic::Claims,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

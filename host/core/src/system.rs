@@ -24,6 +24,7 @@ mod edit;
 mod effects;
 mod encoding;
 mod entries;
+mod fetches;
 mod lanes;
 mod ledger;
 pub(crate) mod rules;
@@ -43,6 +44,9 @@ pub use self::effects::{
 };
 pub use self::encoding::Encoding;
 pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+pub use self::fetches::{
+    Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
+};
 pub use self::lanes::{Lanes, Shipment};
 pub(crate) use self::ledger::{Ledger, Origin, Task};
 pub use self::staged::TurnEffects;

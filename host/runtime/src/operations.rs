@@ -15,6 +15,7 @@ mod bulk_upgrade;
 mod digest;
 mod drain;
 mod effects;
+mod fetch;
 mod health;
 mod list;
 mod logs;
@@ -42,6 +43,7 @@ use granary_core::query::Pace;
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
+use self::fetch::Fetches;
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 pub use self::query::{Condition, Fold, GrainFailure, Number, Path, Query, QueryOrder, QueryResult, Reduction, Row};
@@ -68,6 +70,7 @@ pub struct Operations {
     member: Option<Arc<ClusterMember>>,
     bulk_upgrades: BulkUpgrades,
     balancing: Balancing,
+    fetches: Fetches,
     /// For all queries' reads on this host.
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
@@ -88,6 +91,7 @@ impl Operations {
             member,
             bulk_upgrades: BulkUpgrades::default(),
             balancing: Balancing::new(me),
+            fetches: Fetches::default(),
             query_pace: Mutex::default(),
             background,
             program,

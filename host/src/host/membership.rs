@@ -182,6 +182,7 @@ impl RpcHandler for Membership {
                 let configs = self.operations.parts().configs.clone();
                 Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
             }
+            Topic::Claims => Box::pin(std::future::ready(RpcOutcome::With(self.operations.held_claims()))),
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })

@@ -6,6 +6,7 @@
 mod arguments;
 mod calls;
 mod effects;
+mod http;
 mod last_words;
 mod log;
 mod log_rate;
@@ -26,6 +27,7 @@ use wasmtime_wasi::p1::WasiP1Ctx;
 pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
 pub use self::effects::{EffectOutcome, GuestEffect};
+pub use self::http::{GuestFetch, Refusal};
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
 pub(super) use self::log_rate::LogRate;
@@ -55,6 +57,21 @@ pub trait TurnHost: Send + Sync {
     /// The grain's schedules, as the JSON array that the `effects` interface describes.
     fn schedules(&self) -> Vec<u8> {
         b"[]".to_vec()
+    }
+
+    /// Records an HTTP request for the turn's commit, and returns its id.
+    fn fetch(&self, _fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
+        Err(http::not_allowed())
+    }
+
+    /// Cancels an HTTP request and returns whether it was pending.
+    fn cancel_fetch(&self, _id: u64) -> Result<bool, Refusal> {
+        Err(http::not_allowed())
+    }
+
+    /// A configuration value of the grain's type.
+    fn config(&self, _name: &str) -> Option<String> {
+        None
     }
 
     /// How long the turn may still wait. A longer wait ends the turn.
@@ -278,6 +295,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     calls::add_to_linker(linker)?;
     effects::add_to_linker(linker)?;
+    http::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;
     poll::add_to_linker(linker)

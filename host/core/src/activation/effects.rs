@@ -140,6 +140,14 @@ impl Activation {
                 number,
             } => ledger.is_pending(target, *generation, *number).to_bytes(),
             SystemWork::List { after } => ledger.listing(*after).to_bytes(),
+            SystemWork::ClaimFetch(claim) => match ledger.answer_claim(claim) {
+                Some(claimed) => claimed.to_bytes(),
+                None => return false,
+            },
+            SystemWork::CompleteFetch(complete) => match ledger.callback(complete) {
+                Some(_) => return false,
+                None => true.to_bytes(),
+            },
             SystemWork::Forget(_) | SystemWork::Post { .. } | SystemWork::Resolve { .. } => return false,
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
@@ -183,6 +191,13 @@ impl Activation {
                 sent.map(|()| Vec::new())
             }
             SystemWork::Resolve { id, retries } => ledger.resolve(*id, *retries).map(|count| count.to_bytes()),
+            SystemWork::ClaimFetch(claim) => Ok(ledger.claim(claim).to_bytes()),
+            SystemWork::CompleteFetch(complete) => {
+                let task = ledger
+                    .callback(complete)
+                    .expect("otherwise the request has been answered");
+                return self.run_task(now, task, request, out);
+            }
             SystemWork::Probe { .. } | SystemWork::List { .. } => unreachable!("these are always answered at once"),
         };
         let commits = self.ledger(now).has_edits();
@@ -196,7 +211,7 @@ impl Activation {
     fn run_task(&mut self, now: Now, task: Task, request: Request, out: &mut Vec<Output>) -> bool {
         let message = &task.message;
         let (id, span) = match task.origin {
-            Origin::Message(..) => (message.request, message.span),
+            Origin::Message(..) | Origin::Fetch(_) => (message.request, message.span),
             // A schedule may repeat forever, so each run is a request of its own.
             Origin::Schedule(..) => (RequestId(task.call.0), None),
         };
@@ -285,6 +300,7 @@ impl Activation {
         let progress = match &task.origin {
             Origin::Message(_, number) => Some(Receipt::Through(number - 1).to_bytes()),
             Origin::Schedule(..) => None,
+            Origin::Fetch(_) => Some(false.to_bytes()),
         };
         if !counts {
             return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
@@ -400,6 +416,10 @@ impl ActiveEffects {
         {
             self.slice_ends = None;
             return Receipt::Through(*number).to_bytes();
+        }
+        if let Origin::Fetch(_) = task.origin {
+            self.slice_ends = None;
+            return true.to_bytes();
         }
         self.unfinished = Some(request);
         Vec::new()

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::fetches::{Fetch, FetchProgress};
 use crate::codec::{DecodeError, Reader, put_bytes};
 
 /// Sets an entry, or removes it if the value is `None`.
@@ -28,6 +29,10 @@ pub enum Edit {
     Schedule(Arc<str>, Option<Arc<Schedule>>),
     /// A dead letter, by id.
     DeadLetter(u64, Option<Arc<DeadLetter>>),
+    /// A pending HTTP request, by number.
+    Fetch(u64, Option<Arc<Fetch>>),
+    /// The claim on a pending HTTP request, by its number.
+    FetchProgress(u64, Option<FetchProgress>),
     /// An entry of a later release, by section and key.
     Unknown((u8, Box<[u8]>), Option<Box<[u8]>>),
 }
@@ -40,6 +45,8 @@ mod section {
     pub(super) const MARKS: u8 = 3;
     pub(super) const SCHEDULES: u8 = 4;
     pub(super) const DEAD_LETTERS: u8 = 5;
+    pub(super) const FETCHES: u8 = 6;
+    pub(super) const FETCH_PROGRESS: u8 = 7;
 }
 
 impl Encoding for Edit {
@@ -51,6 +58,8 @@ impl Encoding for Edit {
             Edit::Mark(key, value) => put_typed(out, section::MARKS, key, value.as_ref()),
             Edit::Schedule(key, value) => put_typed(out, section::SCHEDULES, key, value.as_ref()),
             Edit::DeadLetter(key, value) => put_typed(out, section::DEAD_LETTERS, key, value.as_ref()),
+            Edit::Fetch(key, value) => put_typed(out, section::FETCHES, key, value.as_ref()),
+            Edit::FetchProgress(key, value) => put_typed(out, section::FETCH_PROGRESS, key, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -65,6 +74,8 @@ impl Encoding for Edit {
             section::MARKS => typed(key, value, Edit::Mark),
             section::SCHEDULES => typed(key, value, Edit::Schedule),
             section::DEAD_LETTERS => typed(key, value, Edit::DeadLetter),
+            section::FETCHES => typed(key, value, Edit::Fetch),
+            section::FETCH_PROGRESS => typed(key, value, Edit::FetchProgress),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }

@@ -7,6 +7,7 @@ use super::EffectsChange;
 use super::edit::Edit;
 use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::fetches::{Fetch, FetchProgress};
 use crate::codec::{DecodeError, Reader};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
@@ -68,10 +69,12 @@ pub struct Effects {
     pub(super) marks: BTreeMap<Sender, Mark>,
     pub(super) schedules: BTreeMap<Arc<str>, Arc<Schedule>>,
     pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
+    pub(super) fetches: BTreeMap<u64, Arc<Fetch>>,
+    pub(super) fetch_progress: BTreeMap<u64, FetchProgress>,
     unknown: BTreeMap<(u8, Box<[u8]>), Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
-    /// The cost of messages and schedules.
+    /// The cost of messages, schedules and HTTP requests.
     pub(super) bytes: usize,
     pub(super) dead_letter_bytes: usize,
 }
@@ -88,6 +91,7 @@ impl Effects {
             && self.marks.is_empty()
             && self.schedules.is_empty()
             && self.dead_letters.is_empty()
+            && self.fetches.is_empty()
             && self.unknown.is_empty()
     }
 
@@ -109,6 +113,8 @@ impl Effects {
                 let bytes = &mut self.dead_letter_bytes;
                 set(&mut self.dead_letters, key, value, bytes, |dead| dead.message.cost());
             }
+            Edit::Fetch(key, value) => set(&mut self.fetches, key, value, &mut self.bytes, |fetch| fetch.cost()),
+            Edit::FetchProgress(key, value) => set(&mut self.fetch_progress, key, value, &mut 0, |_| 0),
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -133,6 +139,8 @@ impl Effects {
             .chain(edits(&self.marks, Edit::Mark))
             .chain(edits(&self.schedules, Edit::Schedule))
             .chain(edits(&self.dead_letters, Edit::DeadLetter))
+            .chain(edits(&self.fetches, Edit::Fetch))
+            .chain(edits(&self.fetch_progress, Edit::FetchProgress))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

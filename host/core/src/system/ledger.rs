@@ -2,6 +2,7 @@
 //!
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
+mod fetches;
 mod listing;
 
 use std::collections::VecDeque;
@@ -47,6 +48,7 @@ pub(crate) struct Task {
 pub(crate) enum Origin {
     Message(Sender, u64),
     Schedule(Arc<str>, Arc<Schedule>),
+    Fetch(u64),
 }
 
 /// The effects of one activation.
@@ -60,6 +62,8 @@ pub(crate) struct Ledger {
     /// Entries up to this number have passed the gate.
     released: u64,
     lanes: Lanes,
+    /// HTTP requests up to this number have been listed in the reply to a wake-up.
+    listed: u64,
     /// The position of the last commit with edits.
     pub(crate) lsn: Lsn,
     /// Whether the commit that is being appended has edits.
@@ -79,6 +83,7 @@ impl Ledger {
             edits: Vec::new(),
             released: 0,
             lanes: Lanes::default(),
+            listed: 0,
             lsn,
             is_appending: false,
             ticket: rng.draw(),
@@ -166,18 +171,25 @@ impl Ledger {
     }
 
     /// The reply to a wake-up, unless something is due.
-    pub(crate) fn asleep(&self) -> Option<Awake> {
+    pub(crate) fn asleep(&mut self) -> Option<Awake> {
+        // New HTTP requests do not wait for schedules, which may never catch up.
+        let is_urgent = self.has_unlisted_fetches();
         let awake = self.awake(Vec::new());
-        (awake.wait_ms != Some(0)).then_some(awake)
+        (awake.wait_ms != Some(0) || is_urgent).then_some(awake)
     }
 
-    fn awake(&self, marks: Vec<(Sender, u64)>) -> Awake {
+    fn awake(&mut self, marks: Vec<(Sender, u64)>) -> Awake {
         let wake_ms = self
             .state
             .as_ref()
             .and_then(|state| state.agenda().wake_ms(self.wall_ms));
         let wait_ms = wake_ms.map(|wake_ms| wake_ms.saturating_sub(self.wall_ms));
-        Awake { wait_ms, marks }
+        let fetches = self.list_fetches();
+        Awake {
+            wait_ms,
+            marks,
+            fetches,
+        }
     }
 
     /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
@@ -186,6 +198,9 @@ impl Ledger {
         if let Some(Origin::Schedule(name, schedule)) = task.map(|task| &task.origin) {
             turn.replace(name, schedule.advanced(self.wall_ms));
         }
+        if let Some(Origin::Fetch(number)) = task.map(|task| &task.origin) {
+            turn.cancel_fetch(*number);
+        }
         turn
     }
 
@@ -193,6 +208,7 @@ impl Ledger {
     pub(crate) fn accept(&mut self, turn: TurnEffects) -> bool {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
+        self.accept_fetches(turn.fetches);
         for (name, mut schedule) in turn.schedules {
             if let Some(new) = schedule.as_mut().filter(|schedule| schedule.number == 0) {
                 Arc::make_mut(new).number = self.next_number();
@@ -227,6 +243,7 @@ impl Ledger {
         let traps = match &task.origin {
             Origin::Message(sender, _) => self.mark(sender).map_or(0, |mark| mark.traps),
             Origin::Schedule(_, schedule) => schedule.traps,
+            Origin::Fetch(number) => self.callback_traps(*number),
         };
         let (traps, state) = (traps.saturating_add(1), self.state_mut());
         let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
@@ -252,6 +269,10 @@ impl Ledger {
                 };
                 self.edit(Edit::Schedule(name.clone(), next.map(Arc::new)));
                 (None, Some(name.clone()))
+            }
+            Origin::Fetch(number) => {
+                self.fail_callback(*number, traps, gives_up);
+                (None, None)
             }
         };
         if gives_up {
@@ -333,8 +354,9 @@ impl Ledger {
         Ok(ids.len() as u64)
     }
 
-    /// Prepares the grain's deletion, which cancels its schedules.
+    /// Prepares the grain's deletion, which cancels its schedules and HTTP requests.
     pub(crate) fn vacate(&mut self) {
+        self.remove_fetches();
         self.remove_acknowledged();
         let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
         for name in names.collect::<Vec<_>>() {
@@ -361,12 +383,13 @@ impl Ledger {
         }
         let (mut edits, wall_ms) = (std::mem::take(&mut self.edits), self.wall_ms);
         self.is_appending = !edits.is_empty();
+        let agenda = self.with_fetches(self.state.as_ref()?.agenda());
         let state = self.state_mut();
         if !edits.is_empty() {
             edits.retain(|edit| !matches!(edit, Edit::Counters(_)));
             edits.push(Edit::Counters(state.counters));
         }
-        state.header.agenda = state.agenda();
+        state.header.agenda = agenda;
         state.header.stamp.clock = state.header.stamp.clock.saturating_add(1);
         state.header.stamp.wall_ms = wall_ms;
         let header = state.header;

@@ -1,9 +1,12 @@
 //! The effects of a running turn. They are checked against the limits as the guest asks for them, and reach the
 //! grain's state only if the turn commits.
 
+mod fetches;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) use self::fetches::StagedFetches;
 use super::effects::{ARGUMENT_LIMIT, Effects, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT};
 use super::entries::{Message, Schedule};
 use super::timing::Timing;
@@ -18,6 +21,7 @@ pub struct TurnEffects {
     pub(super) messages: Vec<(Option<u64>, Arc<Message>)>,
     /// Schedules that were set or cancelled.
     pub(super) schedules: BTreeMap<Arc<str>, Option<Arc<Schedule>>>,
+    pub(super) fetches: StagedFetches,
     pub(super) deletes: bool,
     /// The size of the outbox and the number of schedules, including this turn's changes.
     bytes: usize,
@@ -37,7 +41,7 @@ impl TurnEffects {
 
     /// Whether the turn has changed nothing.
     pub fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.schedules.is_empty() && !self.deletes
+        self.messages.is_empty() && self.schedules.is_empty() && self.fetches.is_empty() && !self.deletes
     }
 
     /// Sends a message `delay_ms` after `now_ms`.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::encoding::{Encoding, fields};
 use super::entries::{DeadLetter, Message, Schedule, Sender};
+use super::fetches::{ClaimFetch, CompleteFetch, PendingFetch};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -44,6 +45,10 @@ pub enum SystemWork {
         /// Whether to deliver them again.
         retries: bool,
     },
+    /// Take charge of sending an HTTP request. Replies with [`Claimed`](super::Claimed).
+    ClaimFetch(ClaimFetch),
+    /// Run an HTTP request's callback. Replies with a `bool`.
+    CompleteFetch(CompleteFetch),
 }
 
 /// Consecutive messages from one sender to one target, starting at the oldest unacknowledged one.
@@ -76,8 +81,10 @@ pub struct Awake {
     pub wait_ms: Option<u64>,
     /// Marks to probe.
     pub marks: Vec<(Sender, u64)>,
+    /// HTTP requests, which the waking host has to send or watch. `wait_ms` does not account for them.
+    pub fetches: Vec<PendingFetch>,
 }
-fields!(Awake: wait_ms, marks);
+fields!(Awake: wait_ms, marks, fetches);
 
 /// A bounded view of a grain's effects, for operators. Arguments that did not fit are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -101,6 +108,7 @@ impl SystemWork {
         match self {
             SystemWork::Deliver(batch) => batch.messages.iter().map(|(_, message)| message.cost()).sum(),
             SystemWork::Post { message, .. } => message.cost(),
+            SystemWork::CompleteFetch(complete) => complete.cost(),
             SystemWork::Forget(marks) => size_of_val(&marks[..]),
             _ => 0,
         }
@@ -113,7 +121,10 @@ impl SystemWork {
 
     /// Whether the request may run guest code.
     pub fn runs_turns(&self) -> bool {
-        matches!(self, SystemWork::Deliver(_) | SystemWork::Wake)
+        matches!(
+            self,
+            SystemWork::Deliver(_) | SystemWork::Wake | SystemWork::CompleteFetch(_)
+        )
     }
 
     /// The newest revision that the request's messages were written for.
@@ -139,6 +150,8 @@ impl Encoding for SystemWork {
             SystemWork::Post { message, delay_ms } => tagged(out, 4, &(message.clone(), *delay_ms)),
             SystemWork::List { after } => tagged(out, 5, after),
             SystemWork::Resolve { id, retries } => tagged(out, 6, &(*id, *retries)),
+            SystemWork::ClaimFetch(claim) => tagged(out, 7, claim),
+            SystemWork::CompleteFetch(complete) => tagged(out, 8, complete),
         }
     }
 
@@ -155,7 +168,9 @@ impl Encoding for SystemWork {
             4 => Encoding::take(reader).map(|(message, delay_ms)| SystemWork::Post { message, delay_ms }),
             5 => Encoding::take(reader).map(|after| SystemWork::List { after }),
             6 => Encoding::take(reader).map(|(id, retries)| SystemWork::Resolve { id, retries }),
-            _ => Err(reader.error("a system request from 0 to 6")),
+            7 => Encoding::take(reader).map(SystemWork::ClaimFetch),
+            8 => Encoding::take(reader).map(SystemWork::CompleteFetch),
+            _ => Err(reader.error("a system request from 0 to 8")),
         }
     }
 }

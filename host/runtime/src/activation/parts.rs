@@ -33,6 +33,8 @@ pub struct Parts {
     pub modules: Modules,
     /// The types' configuration values, secrets and allowed origins.
     pub configs: Arc<TypeConfigs>,
+    /// Sends guests' HTTP requests.
+    pub outgoing: granary_outgoing::Client,
     pub release: Arc<CommitWaiters>,
     /// How much memory the host may take.
     pub budget: Arc<Budget>,

@@ -107,13 +107,18 @@ impl Operations {
     async fn wake(self: Arc<Self>, grain: GrainName) -> GrainName {
         self.parts().metrics.wakeups.inc();
         let awake: Result<Awake, CallFailure> = self.calls.system(&grain, SystemWork::Wake).await;
-        let Awake { wait_ms, marks } = awake.unwrap_or_else(|failure| {
+        let Awake {
+            wait_ms,
+            marks,
+            fetches,
+        } = awake.unwrap_or_else(|failure| {
             tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
             Awake {
                 wait_ms: Some(RETRY_MS),
-                marks: Vec::new(),
+                ..Awake::default()
             }
         });
+        self.start_fetches(&grain, fetches);
         if let Some(wait_ms) = wait_ms {
             let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
             self.parts().storage.due().hint(&grain, agenda);

@@ -103,10 +103,8 @@ impl TypeConfigs {
     }
 
     pub(super) async fn agree(&self, cluster: &Replicated, kind: GrainType, edit: Edit) -> Result<(), CallFailure> {
-        if self.active_cluster().is_none() {
-            let detail = "configuration needs cluster format level 2: upgrade every host, and see `granary status`";
-            return Err(CallFailure::before(Code::NotImplemented, detail));
-        }
+        let level = cluster.handle.format_level();
+        level.require_effects(Code::EffectNotAllowed, "configuration")?;
         // The edit may run again after its own result was agreed on, so an earlier success stands.
         let outcome = Arc::new(Mutex::new(edit.unchanged(&kind)));
         let (recorded, own) = (outcome.clone(), self.table());

@@ -180,6 +180,7 @@ impl World {
             tracking,
             modules: modules.clone(),
             configs: Arc::default(),
+            outgoing: granary_outgoing::Client::new(&Default::default()).unwrap(),
             release: release.clone(),
             cluster: Arc::default(),
             call_router: OnceLock::new(),

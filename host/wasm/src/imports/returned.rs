@@ -1,7 +1,6 @@
 //! The return area of an import, laid out by the canonical ABI, with the buffers that it points to.
 
-use granary_core::api::CallFailure;
-
+use super::Refusal;
 use crate::abi::place;
 use crate::failure::TurnFailure;
 
@@ -26,16 +25,16 @@ impl Returned {
     }
 
     /// A `result<T, refusal>`, given the little-endian bytes of a scalar `T`.
-    pub(super) fn result<const N: usize>(result: Result<[u8; N], CallFailure>) -> Returned {
+    pub(super) fn result<const N: usize>(result: Result<[u8; N], impl Into<Refusal>>) -> Returned {
         // The payload follows the tag at its own alignment. A refusal is two strings.
         let payload = N.max(4);
         let area = Returned::new(payload + 16, payload as u32);
-        match result {
+        match result.map_err(Into::into) {
             Ok(value) => area.with_bytes(payload, &value),
             Err(refusal) => area
                 .with_bytes(0, &[1])
-                .with_buffer(payload, refusal.code.as_str().into())
-                .with_buffer(payload + 8, refusal.detail.into()),
+                .with_buffer(payload, refusal.code.into())
+                .with_buffer(payload + 8, refusal.message.into()),
         }
     }
 

@@ -20,6 +20,8 @@ pub(super) const RESERVED: &str = "granary:host/";
 const CALLS: &str = "granary:grain/calls@0.1.0";
 const LOG: &str = "granary:grain/log@0.1.0";
 pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
+pub(crate) const HTTP: &str = "granary:grain/http@0.1.0";
+pub(crate) const CONFIG: &str = "granary:grain/config@0.1.0";
 
 /// The imports of the world and their parameters, `i` for i32 and `L` for i64; none returns anything in the canonical
 /// ABI.
@@ -32,6 +34,9 @@ const IMPORTS: &[(&str, &str, &str)] = &[
     (EFFECTS, "cancel", "iii"),
     (EFFECTS, "schedules", "i"),
     (EFFECTS, "delete-self", "i"),
+    (HTTP, "fetch", "iiiiiiiii"),
+    (HTTP, "cancel", "Li"),
+    (CONFIG, "get", "iii"),
 ];
 /// WASI preview 1.
 const WASI: &str = "wasi_snapshot_preview1";

@@ -97,6 +97,7 @@ pub(crate) async fn saved_copy(
         grain: grain.clone(),
         id: RequestId([0; 16]),
         records: parts.records.clone(),
+        config: parts.configs.of(&grain.kind),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,
@@ -127,6 +128,7 @@ pub(crate) async fn read_copy(
         grain: read.grain.clone(),
         id: read.id,
         records: parts.records.clone(),
+        config: parts.configs.of(&read.grain.kind),
         until: Instant::now() + read.timeout,
         refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });

@@ -2,6 +2,8 @@
 //!
 //! **Not here:** limits and time rules (`granary_core::system`), delivery (the driver).
 
+mod fetch;
+
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -44,12 +46,7 @@ impl Recorder {
     }
 
     pub(super) async fn record(&self, grain: &Grain, effect: GuestEffect) -> Result<bool, CallFailure> {
-        if !self.may_commit {
-            return Err(not_allowed("a read method"));
-        }
-        if self.running.contract.durability == Durability::Volatile {
-            return Err(not_allowed("a volatile type"));
-        }
+        self.check_commits()?;
         match effect {
             GuestEffect::Send(call, delay_ms) => {
                 let target = target_of(&call)?;
@@ -87,6 +84,16 @@ impl Recorder {
         std::mem::take(&mut self.lock())
     }
 
+    fn check_commits(&self) -> Result<(), CallFailure> {
+        if !self.may_commit {
+            return Err(not_allowed("a read method"));
+        }
+        if self.running.contract.durability == Durability::Volatile {
+            return Err(not_allowed("a volatile type"));
+        }
+        Ok(())
+    }
+
     fn lock(&self) -> MutexGuard<'_, TurnEffects> {
         self.effects.lock().expect("no panic under this lock")
     }
@@ -102,6 +109,10 @@ impl TurnHost for WithSchedules {
 
     fn schedules(&self) -> Vec<u8> {
         schedules(&TurnEffects::new(self.1.clone()))
+    }
+
+    fn config(&self, name: &str) -> Option<String> {
+        self.0.config(name)
     }
 
     fn time_left(&self) -> Duration {
@@ -141,7 +152,9 @@ pub(crate) fn message_to(
 }
 
 pub(super) fn not_allowed(place: &str) -> CallFailure {
-    let detail = format!("messages, schedules and self-deletion are not available in {place}, which does not commit");
+    let detail = format!(
+        "messages, schedules, HTTP requests and self-deletion are not available in {place}, which does not commit"
+    );
     CallFailure::before(Code::EffectNotAllowed, detail)
 }
 

@@ -1,4 +1,4 @@
-//! The host of a guest that may log and do nothing else outside of its memory.
+//! The host of a guest that may log and read its configuration, and do nothing else outside of its memory.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,11 +8,13 @@ use granary_core::id::{GrainName, RequestId};
 use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
 
 use crate::activation::Records;
+use crate::type_config::TypeConfig;
 
 pub(super) struct LogOnly {
     pub(super) grain: GrainName,
     pub(super) id: RequestId,
     pub(super) records: Arc<Records>,
+    pub(super) config: Arc<TypeConfig>,
     /// How long the guest may wait.
     pub(super) until: Instant,
     /// The failure of the guest's calls to other grains.
@@ -32,6 +34,10 @@ impl TurnHost for LogOnly {
             };
             calls.into_iter().map(refused).collect()
         })
+    }
+
+    fn config(&self, name: &str) -> Option<String> {
+        self.config.values.get(name).cloned()
     }
 
     fn time_left(&self) -> Duration {

@@ -12,10 +12,13 @@ use granary_core::id::{CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, R
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request};
 use granary_core::system::TurnEffects;
 use granary_core::time::Time;
-use granary_wasm::{EffectOutcome, GuestCall, GuestCallError, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
+use granary_wasm::{
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+};
 
 use super::effects::{Recorder, not_allowed};
 use crate::activation::grain::Grain;
+use crate::type_config::TypeConfig;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
 const RESERVE: Duration = Duration::from_millis(100);
@@ -40,6 +43,8 @@ pub(super) struct TurnCalls {
     span: Option<SpanId>,
     /// Set if the module imports effects and the grain has state.
     effects: Option<Box<Recorder>>,
+    /// The version of the configuration that the turn has seen.
+    config: OnceLock<Arc<TypeConfig>>,
 }
 
 impl TurnCalls {
@@ -65,6 +70,7 @@ impl TurnCalls {
             seen: AtomicU64::new(0),
             span: request.span,
             effects,
+            config: OnceLock::new(),
         })
     }
 
@@ -165,6 +171,15 @@ impl TurnCalls {
         })
     }
 
+    fn recorder(&self) -> Result<&Recorder, CallFailure> {
+        self.effects.as_deref().ok_or_else(|| not_allowed("a stateless type"))
+    }
+
+    fn type_config(&self) -> &TypeConfig {
+        self.config
+            .get_or_init(|| self.grain.parts.configs.of(&self.grain.name.kind))
+    }
+
     fn children(&self) -> Option<MutexGuard<'_, ChildCalls>> {
         let children = self.children.as_ref()?;
         Some(children.lock().expect("no panic under this lock"))
@@ -193,10 +208,19 @@ impl TurnHost for TurnCalls {
     }
 
     fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
-        Box::pin(async move {
-            let recorder = self.effects.as_ref().ok_or_else(|| not_allowed("a stateless type"))?;
-            recorder.record(&self.grain, effect).await
-        })
+        Box::pin(async move { self.recorder()?.record(&self.grain, effect).await })
+    }
+
+    fn fetch(&self, fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
+        self.recorder()?.fetch(&self.grain, self.type_config(), fetch)
+    }
+
+    fn cancel_fetch(&self, id: u64) -> Result<bool, Refusal> {
+        self.recorder()?.cancel_fetch(id)
+    }
+
+    fn config(&self, name: &str) -> Option<String> {
+        self.type_config().values.get(name).cloned()
     }
 
     fn schedules(&self) -> Vec<u8> {

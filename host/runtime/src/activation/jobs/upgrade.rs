@@ -113,6 +113,7 @@ async fn convert(grain: &Grain, target: &Arc<Deployment>, mut old: Box<ResidentI
         grain: grain.name.clone(),
         id,
         records: grain.parts.records.clone(),
+        config: grain.parts.configs.of(&grain.name.kind),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,

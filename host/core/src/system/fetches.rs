@@ -1,0 +1,157 @@
+//! Outgoing HTTP requests as effects: their entries, and the requests that hosts make about them.
+//!
+//! A request belongs to a host rather than to an activation, so its grain can be evicted or migrate meanwhile.
+//!
+//! 1. The turn's commit stores a [`Fetch`] and makes the grain due. The reply to a wake-up lists pending requests, and
+//!    like every system reply it waits until they are durable.
+//! 2. A host commits a [`Claim`] before it sends. It replaces another claim only if it names that claim, after learning
+//!    that its holder is gone. So one host sends at a time, and an earlier claim shows that the request may have left.
+//! 3. The callback's commit removes the entry, so only the first result is applied. Cancellation and deletion remove it
+//!    too, and a result without an entry does nothing.
+//!
+//! **Not here:** the request's format and how it is sent (`granary_outgoing`).
+
+use std::sync::Arc;
+
+use super::encoding::{Encoding, fields};
+use super::entries::Message;
+use crate::codec::{DecodeError, Reader};
+use crate::id::HostId;
+
+/// Pending requests per grain. A wake-up's reply lists all of them.
+pub const FETCH_LIMIT: usize = 1024;
+
+/// A pending request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fetch {
+    /// Lets a host wait for its turn at the server without loading the request.
+    pub origin: Arc<str>,
+    /// The JSON of the `http` interface. It names secrets but does not contain them.
+    pub head: Box<[u8]>,
+    /// The request's body.
+    pub body: Box<[u8]>,
+    /// The call to make with the result, which is `null` among its arguments so far.
+    pub callback: Message,
+    /// The name of the callback's parameter for the result.
+    pub result_param: Arc<str>,
+}
+fields!(Fetch: origin, head, body, callback, result_param);
+
+impl Fetch {
+    /// Bytes that the request counts for in the outbox.
+    pub fn cost(&self) -> usize {
+        self.origin.len() + self.head.len() + self.body.len() + self.callback.cost()
+    }
+}
+
+/// Identifies a request within its grain, across deletions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetchId {
+    /// See [`Header::generation`](super::Header::generation).
+    pub generation: u64,
+    /// The id that the guest knows.
+    pub number: u64,
+}
+fields!(FetchId: generation, number);
+
+/// A host's declaration that it is sending a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The holder.
+    pub host: HostId,
+    /// Random, so that a restarted host does not recognize its earlier claims.
+    pub nonce: u64,
+}
+fields!(Claim: host, nonce);
+
+/// How far a claimed request is. It is a section of its own, so that a change does not rewrite the body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FetchProgress {
+    /// The latest claim.
+    pub claim: Claim,
+    /// How often the callback has trapped.
+    pub traps: u32,
+}
+fields!(FetchProgress: claim, traps);
+
+/// A request as a wake-up's reply lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingFetch {
+    /// The request.
+    pub id: FetchId,
+    /// Where it goes.
+    pub origin: Arc<str>,
+    /// Its latest claim.
+    pub claim: Option<Claim>,
+}
+fields!(PendingFetch: id, origin, claim);
+
+/// Asks for the right to send a request. Repeating it after it was granted checks that it still holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClaimFetch {
+    /// The request.
+    pub id: FetchId,
+    /// The new claim.
+    pub claim: Claim,
+    /// The claim whose holder is gone, if there is one.
+    pub replaces: Option<Claim>,
+}
+fields!(ClaimFetch: id, claim, replaces);
+
+/// The reply to a [`ClaimFetch`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Claimed {
+    /// The claim is durable.
+    Granted(Arc<Fetch>),
+    /// The request's claim is not the one to be replaced.
+    Conflict(Option<Claim>),
+    /// The request is finished or cancelled.
+    Gone,
+}
+
+/// Runs a request's callback. The reply is `true` once the request is gone, or `false` if the callback has to be retried.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CompleteFetch {
+    /// The request.
+    pub id: FetchId,
+    /// The callback with the result among its arguments.
+    pub callback: Arc<Message>,
+}
+fields!(CompleteFetch: id, callback);
+
+impl CompleteFetch {
+    /// Bytes that it counts for in a mailbox. A full-size response would otherwise only fit into an empty one, and then
+    /// keep calls out. The sending host bounds the responses that it holds.
+    pub(super) fn cost(&self) -> usize {
+        self.callback.cost().min(64 << 10)
+    }
+}
+
+impl Encoding for Claimed {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Claimed::Granted(fetch) => (0_u32, fetch.clone()).put(out),
+            Claimed::Conflict(claim) => (1_u32, *claim).put(out),
+            Claimed::Gone => 2_u32.put(out),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Claimed, DecodeError> {
+        match u32::take(reader)? {
+            0 => Encoding::take(reader).map(Claimed::Granted),
+            1 => Encoding::take(reader).map(Claimed::Conflict),
+            2 => Ok(Claimed::Gone),
+            _ => Err(reader.error("a claim's result from 0 to 2")),
+        }
+    }
+}
+
+impl Encoding for HostId {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<HostId, DecodeError> {
+        reader.array().map(HostId)
+    }
+}

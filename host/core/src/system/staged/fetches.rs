@@ -1,0 +1,61 @@
+//! The HTTP requests that a running turn makes and cancels.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::TurnEffects;
+use crate::api::{CallFailure, Code};
+use crate::system::effects::OUTBOX_BYTE_LIMIT;
+use crate::system::fetches::{FETCH_LIMIT, Fetch};
+
+/// A turn's changes to its grain's requests.
+#[derive(Debug, Default)]
+pub(in crate::system) struct StagedFetches {
+    /// The guest needs a request's number at once, so requests take the first numbers of their commit.
+    pub(in crate::system) numbers: u64,
+    pub(in crate::system) added: BTreeMap<u64, Arc<Fetch>>,
+    /// Committed requests that the turn has cancelled or completed.
+    pub(in crate::system) removed: Vec<u64>,
+}
+
+impl StagedFetches {
+    pub(super) fn is_empty(&self) -> bool {
+        self.numbers == 0 && self.removed.is_empty()
+    }
+}
+
+impl TurnEffects {
+    /// Adds a request and returns its number.
+    pub fn fetch(&mut self, fetch: Fetch) -> Result<u64, CallFailure> {
+        let base = self.base.as_ref();
+        let (committed, last_number) = base.map_or((0, 0), |base| (base.fetches.len(), base.counters.last_number));
+        if committed + self.fetches.added.len() - self.fetches.removed.len() >= FETCH_LIMIT {
+            let detail = format!("the grain already has {FETCH_LIMIT} pending HTTP requests: retry later");
+            return Err(CallFailure::before(Code::OutboxFull, detail));
+        }
+        self.check_size(&fetch.callback, 0)?;
+        if self.bytes + fetch.cost() > OUTBOX_BYTE_LIMIT {
+            let detail = format!("the request does not fit into the grain's outbox ({OUTBOX_BYTE_LIMIT} bytes)");
+            return Err(CallFailure::before(Code::OutboxFull, detail));
+        }
+        self.bytes += fetch.cost();
+        self.fetches.numbers += 1;
+        let number = last_number + self.fetches.numbers;
+        self.fetches.added.insert(number, Arc::new(fetch));
+        Ok(number)
+    }
+
+    /// Removes a request and returns whether it was pending.
+    pub fn cancel_fetch(&mut self, number: u64) -> bool {
+        let committed = self.base.as_ref().and_then(|base| base.fetches.get(&number));
+        let fetch = match committed {
+            Some(_) if self.fetches.removed.contains(&number) => None,
+            Some(fetch) => {
+                self.fetches.removed.push(number);
+                Some(fetch.clone())
+            }
+            None => self.fetches.added.remove(&number),
+        };
+        fetch.inspect(|fetch| self.bytes -= fetch.cost()).is_some()
+    }
+}

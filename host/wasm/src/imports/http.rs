@@ -1,0 +1,104 @@
+//! `granary:grain/http` and `granary:grain/config`. As in `effects`, only bad pointers and invalid UTF-8 end the turn.
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::system::OUTBOX_BYTE_LIMIT;
+use wasmtime::{Caller, Linker};
+
+use super::calls::Reply;
+use super::returned::Returned;
+use super::{GuestState, memory_and_state};
+use crate::abi::GuestMemory;
+use crate::failure::{TurnFailure, raise};
+use crate::module::{CONFIG, HTTP};
+
+/// Nothing larger could be stored. The turn's host checks the lower limit of each part.
+const PART_LIMIT: usize = OUTBOX_BYTE_LIMIT;
+
+/// An HTTP request that a guest asks for, unchecked.
+#[derive(Clone, Copy, Debug)]
+pub struct GuestFetch<'a> {
+    /// The JSON of method, URL, headers and options.
+    pub head: &'a [u8],
+    /// The body.
+    pub body: &'a [u8],
+    /// A method of the same grain.
+    pub callback: &'a str,
+    /// Its arguments before the result.
+    pub args: &'a [u8],
+}
+
+/// The `refusal` of the guest interface. Some of its codes are not those of any call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// What the guest matches on.
+    pub code: &'static str,
+    /// For a person.
+    pub message: String,
+}
+
+impl From<CallFailure> for Refusal {
+    fn from(failure: CallFailure) -> Refusal {
+        Refusal {
+            code: failure.code.as_str(),
+            message: failure.detail,
+        }
+    }
+}
+
+/// The refusal of a host whose turn commits nothing.
+pub(super) fn not_allowed() -> Refusal {
+    CallFailure::before(
+        Code::EffectNotAllowed,
+        "HTTP requests are only available in a grain's write methods",
+    )
+    .into()
+}
+
+type Guest<'a> = Caller<'a, GuestState>;
+
+pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result<()> {
+    linker.func_wrap(HTTP, "fetch", |caller: Guest<'_>, a, b, c, d, e, f, g, h, result| {
+        fetch(caller, [a, b, c, d, e, f, g, h], result)
+    })?;
+    linker.func_wrap(HTTP, "cancel", |mut caller: Guest<'_>, id: u64, result: u32| {
+        let turn = caller.data_mut().free_turn()?;
+        let outcome = turn.host.cancel_fetch(id).map(|was_pending| [u8::from(was_pending)]);
+        turn.reply = Some(Reply::of(result, Returned::result(outcome)));
+        wasmtime::Result::Ok(())
+    })?;
+    linker.func_wrap(CONFIG, "get", config)?;
+    Ok(())
+}
+
+fn fetch(mut caller: Guest<'_>, [a, b, c, d, e, f, g, h]: [u32; 8], result: u32) -> wasmtime::Result<()> {
+    let (memory, state) = memory_and_state(&mut caller)?;
+    let (memory, turn) = (GuestMemory::new(memory), state.free_turn()?);
+    let lift = || {
+        Ok(GuestFetch {
+            head: memory.list(a, b, PART_LIMIT, "a request's URL and headers")?,
+            body: memory.list(c, d, PART_LIMIT, "a request's body")?,
+            callback: memory.text(e, f, PART_LIMIT, "a callback's name")?,
+            args: memory.list(g, h, PART_LIMIT, "a callback's arguments")?,
+        })
+    };
+    let outcome = match lift() {
+        Ok(fetch) => turn.host.fetch(fetch),
+        Err(TurnFailure::TooLarge(what)) => Err(CallFailure::before(Code::TooLarge, what).into()),
+        Err(failure) => return Err(raise(failure)),
+    };
+    turn.reply = Some(Reply::of(result, Returned::result(outcome.map(u64::to_le_bytes))));
+    Ok(())
+}
+
+fn config(mut caller: Guest<'_>, ptr: u32, len: u32, result: u32) -> wasmtime::Result<()> {
+    let (memory, state) = memory_and_state(&mut caller)?;
+    let name = GuestMemory::new(memory).text(ptr, len, PART_LIMIT, "a configuration name");
+    let turn = state.free_turn()?;
+    let option = Returned::new(12, 4);
+    let option = match turn.host.config(name.map_err(raise)?) {
+        Some(value) => option.with_bytes(0, &[1]).with_buffer(4, value.into_bytes()),
+        None => option,
+    };
+    turn.reply = Some(Reply::of(result, option));
+    Ok(())
+}

@@ -1,0 +1,257 @@
+//! Guests' HTTP requests and configuration on one host, against a server that each test starts.
+
+use granary_tests::cli::granary;
+use granary_tests::collector::Collector;
+use granary_tests::fetcher::{fetch, results, until_done};
+use granary_tests::secrets::{self, Key, SECRET};
+use granary_tests::web_server::{Received, WebServer};
+use granary_tests::{Host, Request, wait};
+use serde_json::{Value, json};
+
+const BODY_LIMIT: usize = 4 << 20;
+
+fn respond(request: &Received, earlier: usize) -> (u16, Vec<u8>) {
+    match request.path.as_str() {
+        "/echo" => (200, request.headers["authorization"].clone().into()),
+        "/mirror" => (200, request.body.clone()),
+        "/oversized" => (200, vec![0; BODY_LIMIT + 1]),
+        "/flaky" if earlier < 2 => (503, Vec::new()),
+        "/down" => (503, Vec::new()),
+        _ => (201, b"ok".into()),
+    }
+}
+
+fn start(flags: &[&str]) -> (Host, WebServer) {
+    let (host, server) = (Host::start_with(flags), WebServer::start(respond));
+    host.deploy("fetcher");
+    server.allow(&host, "fetcher");
+    (host, server)
+}
+
+fn call(host: &Host, path: &str, arguments: Value) -> Value {
+    host.client()
+        .call(&format!("fetcher/{path}"), &arguments.to_string())
+        .value()
+}
+
+#[test]
+fn turns_and_queries_see_the_current_configuration() {
+    let (host, _) = start(&["--idle-timeout", "100ms"]);
+    call(&host, "a/set_broken", json!([false]));
+    assert_eq!(call(&host, "a/config", json!(["rate"])), Value::Null);
+    for value in ["5 €", ""] {
+        granary(&host, &["config", "set", "fetcher", "rate", value]).ok();
+        assert_eq!(call(&host, "a/config", json!(["rate"])), value);
+    }
+    granary(&host, &["config", "set", "fetcher", "rate", "seven"]).ok();
+    wait::until_equal("the grain is evicted", Some(0.0), || host.metric("granary_activations"));
+    assert!(
+        granary(&host, &["query", "fetcher", "config", "name=rate"])
+            .ok()
+            .contains("seven")
+    );
+}
+
+#[test]
+fn a_secret_reaches_its_server_and_nothing_else() {
+    let (key, collector) = (Key::of("a"), Collector::start());
+    let (mut host, server) = start(&[&key.flags()[..], &["--otlp", collector.url()]].concat());
+    secrets::set(&host, "fetcher", "token", server.origin()).ok();
+    assert_eq!(call(&host, "a/config", json!(["token"])), Value::Null);
+    let request = json!({"url": server.url("/echo"), "secret_headers": [["authorization", "Bearer ", "token"]]});
+    let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let traced = Request::new("POST", "/v1/grains/fetcher/a/fetch")
+        .header("traceparent", &format!("00-{trace}-00f067aa0ba902b7-01"))
+        .body(json!([request]).to_string());
+    host.client().send(&traced).expect(200);
+    assert_eq!(
+        results(&host, "a", 1)[0]["body"],
+        format!("Bearer {}", "*".repeat(SECRET.len()))
+    );
+    let headers = &server.received("/echo")[0].headers;
+    assert_eq!(headers["authorization"], format!("Bearer {SECRET}"));
+    assert!(headers["traceparent"].starts_with(&format!("00-{trace}-")));
+    let spans =
+        "POST /v1/grains/{type}/{key}/{method} 200\n  fetcher.fetch\n    turn\n      GET 200\n      fetcher.fetched\n";
+    wait::until_equal("all spans have arrived", spans.to_owned(), || collector.tree(trace));
+
+    // The request is still pending when the host comes back without its key.
+    server.hold(true);
+    fetch(&host, "b", request);
+    server.keys("/echo", 2);
+    host.kill();
+    secrets::assert_not_stored(&host);
+    host.set_flags(&[]);
+    host.start_again();
+    let result = &results(&host, "b", 1)[0];
+    assert_eq!(result["code"], "unknown_secret");
+    assert!(
+        result["message"].as_str().unwrap().contains("--secret-key-file"),
+        "{result}"
+    );
+}
+
+#[test]
+fn a_request_that_is_refused_or_not_committed_never_leaves() {
+    let (host, server) = start(&[]);
+    let (forbidden, url) = (WebServer::start(respond), server.url("/never"));
+    for (method, request, code) in [
+        ("fetch", json!({"url": forbidden.url("/never")}), "origin_not_allowed"),
+        (
+            "fetch",
+            json!({"url": url, "secret_headers": [["a", "", "none"]]}),
+            "unknown_secret",
+        ),
+        ("fetch", json!({"url": url, "headers": [["host", "a"]]}), "bad_request"),
+        (
+            "fetch",
+            json!({"url": url, "body": "x", "repeat_body": BODY_LIMIT + 1}),
+            "too_large",
+        ),
+        ("fetch_in_read", json!({ "url": url }), "effect_not_allowed"),
+    ] {
+        let reply = host
+            .client()
+            .call(&format!("fetcher/a/{method}"), &json!([request]).to_string());
+        assert_eq!(reply.json()["error"]["code"], code, "{}", reply.text());
+    }
+    let request = json!([{ "url": url }]);
+    host.client()
+        .call("fetcher/a/fetch_then_trap", &request.to_string())
+        .problem(500, "trap");
+    assert_eq!(call(&host, "a/fetch_then_cancel", request), true);
+    host.client()
+        .call("fetcher/a/fetched", "[1, null]")
+        .problem(403, "internal_method");
+
+    fetch(&host, "a", json!({"url": server.url("/last")}));
+    assert_eq!(results(&host, "a", 1)[0]["status"], 201);
+    until_done([&host]);
+    assert_eq!(server.received("/never").len() + forbidden.received("/never").len(), 0);
+}
+
+#[test]
+fn a_slow_request_blocks_nothing_and_lets_its_grain_leave_memory() {
+    let (host, server) = start(&["--idle-timeout", "100ms"]);
+    server.hold(true);
+    fetch(
+        &host,
+        "a",
+        json!({"url": server.url("/slow"), "timeout_ms": 300_000, "at_most_once": true}),
+    );
+    server.keys("/slow", 1);
+    fetch(&host, "a", json!({"url": server.url("/impatient"), "timeout_ms": 50}));
+    assert_eq!(results(&host, "a", 1)[0]["code"], "timeout");
+    wait::until_equal("the grain is evicted", Some(0.0), || host.metric("granary_activations"));
+    server.hold(false);
+    assert_eq!(results(&host, "a", 2)[1]["body"], "ok");
+    assert_eq!(server.received("/slow").len(), 1);
+}
+
+#[test]
+fn retries_keep_their_key_and_each_request_has_its_own() {
+    let (host, server) = start(&[]);
+    fetch(&host, "a", json!({"url": server.url("/flaky"), "method": "POST"}));
+    assert_eq!(results(&host, "a", 1)[0]["status"], 201);
+    let mut keys = server.keys("/flaky", 3);
+    assert_eq!(keys, [keys[0].as_str(); 3]);
+    // A grain that is created again counts its requests from the start.
+    host.client()
+        .send(&Request::new("DELETE", "/v1/grains/fetcher/a"))
+        .expect(204);
+    for key in ["a", "b"] {
+        call(
+            &host,
+            &format!("{key}/fetch_many"),
+            json!([{"url": server.url("/many")}, 50]),
+        );
+        results(&host, key, 50);
+    }
+    keys.extend(server.keys("/many", 100));
+    assert_eq!(
+        (keys.len(), std::collections::BTreeSet::from_iter(&keys).len()),
+        (103, 101)
+    );
+    assert_eq!(
+        host.counted("granary_outgoing_requests_total", "outcome", "success"),
+        101
+    );
+}
+
+#[test]
+fn cancellation_and_deletion_end_the_retries_and_drop_the_response() {
+    let (host, server) = start(&[]);
+    server.hold(true);
+    for path in ["/down", "/slow"] {
+        let request = json!({"url": server.url(path), "timeout_ms": 300_000});
+        let [id, _] = ["cancelled", "deleted"].map(|key| fetch(&host, key, request.clone()));
+        server.keys(path, 2);
+        assert_eq!(
+            [0, 1].map(|_| call(&host, "cancelled/cancel", json!([id]))),
+            [true, false]
+        );
+    }
+    host.client()
+        .send(&Request::new("DELETE", "/v1/grains/fetcher/deleted"))
+        .expect(204);
+    server.hold(false);
+    until_done([&host]);
+    assert_eq!(server.received("/down").len(), 2);
+    results(&host, "cancelled", 0);
+    assert_eq!(
+        host.client().fetch("/v1/grains/fetcher/deleted").value()["exists"],
+        false
+    );
+}
+
+#[test]
+fn bodies_of_the_largest_size_pass_and_a_larger_response_is_an_error() {
+    let (host, server) = start(&[]);
+    let request = json!({"url": server.url("/mirror"), "method": "PUT", "body": "abcd", "repeat_body": BODY_LIMIT / 4});
+    fetch(&host, "a", request);
+    assert_eq!(results(&host, "a", 1)[0]["body_bytes"], BODY_LIMIT);
+    fetch(&host, "a", json!({"url": server.url("/oversized")}));
+    assert_eq!(results(&host, "a", 2)[1]["code"], "response_too_large");
+}
+
+#[test]
+fn a_callback_that_traps_is_retried_without_sending_again() {
+    let (host, server) = start(&[]);
+    call(&host, "a/set_broken", json!([true]));
+    fetch(&host, "a", json!({"url": server.url("/once")}));
+    wait::until("the callback has become a dead letter", || {
+        (host.metric("granary_dead_letters_total") == Some(1.0)).then_some(())
+    });
+    until_done([&host]);
+    assert_eq!(host.metric("granary_failed_turns_total"), Some(5.0));
+    assert_eq!(server.received("/once").len(), 1);
+}
+
+#[test]
+fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
+    let (mut host, server) = start(&[]);
+    for round in ["crash", "restart"] {
+        let [again, once] = ["again", "once"].map(|name| format!("{round}-{name}"));
+        server.hold(true);
+        for (key, at_most_once) in [(&again, false), (&once, true)] {
+            fetch(
+                &host,
+                key,
+                json!({"url": server.url(&format!("/{key}")), "at_most_once": at_most_once}),
+            );
+            server.keys(&format!("/{key}"), 1);
+        }
+        if round == "crash" {
+            host.kill();
+            host.start_again();
+        } else {
+            host.restart();
+        }
+        let keys = server.keys(&format!("/{again}"), 2);
+        server.hold(false);
+        assert_eq!(keys, [keys[0].as_str(); 2]);
+        assert_eq!(results(&host, &again, 1)[0]["status"], 201);
+        assert_eq!(results(&host, &once, 1)[0]["code"], "unknown");
+        assert_eq!(server.received(&format!("/{once}")).len(), 1);
+    }
+}
