@@ -16,10 +16,11 @@
 //!
 //! As on a real host, arguments and replies travel as JSON, and a grain's state is made at its first call. Calls that
 //! wait for each other in a circle get `deadlock`, and a panic leaves no trace in its grain. There are no limits but
-//! the depth of calls, no deadlines and no durability here.
+//! the depth of calls and those of effects, no deadlines and no durability here.
 //!
 //! - [`Host::new`] makes calls in order. [`seeds`] runs a test with many orders of calls that overlap.
 //! - [`Fail`] names what can go wrong with a call; [`Host::advance`] lets time pass.
+//! - [`Host::settle`] delivers messages, and [`Host::respond`] answers HTTP requests.
 //! - [`Host::upgrade`], [`load`], [`save`] and [`upgrade`] try new revisions.
 //! - [`connect`] has typed clients call a host elsewhere, by a [`Transport`].
 //!
@@ -44,6 +45,7 @@ mod seeds;
 mod stuck;
 mod turn;
 
+pub use effects::DeadLetter;
 pub use fail::Fail;
 pub use host::Host;
 pub use link::{Transport, connect};

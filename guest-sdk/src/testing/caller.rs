@@ -11,6 +11,7 @@ use crate::RawCall;
 use crate::call::Failure;
 
 use super::catalog::Catalog;
+use super::effects::{Buffer, Scope};
 use super::fail::Fail;
 use super::kind::AnyInstance;
 use super::name::GrainName;
@@ -26,11 +27,12 @@ pub(super) struct Caller {
     pub(super) place: Place,
     depth: usize,
     /// The idempotency key that its calls come under.
-    once: Option<String>,
+    pub(super) once: Option<String>,
     /// How often each call was made under the key: the second of two equal ones is another call.
     made: RefCell<BTreeMap<String, u32>>,
     /// The calls that are left until the caller's host dies.
     calls_left: Cell<Option<usize>>,
+    pub(super) scope: Scope,
 }
 
 impl Caller {
@@ -50,6 +52,7 @@ impl Caller {
             once: None,
             made: RefCell::default(),
             calls_left: Cell::new(None),
+            scope: Scope::Client,
         }
     }
 
@@ -57,6 +60,14 @@ impl Caller {
     pub(super) fn with_key(&self, key: &str) -> Self {
         Self {
             once: Some(key.to_owned()),
+            ..Self::at(self.place.clone())
+        }
+    }
+
+    /// The same test, standing in for a grain.
+    pub(super) fn direct(&self) -> Self {
+        Self {
+            scope: Scope::Direct,
             ..Self::at(self.place.clone())
         }
     }
@@ -74,6 +85,9 @@ impl Caller {
             depth: request.depth,
             once: request.once.clone(),
             calls_left: Cell::new(calls_left),
+            scope: Scope::Turn(Box::new(
+                Buffer::new(&place.catalog, &request.call, &request.source).into(),
+            )),
             ..Self::at(place)
         }
     }
@@ -124,6 +138,7 @@ impl Caller {
             id: id.to_owned(),
             once: self.once.as_ref().map(|once| self.key_of(once, &call)),
             depth: self.depth + 1,
+            source: self.scope.source(),
             call,
         }
     }

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::RawCall;
 use crate::call::Failure;
 
+use super::effects::Agenda;
 use super::fail::Fail;
 use super::journal::Journal;
 use super::kind::GrainKind;
@@ -31,6 +32,7 @@ pub(super) struct Known {
     pub(super) failures: BTreeMap<GrainName, Fail>,
     pub(super) journal: Journal,
     pub(super) now: SystemTime,
+    pub(super) agenda: Agenda,
 }
 
 /// A grain between its turns.
@@ -60,6 +62,7 @@ impl Catalog {
                 failures: BTreeMap::new(),
                 journal: Journal::default(),
                 now: UNIX_EPOCH + BEGINNING,
+                agenda: Agenda::default(),
             }),
         }
     }

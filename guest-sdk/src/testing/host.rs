@@ -15,7 +15,7 @@ use super::fail::Fail;
 use super::kind::GrainKind;
 use super::link::Link;
 use super::name::GrainName;
-use super::turn::panic_text;
+use super::turn::{Place, panic_text};
 
 /// A host with the grain types that a test has given it.
 #[derive(Debug)]
@@ -52,6 +52,10 @@ impl Host {
         Self { caller, outside }
     }
 
+    pub(super) fn place(&self) -> &Place {
+        &self.caller.place
+    }
+
     /// Adds a grain type.
     #[must_use]
     pub fn with<G: Grain>(self) -> Self {
@@ -69,7 +73,7 @@ impl Host {
     /// A context with this key, for calling a method of a state at hand: `counter.mirror(&host.context("a"), ...)`.
     pub fn context(&self, key: impl Into<String>) -> Context {
         let request_id = self.outside.request_id().to_owned();
-        Context::new(key.into(), request_id, Link::to(&self.caller))
+        Context::new(key.into(), request_id, Link::to(&Rc::new(self.caller.direct())))
     }
 
     /// The context that the host's own clients use: for `ctx.all`, `ctx.run` and `ctx.call_raw` in a test.
@@ -114,8 +118,10 @@ impl Host {
     }
 
     /// Lets time pass for [`Context::now`]. It stands still otherwise, and begins at 2026-01-01T00:00:00Z.
+    ///
+    /// Messages, schedules and request timeouts that become due run at their exact times, as by [`Host::settle`].
     pub fn advance(&self, time: Duration) {
-        self.caller.place.catalog.known().now += time;
+        self.run_until(self.caller.now() + time);
     }
 
     /// A number below `limit` that the seed chooses: for a test's own choices, such as what is to fail.

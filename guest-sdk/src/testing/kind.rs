@@ -1,9 +1,9 @@
 //! A revision of a grain type, without its Rust type.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::fmt;
 
-use crate::describe::Kind;
+use crate::describe::{Description, Kind};
 use crate::instance::Instance;
 use crate::{Context, Fault, Grain};
 
@@ -15,6 +15,8 @@ pub(super) struct GrainKind {
     pub(super) is_read: fn(&str) -> bool,
     /// The version of its states.
     pub(super) version: u32,
+    pub(super) type_id: TypeId,
+    pub(super) describe: fn() -> Description,
 }
 
 impl GrainKind {
@@ -27,6 +29,8 @@ impl GrainKind {
                 methods.any(|method| method.name == name && method.kind == Kind::Read)
             },
             version: G::VERSION,
+            type_id: TypeId::of::<G>(),
+            describe: G::describe,
         }
     }
 

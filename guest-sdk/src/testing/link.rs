@@ -43,6 +43,14 @@ impl Link {
         Self(Way::Here(Rc::clone(caller)))
     }
 
+    /// `None` if the host is elsewhere.
+    pub(super) fn caller(&self) -> Option<&Caller> {
+        match &self.0 {
+            Way::Here(caller) => Some(caller),
+            Way::Elsewhere(_) => None,
+        }
+    }
+
     pub(crate) fn invoke(&self, request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
         match &self.0 {
             Way::Here(caller) => caller.call(request_id, call),

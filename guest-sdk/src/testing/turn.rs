@@ -11,6 +11,7 @@ use crate::{Context, Fault, FaultKind, RawCall};
 
 use super::caller::{Caller, Resident};
 use super::catalog::{Catalog, Kept, Replied};
+use super::effects::{Buffer, Source};
 use super::fail::Fail;
 use super::kind::{AnyInstance, GrainKind};
 use super::link::Link;
@@ -30,6 +31,7 @@ pub(super) struct Request {
     pub(super) once: Option<String>,
     /// How many grains wait for it, and itself.
     pub(super) depth: usize,
+    pub(super) source: Source,
 }
 
 type Reply = Result<Vec<u8>, Failure>;
@@ -39,6 +41,8 @@ struct Ended {
     instance: Box<dyn AnyInstance>,
     state: Vec<u8>,
     reply: Reply,
+    /// `None` if the method did not run.
+    effects: Option<Buffer>,
 }
 
 /// Ends the turn of a grain whose host has died. No panic of the grain's, so nothing is printed.
@@ -90,6 +94,10 @@ impl Place {
             );
             return Err(failure("unknown_type", &why));
         };
+        if matches!(request.source, Source::Client) {
+            let public = self.catalog.check_public(&request.call);
+            public.map_err(|refusal| failure(&refusal.code, &refusal.message))?;
+        }
         if !kind.stateless && self.catalog.schedule.enter(self.chain, &grain).is_err() {
             let deadlock = || {
                 Err(failure(
@@ -133,26 +141,36 @@ impl Place {
             return Err(failure("idempotency_mismatch", why));
         }
         let ended = catch_unwind(AssertUnwindSafe(|| self.run(grain, &kept, request, fail)));
-        let Ended { instance, state, reply } = match ended {
+        let Ended {
+            instance,
+            state,
+            reply,
+            effects,
+        } = match ended {
             Ok(ended) => ended.map_err(call_error)?,
             Err(panic) if panic.is::<HostDied>() => {
                 return Err(failure("deadline", "host crash injected by the test"));
             }
             Err(panic) => return Err(failure("trap", &panic_text(panic.as_ref()))),
         };
+        let is_changed = state != kept.state || effects.as_ref().is_some_and(|effects| effects.is_written);
+        let is_deleted = effects.as_ref().is_some_and(|effects| effects.deletes);
+        effects.into_iter().for_each(Buffer::commit);
         if kept.kind.stateless {
             return reply;
         }
-        if let Some(once) = request.once.clone().filter(|_| state != kept.state) {
+        // A delivery is never repeated once it has committed.
+        let keeps_reply = is_changed && !matches!(request.source, Source::Agenda(_));
+        if let Some(once) = request.once.clone().filter(|_| keeps_reply) {
             let replied = Replied {
                 call: request.call.clone(),
                 reply: reply.clone(),
             };
             kept.replies.insert(once, replied);
         }
-        kept.state = state;
+        kept.state = if is_deleted { Vec::new() } else { state };
         self.catalog.known().grains.insert(grain.clone(), kept);
-        if let Some(resident) = &self.resident {
+        if let Some(resident) = self.resident.as_ref().filter(|_| !is_deleted) {
             resident.borrow_mut().insert(grain.clone(), instance);
         }
         reply
@@ -174,6 +192,11 @@ impl Place {
             _ => {}
         }
         let state = instance.copy()?;
+        let is_refused = |fault: &Fault| matches!(fault.kind, FaultKind::BadArguments | FaultKind::UnknownMethod);
+        let effects = caller
+            .scope
+            .take_buffer()
+            .filter(|_| !reply.as_ref().is_err_and(is_refused));
         let reply = reply.map_err(|mut fault| {
             if fault.kind == FaultKind::CallFailed && fault.error.is_none() {
                 fault.message = match (kept.kind.is_read)(&request.call.method) {
@@ -187,6 +210,7 @@ impl Place {
             instance,
             state,
             reply: reply.map_err(call_error),
+            effects,
         })
     }
 }

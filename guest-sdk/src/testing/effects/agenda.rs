@@ -1,0 +1,259 @@
+//! The committed effects that have yet to run, and the dead letters of those that could not.
+
+use std::any::TypeId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use crate::RawCall;
+use crate::describe::Description;
+use crate::effects::{EffectError, FetchError, FetchResult, Request, Timing};
+use crate::testing::catalog::{Catalog, Known};
+use crate::testing::name::GrainName;
+
+use super::arguments::StoredCall;
+use super::timing;
+
+/// A message, scheduled run or callback that its grain could not process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The recipient's type.
+    pub grain_type: String,
+    /// The recipient's key.
+    pub key: String,
+    /// The method that was to run.
+    pub method: String,
+    /// The arguments, as an object by name.
+    pub args: serde_json::Value,
+    /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`.
+    pub code: String,
+    /// The message of the last failure.
+    pub message: String,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::testing) struct Agenda {
+    /// Pending messages by due time and number.
+    queues: BTreeMap<Route, BTreeMap<(u64, u64), StoredCall>>,
+    outboxes: BTreeMap<GrainName, Outbox>,
+    pub(super) owned: BTreeMap<GrainName, Owned>,
+    /// The last number given to a message, schedule or request.
+    last_number: u64,
+    /// How many items have been completed.
+    pub(super) completed: u64,
+    pub(super) dead_letters: Vec<DeadLetter>,
+    /// Values by type and name.
+    pub(super) config: BTreeMap<(String, String), String>,
+    /// The idempotency keys of the test's own messages.
+    pub(super) send_keys: BTreeSet<(String, GrainName)>,
+    /// A cache: describing a type derives all its schemas.
+    pub(super) descriptions: BTreeMap<TypeId, Arc<Description>>,
+}
+
+/// The sender, unless it is the test, and the recipient. Messages on one route keep their order.
+type Route = (Option<GrainName>, GrainName);
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Outbox {
+    pub(super) messages: usize,
+    pub(super) bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Message {
+    pub(super) to: GrainName,
+    pub(super) call: StoredCall,
+    due_ms: u64,
+}
+
+/// What ends with its grain.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Owned {
+    pub(super) schedules: BTreeMap<String, Timer>,
+    pub(super) requests: BTreeMap<u64, Pending>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Timer {
+    pub(super) number: u64,
+    pub(super) timing: Timing,
+    pub(super) next_ms: u64,
+    pub(super) call: StoredCall,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Pending {
+    pub(super) request: Arc<Request>,
+    pub(super) callback: StoredCall,
+    /// When the request times out, or when it was answered.
+    pub(super) due_ms: u64,
+    pub(super) result: Option<FetchResult>,
+}
+
+/// Refers to something that a turn of a grain completes.
+#[derive(Debug, Clone)]
+pub(in crate::testing) enum Due {
+    /// The first message of the route.
+    Message(Route),
+    Schedule(GrainName, String),
+    Callback(GrainName, u64),
+}
+
+/// What a [`Due`] refers to.
+pub(super) struct Item {
+    pub(super) grain: GrainName,
+    pub(super) call: StoredCall,
+    /// A callback's last argument.
+    pub(super) result: Option<String>,
+    /// The same for every attempt.
+    pub(super) id: String,
+}
+
+impl Agenda {
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    pub(super) fn outbox(&self, grain: &GrainName) -> Outbox {
+        self.outboxes.get(grain).copied().unwrap_or_default()
+    }
+
+    pub(super) fn enqueue(&mut self, from: Option<&GrainName>, Message { to, call, due_ms }: Message) {
+        if let Some(from) = from {
+            let outbox = self.outboxes.entry(from.clone()).or_default();
+            outbox.messages += 1;
+            outbox.bytes += call.bytes();
+        }
+        let number = self.next_number();
+        let queue = self.queues.entry((from.cloned(), to)).or_default();
+        queue.insert((due_ms, number), call);
+    }
+
+    /// Everything due by this time, oldest first.
+    pub(super) fn due(&self, now_ms: u64) -> Vec<Due> {
+        let mut due = Vec::new();
+        for (route, queue) in &self.queues {
+            let ranks = queue.range(..=(now_ms, u64::MAX));
+            due.extend(ranks.map(|(rank, _)| (*rank, Due::Message(route.clone()))));
+        }
+        for (grain, owned) in &self.owned {
+            for (name, timer) in owned.schedules.iter().filter(|(_, timer)| timer.next_ms <= now_ms) {
+                due.push((
+                    (timer.next_ms, timer.number),
+                    Due::Schedule(grain.clone(), name.clone()),
+                ));
+            }
+            for (id, pending) in owned.requests.iter().filter(|(_, pending)| pending.due_ms <= now_ms) {
+                due.push(((pending.due_ms, *id), Due::Callback(grain.clone(), *id)));
+            }
+        }
+        due.sort_by_key(|(rank, _)| *rank);
+        due.into_iter().map(|(_, due)| due).collect()
+    }
+
+    pub(super) fn next_due_ms(&self) -> Option<u64> {
+        let messages = self.queues.values().filter_map(|queue| Some(queue.keys().next()?.0));
+        let owned = self.owned.values().flat_map(|owned| {
+            let schedules = owned.schedules.values().map(|timer| timer.next_ms);
+            schedules.chain(owned.requests.values().map(|pending| pending.due_ms))
+        });
+        messages.chain(owned).min()
+    }
+
+    /// `None` if an earlier turn has cancelled or postponed the item.
+    pub(super) fn item(&self, due: &Due, now_ms: u64) -> Option<Item> {
+        let (grain, call, (due_ms, number), result) = match due {
+            Due::Message(route) => {
+                let (rank, call) = self.queues.get(route)?.first_key_value()?;
+                (&route.1, call, *rank, None)
+            }
+            Due::Schedule(grain, name) => {
+                let timer = self.owned.get(grain)?.schedules.get(name)?;
+                (grain, &timer.call, (timer.next_ms, timer.number), None)
+            }
+            Due::Callback(grain, id) => {
+                let pending = self.owned.get(grain)?.requests.get(id)?;
+                let timeout = || Err(FetchError::new("timeout", "the test did not respond in time"));
+                let result = serde_json::to_string(&pending.result.clone().unwrap_or_else(timeout)).ok();
+                (grain, &pending.callback, (pending.due_ms, *id), result)
+            }
+        };
+        (due_ms <= now_ms).then(|| Item {
+            grain: grain.clone(),
+            call: call.clone(),
+            result,
+            id: format!("effect-{number}-{due_ms}"),
+        })
+    }
+
+    /// Removes an item, or moves a repeating schedule to its next run.
+    pub(super) fn complete(&mut self, due: &Due, now_ms: u64) {
+        self.completed += 1;
+        match due {
+            Due::Message(route) => self.dequeue(route),
+            Due::Schedule(grain, _) | Due::Callback(grain, _) => {
+                self.owned.entry(grain.clone()).or_default().complete(due, now_ms);
+            }
+        }
+    }
+
+    fn dequeue(&mut self, route: &Route) {
+        let Some(queue) = self.queues.get_mut(route) else {
+            return;
+        };
+        let outbox = route.0.as_ref().and_then(|from| self.outboxes.get_mut(from));
+        if let (Some((_, call)), Some(outbox)) = (queue.pop_first(), outbox) {
+            outbox.messages -= 1;
+            outbox.bytes -= call.bytes();
+        }
+        if queue.is_empty() {
+            self.queues.remove(route);
+        }
+    }
+}
+
+impl Owned {
+    pub(super) fn complete(&mut self, due: &Due, now_ms: u64) {
+        match due {
+            Due::Message(_) => {}
+            Due::Schedule(_, name) => {
+                let Some(timer) = self.schedules.remove(name) else {
+                    return;
+                };
+                if let Some(next_ms) = timing::next_run(&timer.timing, timer.next_ms, now_ms) {
+                    self.schedules.insert(name.clone(), Timer { next_ms, ..timer });
+                }
+            }
+            Due::Callback(_, id) => drop(self.requests.remove(id)),
+        }
+    }
+}
+
+impl Known {
+    pub(super) fn now_ms(&self) -> u64 {
+        let since_epoch = self.now.duration_since(UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl Catalog {
+    /// Validates a message.
+    pub(super) fn message(&self, call: &RawCall, delay_ms: u64) -> Result<Message, EffectError> {
+        if !(1..=1024).contains(&call.key.len()) {
+            return Err(EffectError::new("bad_key", "a key must be 1 to 1,024 bytes long"));
+        }
+        let to = GrainName::from(call);
+        let description = self.description(&to)?;
+        if description.stateless {
+            let why = format!("`{}` is stateless, so it cannot receive messages", description.name);
+            return Err(EffectError::new("effect_not_allowed", why));
+        }
+        Ok(Message {
+            call: StoredCall::new(&description, call, 0)?,
+            due_ms: self.known().now_ms().saturating_add(delay_ms),
+            to,
+        })
+    }
+}
