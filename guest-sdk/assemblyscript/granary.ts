@@ -2,12 +2,14 @@
 //
 // The file has the type's name, and its first class is the grain. The fields are the state, and the public methods the
 // grain's methods; `@read` marks those that change nothing. Values are numbers, booleans, strings, arrays, and classes
-// of the same file that can be made without arguments. A parameter with `| null` is optional.
+// of the same file that can be made without arguments. A parameter with `| null` is optional. Only grains and schedules
+// may call a method marked `@internal`.
 //
 // AssemblyScript has no exceptions. A call that fails gives a value of zero, and the method that made it fails in the
 // same way, unless it calls `forgive`.
 //
-// Not here: maps, several calls at a time, schemas of errors and classes, states that JSON can't say.
+// Not here: maps, several calls at a time, schemas of errors and classes, states that JSON can't say, outgoing HTTP,
+// configuration, listing schedules.
 
 /** The grain's key. */
 export let key: string = "";
@@ -40,6 +42,64 @@ export function call<Result>(grain: string, to: string, method: string, args: Js
   if (wrong) failure = new Failure(CALL_FAILED, `invalid reply: ${wrong!}`, "bad_reply");
   wrong = null;
   return value;
+}
+
+/**
+ * Sends a one-way message when the turn commits: `send("counter", "alice", "add", [json(5)])`. It takes effect exactly
+ * once. Returns false if the host refuses; the method then fails with the host's code, unless it calls `forgive`.
+ */
+export function send(grain: string, to: string, method: string, args: Json[] = [], delayMs: u64 = 0): bool {
+  const texts = [grain, to, method, toJson<Json[]>(args)].map<ArrayBuffer>((text) => encode(text));
+  importSend(
+    changetype<usize>(texts[0]), texts[0].byteLength, changetype<usize>(texts[1]), texts[1].byteLength,
+    changetype<usize>(texts[2]), texts[2].byteLength, changetype<usize>(texts[3]), texts[3].byteLength, delayMs, reply,
+  );
+  return isAccepted();
+}
+
+/** When a schedule runs. */
+export class Timing {
+  private constructor(public kind: i32, public ms: u64, public expression: string = "", public zone: string = "") {}
+
+  static after(delayMs: u64): Timing { return new Timing(0, delayMs); }
+  static at(unixMs: u64): Timing { return new Timing(1, unixMs); }
+  static every(intervalMs: u64): Timing { return new Timing(2, intervalMs); }
+  static cron(expression: string, zone: string): Timing { return new Timing(3, 0, expression, zone); }
+}
+
+/**
+ * Schedules a method of this grain, replacing any schedule of that name:
+ * `schedule("tick", Timing.every(1000), "add", [json(1)])`. Returns false as `send` does.
+ */
+export function schedule(name: string, timing: Timing, method: string, args: Json[] = []): bool {
+  const texts = [name, timing.expression, timing.zone, method, toJson<Json[]>(args)].map<ArrayBuffer>((text) => encode(text));
+  importSchedule(
+    changetype<usize>(texts[0]), texts[0].byteLength, timing.kind, timing.ms,
+    changetype<usize>(texts[1]), texts[1].byteLength, changetype<usize>(texts[2]), texts[2].byteLength,
+    changetype<usize>(texts[3]), texts[3].byteLength, changetype<usize>(texts[4]), texts[4].byteLength, reply,
+  );
+  return isAccepted();
+}
+
+/** Cancels a schedule and returns whether it existed. */
+export function cancel(name: string): bool {
+  const text = encode(name);
+  importCancel(changetype<usize>(text), text.byteLength, reply);
+  return isAccepted() && load<u8>(reply, 4) != 0;
+}
+
+/** Deletes the grain and its schedules when the turn commits. Returns false as `send` does. */
+export function deleteSelf(): bool {
+  importDeleteSelf(reply);
+  return isAccepted();
+}
+
+/** Reads a `result<_, refusal>`, and makes a refusal the method's failure. */
+function isAccepted(): bool {
+  if (!load<u8>(reply)) return true;
+  const code = take(reply + 4);
+  failure = new Failure(CALL_FAILED, take(reply + 12), code);
+  return false;
 }
 
 /** The code of the failure that the method will end with, or null. */
@@ -327,6 +387,24 @@ declare function invoke(
   args: usize, argsLength: usize, reply: usize,
 ): void;
 
+@external("granary:grain/effects@0.1.0", "send")
+declare function importSend(
+  grain: usize, grainLength: usize, key: usize, keyLength: usize, method: usize, methodLength: usize,
+  args: usize, argsLength: usize, delayMs: u64, reply: usize,
+): void;
+
+@external("granary:grain/effects@0.1.0", "schedule")
+declare function importSchedule(
+  name: usize, nameLength: usize, kind: i32, ms: u64, cron: usize, cronLength: usize, zone: usize, zoneLength: usize,
+  method: usize, methodLength: usize, args: usize, argsLength: usize, reply: usize,
+): void;
+
+@external("granary:grain/effects@0.1.0", "cancel")
+declare function importCancel(name: usize, nameLength: usize, reply: usize): void;
+
+@external("granary:grain/effects@0.1.0", "delete-self")
+declare function importDeleteSelf(reply: usize): void;
+
 @external("granary:grain/log@0.1.0", "write")
 declare function writeLog(level: i32, text: usize, length: usize): void;
 
@@ -339,7 +417,7 @@ function encode(text: string): ArrayBuffer {
 }
 
 /** Stores pointer and length of a text's bytes. */
-function send(at: usize, text: string): void {
+function put(at: usize, text: string): void {
   const bytes = encode(text);
   sent.push(bytes);
   store<usize>(at, changetype<usize>(bytes));
@@ -361,16 +439,16 @@ function take(at: usize): string {
 function finish(value: string): usize {
   memory.fill(area, 0, 44);
   if (!failure) {
-    send(area + 4, value);
+    put(area + 4, value);
     return area;
   }
   const fault = failure!;
   store<u8>(area, 1);
   store<u8>(area, fault.kind, 4);
-  send(area + 8, fault.message);
+  put(area + 8, fault.message);
   if (fault.value) {
     store<u8>(area, 1, 16);
-    send(area + 20, fault.value!);
+    put(area + 20, fault.value!);
   }
   if (fault.status) {
     store<u8>(area, 1, 28);
@@ -378,7 +456,7 @@ function finish(value: string): usize {
   }
   if (fault.kind == CALL_FAILED) {
     store<u8>(area, 1, 32);
-    send(area + 36, fault.code);
+    put(area + 36, fault.code);
   }
   return area;
 }
@@ -388,7 +466,7 @@ export function abi_realloc(old: usize, oldLength: usize, align: usize, length: 
 }
 
 export function abi_describe(): usize {
-  send(area, description);
+  put(area, description);
   return area;
 }
 

@@ -97,6 +97,7 @@ function describe(method) {
     name: method.name.text,
     doc: docOf(method),
     kind: method.decorators?.some(({ name }) => name.text == "read") ? "read" : "write",
+    visibility: method.decorators?.some(({ name }) => name.text == "internal") ? "internal" : undefined,
     params: parameters.map(({ name, type }) => ({
       name: name.text,
       schema: schemaOf(type.range.toString()),

@@ -3,6 +3,7 @@
 //     STATE((int64_t, value))                         `state.value`: the fields that pass to new revisions of the code
 //     WRITE(int64_t, add, "Adds `n`.", (int64_t, n))  a method: result, name, doc, parameters; its body follows
 //     READ(int64_t, get, "The value.")                a method that changes nothing
+//     INTERNAL(int64_t, reset, "Resets it.")          as WRITE, but only grains and schedules may call it
 //     GRAIN("counter", "One counter for each key.")   the type's name and doc; perhaps `.durability = "relaxed"`
 //
 // Fields, parameters and results are int32_t, uint32_t, int64_t, uint64_t, double, bool, `text` or `json`.
@@ -10,7 +11,8 @@
 // All memory stays from turn to turn, except texts and JSON that a method gets or makes: they are freed when its turn
 // ends. `strdup` a text that the state is to keep.
 //
-// Not here: several calls at a time, optional parameters, schemas of errors, states that JSON can't say.
+// Not here: several calls at a time, optional parameters, schemas of errors, states that JSON can't say, outgoing HTTP,
+// configuration, listing schedules.
 #pragma once
 
 #include <errno.h>
@@ -31,8 +33,9 @@ typedef const struct json *json; // The first character of a value in JSON text 
 
 // ---- What a grain is written with ----
 
-#define WRITE(type, name, doc, ...) GRANARY_METHOD("write", type, name, doc, __VA_ARGS__)
-#define READ(type, name, doc, ...) GRANARY_METHOD("read", type, name, doc, __VA_ARGS__)
+#define WRITE(type, name, doc, ...) GRANARY_METHOD("write", false, type, name, doc, __VA_ARGS__)
+#define READ(type, name, doc, ...) GRANARY_METHOD("read", false, type, name, doc, __VA_ARGS__)
+#define INTERNAL(type, name, doc, ...) GRANARY_METHOD("write", true, type, name, doc, __VA_ARGS__)
 
 // For a state with lists or structs write by hand what this makes: `state`, `granary_save` and `granary_load`.
 #define STATE(...)                                                                                                     \
@@ -62,6 +65,28 @@ typedef const struct json *json; // The first character of a value in JSON text 
         granary_call(grain, key, method, ARRAY(__VA_ARGS__), GRANARY_TYPE(granary_value), &granary_value);             \
         granary_value;                                                                                                 \
     })
+
+// Sends a one-way message when the turn commits, as in SEND("counter", "alice", "add", 5). It takes effect exactly once.
+// Returns false if the host refuses; the method then fails with the host's code, unless it calls `granary_forgive`.
+#define SEND(grain, key, method, ...) granary_send(0, grain, key, method, ARRAY(__VA_ARGS__))
+#define SEND_AFTER(delay_ms, grain, key, method, ...) granary_send(delay_ms, grain, key, method, ARRAY(__VA_ARGS__))
+
+// Schedules a method of this grain, replacing any schedule of that name: SCHEDULE("tick", granary_every(1000), "add", 1).
+// Returns false as SEND does.
+#define SCHEDULE(name, timing, method, ...) granary_schedule(name, timing, method, ARRAY(__VA_ARGS__))
+
+typedef struct {
+    int kind;
+    uint64_t ms;
+    text cron, zone;
+} granary_timing;
+static granary_timing granary_after(uint64_t delay_ms) { return (granary_timing){0, delay_ms, "", ""}; }
+static granary_timing granary_at(uint64_t unix_ms) { return (granary_timing){1, unix_ms, "", ""}; }
+static granary_timing granary_every(uint64_t interval_ms) { return (granary_timing){2, interval_ms, "", ""}; }
+static granary_timing granary_cron(text expression, text zone) { return (granary_timing){3, 0, expression, zone}; }
+
+static bool granary_cancel(text name);  // Cancels a schedule and returns whether it existed.
+static bool granary_delete_self(void); // Deletes the grain when the turn commits. Returns false as SEND does.
 
 // Writes a log record: LOG(info, "%d left", n). The levels are trace, debug, info, warn and error.
 #define LOG(level, ...) granary_log(GRANARY_LOG_##level, granary_format(__VA_ARGS__))
@@ -131,6 +156,7 @@ struct granary_field {
 
 struct granary_method {
     text name, doc, kind;
+    bool is_internal;
     const struct granary_field *params;
     enum granary_type result;
     json (*run)(json args);
@@ -179,7 +205,7 @@ struct granary_grain {
     };                                                                                                                 \
     static const struct granary_field tag##_fields[] = {GRANARY_EACH(GRANARY_FIELD, tag, __VA_ARGS__){0}};
 
-#define GRANARY_METHOD(method_kind, type, method, method_doc, ...)                                                     \
+#define GRANARY_METHOD(method_kind, internal, type, method, method_doc, ...)                                           \
     static type method(GRANARY_BEHIND_FIRST(0 GRANARY_EACH(GRANARY_PARAM, , __VA_ARGS__)));                            \
     GRANARY_RECORD(granary_##method, __VA_ARGS__)                                                                      \
     static json granary_run_##method(json args) {                                                                      \
@@ -189,6 +215,7 @@ struct granary_grain {
     }                                                                                                                  \
     __attribute__((constructor)) static void granary_add_##method(void) {                                              \
         static struct granary_method added = {.name = #method, .doc = method_doc, .kind = method_kind,                 \
+            .is_internal = internal,                                                                                   \
             .params = granary_##method##_fields, .result = GRANARY_TYPE((type){0}), .run = granary_run_##method};      \
         *granary_methods_end = &added;                                                                                 \
         granary_methods_end = &added.next;                                                                             \
@@ -470,6 +497,7 @@ struct granary_reply {
     bool is_error;
     union {
         struct granary_bytes value;
+        bool existed;
         struct {
             struct granary_bytes code, message;
             bool has_error;
@@ -483,6 +511,14 @@ struct granary_reply {
 
 GRANARY_IMPORT("calls", "invoke")
 void granary_invoke(text, size_t, text, size_t, text, size_t, json, size_t, struct granary_reply *);
+// These return `result<_, refusal>` or `result<bool, refusal>`, which fit into a `granary_reply`.
+GRANARY_IMPORT("effects", "send")
+void granary_import_send(text, size_t, text, size_t, text, size_t, json, size_t, uint64_t, struct granary_reply *);
+GRANARY_IMPORT("effects", "schedule")
+void granary_import_schedule(text, size_t, int, uint64_t, text, size_t, text, size_t, text, size_t, json, size_t,
+    struct granary_reply *);
+GRANARY_IMPORT("effects", "cancel") void granary_import_cancel(text, size_t, struct granary_reply *);
+GRANARY_IMPORT("effects", "delete-self") void granary_import_delete_self(struct granary_reply *);
 GRANARY_IMPORT("log", "write") void granary_write_log(int level, text, size_t);
 
 static struct granary_bytes granary_bytes(text at) { return (struct granary_bytes){at, strlen(at)}; }
@@ -547,6 +583,41 @@ static void granary_call(text grain, text key, text method, json args, enum gran
     granary_fault(GRANARY_CALL, granary_format("the reply from `%s` is not %s", method, granary_types[type].name));
     granary_result.has_code = true;
     granary_result.code = granary_bytes("bad_reply");
+}
+
+// Makes a refusal the method's failure.
+static bool granary_is_accepted(const struct granary_reply *reply) {
+    if (!reply->is_error) return true;
+    granary_fault(GRANARY_CALL, reply->message.at);
+    granary_result.has_code = true;
+    granary_result.code = reply->code;
+    return false;
+}
+
+static bool granary_send(uint64_t delay_ms, text grain, text key, text method, json args) {
+    struct granary_reply reply;
+    granary_import_send(grain, strlen(grain), key, strlen(key), method, strlen(method), args, strlen((text)args),
+        delay_ms, &reply);
+    return granary_is_accepted(&reply);
+}
+
+static bool granary_schedule(text name, granary_timing timing, text method, json args) {
+    struct granary_reply reply;
+    granary_import_schedule(name, strlen(name), timing.kind, timing.ms, timing.cron, strlen(timing.cron), timing.zone,
+        strlen(timing.zone), method, strlen(method), args, strlen((text)args), &reply);
+    return granary_is_accepted(&reply);
+}
+
+static bool granary_cancel(text name) {
+    struct granary_reply reply;
+    granary_import_cancel(name, strlen(name), &reply);
+    return granary_is_accepted(&reply) && reply.existed;
+}
+
+static bool granary_delete_self(void) {
+    struct granary_reply reply;
+    granary_import_delete_self(&reply);
+    return granary_is_accepted(&reply);
 }
 
 static bool granary_read_args(text method, const struct granary_field *params, void *to, json args) {
@@ -637,8 +708,11 @@ GRANARY_EXPORT(describe, void) {
             params[i] = OBJECT("name", method->params[i].name, "schema", schema, "required", (bool)true);
         }
         json result = (json)granary_types[method->result].schema;
-        *next++ = OBJECT("name", method->name, "doc", method->doc, "kind", method->kind, "params",
-            granary_join('[', params), "result", result, "error", (json)0);
+        // A 0 ends the list, so a public method has no `visibility`, which older hosts would reject.
+        json fields[] = {GRANARY_EACH(GRANARY_ITEM, , "name", method->name, "doc", method->doc, "kind", method->kind,
+            "params", granary_join('[', params), "result", result, "error", (json)0)
+            method->is_internal ? JSON("visibility") : 0, JSON("internal"), 0};
+        *next++ = granary_join('{', fields);
     }
     *next = 0;
     const struct granary_grain *grain = &granary_grain;

@@ -3,9 +3,11 @@
 // A grain is a struct. Its fields are the state, its exported methods are the grain's methods. Those of the value
 // (func (c Counter) Get()) change nothing, those of the pointer commit what they change. A method returns a value, an
 // error, both or nothing. All values are what encoding/json reads and writes; a parameter that's a pointer is optional.
-// The description takes the comments and the names of parameters from the source.
+// The description takes the comments and the names of parameters from the source. Only grains and schedules may call a
+// method whose comment ends with the line //granary:internal. effects.go has messages and schedules.
 //
-// Not here: several calls at a time, schemas of errors and structs, states that JSON can't say.
+// Not here: several calls at a time, schemas of errors and structs, states that JSON can't say, outgoing HTTP,
+// configuration, listing schedules.
 package granary
 
 import (
@@ -281,7 +283,11 @@ func describeMethod(state reflect.Type, name, doc, rest string, method reflect.T
 		params[i] = object{"name": param, "schema": schema(in), "required": in.Kind() != reflect.Pointer}
 		rest = behindComma(rest)
 	}
-	return object{"name": snake(name), "doc": doc, "kind": kind, "params": params, "result": result, "error": nil}
+	described := object{"name": snake(name), "doc": doc, "kind": kind, "params": params, "result": result, "error": nil}
+	if before, after, isInternal := strings.Cut("\n"+doc, "\ngranary:internal"); isInternal {
+		described["doc"], described["visibility"] = strings.TrimSpace(before+after), "internal"
+	}
+	return described
 }
 
 // behindComma gives what follows the first comma that isn't within parentheses.

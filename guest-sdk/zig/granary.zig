@@ -7,7 +7,8 @@
 //! All memory stays from turn to turn, except `turn`, which a turn's end frees. Texts and slices that a method gets are
 //! in there: copy by `gpa` what the state is to keep.
 //!
-//! Not here: several calls at a time, schemas of errors, states that JSON can't say.
+//! Not here: several calls at a time, schemas of errors, states that JSON can't say, outgoing HTTP, configuration, listing
+//! schedules.
 
 const std = @import("std");
 const Grain = @import("grain");
@@ -22,6 +23,8 @@ pub const Options = struct {
     stateless: bool = false,
     /// The state's version. `pub fn migrate(version: u32, saved: std.json.Value) !@This()` gets that of a saved state.
     version: u32 = 1,
+    /// The methods that only grains and schedules may call.
+    internal: []const []const u8 = &.{},
 };
 
 /// Memory that the state keeps.
@@ -73,6 +76,59 @@ pub fn call(
         .code = failure.code,
     };
     return error.CallFailed;
+}
+
+/// Sends a one-way message when the turn commits: `try send("counter", "alice", "add", .{5})`. It takes effect exactly
+/// once. A method that returns the error fails with the code of the host's refusal.
+pub fn send(grain: []const u8, to: []const u8, method: []const u8, args: anytype) error{CallFailed}!void {
+    return sendAfter(0, grain, to, method, args);
+}
+
+/// Sends a message after a delay.
+pub fn sendAfter(delay_ms: u64, grain: []const u8, to: []const u8, method: []const u8, args: anytype) error{CallFailed}!void {
+    const json = if (args.len == 0) "[]" else write(args);
+    var reply: EffectResult = undefined;
+    effects.send(grain.ptr, grain.len, to.ptr, to.len, method.ptr, method.len, json.ptr, json.len, delay_ms, &reply);
+    try reply.check();
+}
+
+/// When a schedule runs.
+pub const Timing = union(enum) {
+    after_ms: u64,
+    /// A Unix time.
+    at_ms: u64,
+    every_ms: u64,
+    cron: struct { expression: []const u8, zone: []const u8 },
+};
+
+/// Schedules a method of this grain, replacing any schedule of that name:
+/// `try schedule("tick", .{ .every_ms = 1000 }, "add", .{1})`.
+pub fn schedule(name: []const u8, timing: Timing, method: []const u8, args: anytype) error{CallFailed}!void {
+    const json = if (args.len == 0) "[]" else write(args);
+    const kind: u32, const ms: u64, const cron: []const u8, const zone: []const u8 = switch (timing) {
+        .after_ms => |delay| .{ 0, delay, "", "" },
+        .at_ms => |time| .{ 1, time, "", "" },
+        .every_ms => |interval| .{ 2, interval, "", "" },
+        .cron => |given| .{ 3, 0, given.expression, given.zone },
+    };
+    var reply: EffectResult = undefined;
+    effects.schedule(name.ptr, name.len, kind, ms, cron.ptr, cron.len, zone.ptr, zone.len, method.ptr, method.len, json.ptr, json.len, &reply);
+    try reply.check();
+}
+
+/// Cancels a schedule and returns whether it existed.
+pub fn cancel(name: []const u8) error{CallFailed}!bool {
+    var reply: EffectResult = undefined;
+    effects.cancel(name.ptr, name.len, &reply);
+    try reply.check();
+    return reply.content.existed;
+}
+
+/// Deletes the grain and its schedules when the turn commits.
+pub fn deleteSelf() error{CallFailed}!void {
+    var reply: EffectResult = undefined;
+    effects.deleteSelf(&reply);
+    try reply.check();
 }
 
 /// Whether a failed call's effect on its callee persists.
@@ -240,7 +296,13 @@ fn describe() []const u8 {
             .result = Raw{ .json = comptime schema(info.return_type.?) },
             .@"error" = null,
         });
+        // Only internal methods have the field, which older hosts would reject.
+        for (options.internal) |internal| {
+            if (std.mem.eql(u8, internal, name)) method.json = print("{{\"visibility\":\"internal\",{s}", .{method.json[1..]});
+        }
     }
+    // A misspelled name would leave its method public.
+    inline for (options.internal) |name| _ = comptime place(name);
     const doc = comptime comment("//!", source[0 .. std.mem.indexOf(u8, source, "\n\n") orelse 0]);
     return write(.{
         .name = options.name,
@@ -365,6 +427,31 @@ extern "granary:grain/calls@0.1.0" fn invoke(
     args_len: usize,
     reply: *CallResult,
 ) void;
+
+/// `result<_, refusal>` and `result<bool, refusal>`
+const EffectResult = extern struct {
+    is_error: bool,
+    content: extern union { existed: bool, refusal: extern struct { code: Bytes, message: Bytes } },
+
+    fn check(self: *const EffectResult) error{CallFailed}!void {
+        if (!self.is_error) return;
+        const refusal = self.content.refusal;
+        fault = .{ .kind = .call_failed, .message = refusal.message, .has_code = true, .code = refusal.code };
+        return error.CallFailed;
+    }
+};
+
+const effects = struct {
+    const Text = [*]const u8;
+    const send = import("send", fn (Text, usize, Text, usize, Text, usize, Text, usize, u64, *EffectResult) callconv(.c) void);
+    const schedule = import("schedule", fn (Text, usize, u32, u64, Text, usize, Text, usize, Text, usize, Text, usize, *EffectResult) callconv(.c) void);
+    const cancel = import("cancel", fn (Text, usize, *EffectResult) callconv(.c) void);
+    const deleteSelf = import("delete-self", fn (*EffectResult) callconv(.c) void);
+
+    fn import(comptime name: []const u8, comptime Function: type) *const Function {
+        return @extern(*const Function, .{ .name = name, .library_name = "granary:grain/effects@0.1.0" });
+    }
+};
 
 const writeLog = @extern(*const fn (level: u32, text: [*]const u8, len: usize) callconv(.c) void, .{
     .name = "write",

@@ -1,15 +1,16 @@
-// Accounts that transfer money to one another. Amounts are in cents.
-import { call, fail, failed, isInDoubt, json, key, object } from "./sdk/granary";
+// Accounts that transfer money to one another by messages, which take effect exactly once. Amounts are in cents.
+import { Timing, cancel, fail, failed, forgive, json, key, object, schedule, send } from "./sdk/granary";
 
 /** One account for each key. */
 class Account {
   cents: u64 = 0;
-  /** What left for accounts that may or may not have got it. */
+  /** Sent, but not yet confirmed by the recipients. */
   centsInDoubt: u64 = 0;
 
   /** Adds to the balance and returns the new one. */
   deposit(amount: u64): u64 {
-    if (amount == 0 || amount > u64.MAX_VALUE - this.cents) return invalidAmount();
+    // Leave room for transfers that come back.
+    if (amount == 0 || amount > u64.MAX_VALUE - this.cents - this.centsInDoubt) return invalidAmount();
     return this.cents += amount;
   }
 
@@ -29,22 +30,50 @@ class Account {
     return this.cents;
   }
 
-  /** The total of transfers whose outcome is unknown. */
+  /** The total of transfers that their recipients have not yet confirmed. */
   @read
   in_doubt(): u64 {
     return this.centsInDoubt;
   }
 
-  /** Moves money to another account and returns what's left here. */
+  /** Sends money to another account and returns what's left here. */
   transfer(to: string, amount: u64): u64 {
     if (to == key) return fail<u64>(422, "Cannot transfer to the same account.", json("SameAccount"));
-    // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
     this.withdraw(amount);
     if (failed()) return 0;
-    call<u64>("bank", to, "deposit", [json(amount)]);
-    // A call in doubt may have had its effect: put back, the money would be there twice.
-    if (isInDoubt()) this.centsInDoubt += amount;
-    else if (failed()) this.cents += amount;
+    if (send("bank", to, "receive", [json(key), json(amount)])) this.centsInDoubt += amount;
+    else this.cents += amount; // A method that fails keeps its changes.
+    return this.cents;
+  }
+
+  /** Repeats a transfer at an interval, and returns the balance. */
+  standing_order(to: string, amount: u64, every_ms: u64): u64 {
+    schedule(to, Timing.every(every_ms), "transfer", [json(to), json(amount)]);
+    return this.cents;
+  }
+
+  /** Cancels a standing order and returns whether there was one. */
+  cancel_standing_order(to: string): bool {
+    return cancel(to);
+  }
+
+  /** Credits a transfer, unless the account is full, and tells the sender. */
+  @internal
+  receive(from: string, amount: u64): u64 {
+    this.deposit(amount);
+    const accepted = failed() == null;
+    forgive();
+    // A trap undoes the deposit, and the host delivers the message again.
+    if (!send("bank", from, "confirm", [json(amount), json(accepted)])) throw new Error("the confirmation was refused");
+    return this.cents;
+  }
+
+  /** Ends a transfer, and takes the money back if it was not accepted. */
+  @internal
+  confirm(amount: u64, accepted: bool): u64 {
+    // An account that was deleted meanwhile has nothing in doubt.
+    this.centsInDoubt -= min(amount, this.centsInDoubt);
+    if (!accepted) this.cents += amount;
     return this.cents;
   }
 }

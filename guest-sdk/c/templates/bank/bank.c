@@ -1,15 +1,16 @@
-// Accounts that transfer money to one another. Amounts are in cents.
+// Accounts that transfer money to one another by messages, which take effect exactly once. Amounts are in cents.
 #include "sdk/granary.h"
 
 #define INVALID_AMOUNT 422, "The amount must be positive and must not overflow the balance.", "InvalidAmount"
 
 GRAIN("bank", "One account for each key.")
 
-// `in_doubt` is what left for accounts that may or may not have got it.
+// `in_doubt` is what was sent, but not yet confirmed by the recipients.
 STATE((uint64_t, balance), (uint64_t, in_doubt))
 
 WRITE(uint64_t, deposit, "Adds to the balance and returns the new one.", (uint64_t, amount)) {
-    if (amount == 0 || amount > UINT64_MAX - state.balance) FAIL(INVALID_AMOUNT);
+    // Leave room for transfers that come back.
+    if (amount == 0 || amount > UINT64_MAX - state.balance - state.in_doubt) FAIL(INVALID_AMOUNT);
     return state.balance += amount;
 }
 
@@ -26,21 +27,47 @@ READ(uint64_t, balance, "The balance.") {
     return state.balance;
 }
 
-READ(uint64_t, in_doubt, "The total of transfers whose outcome is unknown.") {
+READ(uint64_t, in_doubt, "The total of transfers that their recipients have not yet confirmed.") {
     return state.in_doubt;
 }
 
-WRITE(uint64_t, transfer, "Moves money to another account and returns what's left here.", (text, to),
+WRITE(uint64_t, transfer, "Sends money to another account and returns what's left here.", (text, to),
     (uint64_t, amount)) {
     if (!strcmp(to, granary_key)) FAIL(422, "Cannot transfer to the same account.", "SameAccount");
-    // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
     withdraw(amount);
     if (granary_failed()) return 0;
-    CALL(uint64_t, "bank", to, "deposit", amount);
-    if (granary_in_doubt()) {
-        state.in_doubt += amount; // It may have arrived: put back, it would be there twice.
-    } else if (granary_failed()) {
-        state.balance += amount;
+    if (SEND("bank", to, "receive", granary_key, amount)) {
+        state.in_doubt += amount;
+    } else {
+        state.balance += amount; // A method that fails keeps its changes.
     }
+    return state.balance;
+}
+
+WRITE(uint64_t, standing_order, "Repeats a transfer at an interval, and returns the balance.", (text, to),
+    (uint64_t, amount), (uint64_t, every_ms)) {
+    SCHEDULE(to, granary_every(every_ms), "transfer", to, amount);
+    return state.balance;
+}
+
+WRITE(bool, cancel_standing_order, "Cancels a standing order and returns whether there was one.", (text, to)) {
+    return granary_cancel(to);
+}
+
+INTERNAL(uint64_t, receive, "Credits a transfer, unless the account is full, and tells the sender.", (text, from),
+    (uint64_t, amount)) {
+    deposit(amount);
+    bool accepted = !granary_failed();
+    granary_forgive();
+    // A trap undoes the deposit, and the host delivers the message again.
+    if (!SEND("bank", from, "confirm", amount, accepted)) abort();
+    return state.balance;
+}
+
+INTERNAL(uint64_t, confirm, "Ends a transfer, and takes the money back if it was not accepted.", (uint64_t, amount),
+    (bool, accepted)) {
+    // An account that was deleted meanwhile has nothing in doubt.
+    state.in_doubt -= amount < state.in_doubt ? amount : state.in_doubt;
+    if (!accepted) state.balance += amount;
     return state.balance;
 }

@@ -1,10 +1,10 @@
-// Accounts that transfer money to one another. Amounts are in cents.
+// Accounts that transfer money to one another by messages, which take effect exactly once. Amounts are in cents.
 package main
 
 import (
 	_ "embed"
-	"errors"
 	"math"
+	"time"
 
 	granary "bank/sdk"
 )
@@ -15,7 +15,7 @@ var source string
 // Bank is one account for each key.
 type Bank struct {
 	Cents uint64
-	// What left for accounts that may or may not have got it.
+	// Sent, but not yet confirmed by the recipients.
 	CentsInDoubt uint64
 }
 
@@ -33,7 +33,8 @@ type InsufficientFunds struct {
 
 // Deposit adds to the balance and returns the new one.
 func (b *Bank) Deposit(amount uint64) (uint64, error) {
-	if amount == 0 || amount > math.MaxUint64-b.Cents {
+	// Leave room for transfers that come back.
+	if amount == 0 || amount > math.MaxUint64-b.Cents-b.CentsInDoubt {
 		return 0, invalidAmount
 	}
 	b.Cents += amount
@@ -58,28 +59,58 @@ func (b Bank) Balance() uint64 {
 	return b.Cents
 }
 
-// InDoubt says the total of transfers whose outcome is unknown.
+// InDoubt gives the total of transfers that their recipients have not yet confirmed.
 func (b Bank) InDoubt() uint64 {
 	return b.CentsInDoubt
 }
 
-// Transfer moves money to another account and returns what's left here.
+// Transfer sends money to another account and returns what's left here.
 func (b *Bank) Transfer(to string, amount uint64) (uint64, error) {
 	if to == granary.Key {
 		return 0, sameAccount
 	}
-	// The money leaves first: this account answers to nobody until its turn ends, and can put it back.
 	if _, err := b.Withdraw(amount); err != nil {
 		return 0, err
 	}
-	_, err := granary.Call[uint64]("bank", to, "deposit", amount)
-	var failure *granary.CallError
-	if errors.As(err, &failure) && failure.InDoubt() {
-		b.CentsInDoubt += amount // It may have arrived: put back, it would be there twice.
-	} else if err != nil {
+	if err := granary.Send("bank", to, "receive", granary.Key, amount); err != nil {
+		b.Cents += amount // A method that fails keeps its changes.
+		return 0, err
+	}
+	b.CentsInDoubt += amount
+	return b.Cents, nil
+}
+
+// StandingOrder repeats a transfer at an interval, and returns the balance.
+func (b *Bank) StandingOrder(to string, amount uint64, every_ms uint64) (uint64, error) {
+	return b.Cents, granary.Schedule(to, granary.Every(time.Duration(every_ms)*time.Millisecond), "transfer", to, amount)
+}
+
+// CancelStandingOrder cancels a standing order and returns whether there was one.
+func (b *Bank) CancelStandingOrder(to string) (bool, error) {
+	return granary.Cancel(to)
+}
+
+// Receive credits a transfer, unless the account is full, and tells the sender.
+//
+//granary:internal
+func (b *Bank) Receive(from string, amount uint64) uint64 {
+	_, refused := b.Deposit(amount)
+	if err := granary.Send("bank", from, "confirm", amount, refused == nil); err != nil {
+		panic(err) // Undoes the deposit, and the host delivers the message again.
+	}
+	return b.Cents
+}
+
+// Confirm ends a transfer, and takes the money back if it was not accepted.
+//
+//granary:internal
+func (b *Bank) Confirm(amount uint64, accepted bool) uint64 {
+	// An account that was deleted meanwhile has nothing in doubt.
+	b.CentsInDoubt -= min(amount, b.CentsInDoubt)
+	if !accepted {
 		b.Cents += amount
 	}
-	return b.Cents, err
+	return b.Cents
 }
 
 func init() { granary.Serve(&Bank{}, source) }

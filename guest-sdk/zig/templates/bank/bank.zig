@@ -1,18 +1,21 @@
 //! One account for each key.
 
-// Amounts are in cents.
+// Transfers are messages, which take effect exactly once. Amounts are in cents.
 const std = @import("std");
 const granary = @import("granary");
 const Account = @This();
 
+pub const options: granary.Options = .{ .internal = &.{ "receive", "confirm" } };
+
 cents: u64 = 0,
-/// What left for accounts that may or may not have got it.
+/// Sent, but not yet confirmed by the recipients.
 cents_in_doubt: u64 = 0,
 
 /// Adds to the balance and returns the new one.
 pub fn deposit(self: *Account, amount: u64) !u64 {
-    if (amount == 0) return error.InvalidAmount;
-    self.cents = std.math.add(u64, self.cents, amount) catch return error.InvalidAmount;
+    // Leave room for transfers that come back.
+    if (amount == 0 or amount > std.math.maxInt(u64) - self.cents -| self.cents_in_doubt) return error.InvalidAmount;
+    self.cents += amount;
     return self.cents;
 }
 
@@ -32,20 +35,44 @@ pub fn balance(self: *const Account) u64 {
     return self.cents;
 }
 
-/// The total of transfers whose outcome is unknown.
+/// The total of transfers that their recipients have not yet confirmed.
 pub fn in_doubt(self: *const Account) u64 {
     return self.cents_in_doubt;
 }
 
-/// Moves money to another account and returns what's left here.
+/// Sends money to another account and returns what's left here.
 pub fn transfer(self: *Account, to: []const u8, amount: u64) !u64 {
     if (std.mem.eql(u8, to, granary.key)) return error.SameAccount;
-    // The money leaves first: this account answers to nobody until its turn ends, and can put it back.
     _ = try self.withdraw(amount);
-    _ = granary.call(u64, "bank", to, "deposit", .{amount}) catch |failure| {
-        // A call in doubt may have had its effect: put back, the money would be there twice.
-        if (granary.isInDoubt()) self.cents_in_doubt += amount else self.cents += amount;
-        return failure;
-    };
+    errdefer self.cents += amount; // A method that fails keeps its changes.
+    try granary.send("bank", to, "receive", .{ granary.key, amount });
+    self.cents_in_doubt += amount;
+    return self.cents;
+}
+
+/// Repeats a transfer at an interval, and returns the balance.
+pub fn standing_order(self: *Account, to: []const u8, amount: u64, every_ms: u64) !u64 {
+    try granary.schedule(to, .{ .every_ms = every_ms }, "transfer", .{ to, amount });
+    return self.cents;
+}
+
+/// Cancels a standing order and returns whether there was one.
+pub fn cancel_standing_order(_: *Account, to: []const u8) !bool {
+    return granary.cancel(to);
+}
+
+/// Credits a transfer, unless the account is full, and tells the sender.
+pub fn receive(self: *Account, from: []const u8, amount: u64) u64 {
+    const accepted = if (self.deposit(amount)) |_| true else |_| false;
+    // A panic undoes the deposit, and the host delivers the message again.
+    granary.send("bank", from, "confirm", .{ amount, accepted }) catch @panic("the confirmation was refused");
+    return self.cents;
+}
+
+/// Ends a transfer, and takes the money back if it was not accepted.
+pub fn confirm(self: *Account, amount: u64, accepted: bool) u64 {
+    // An account that was deleted meanwhile has nothing in doubt.
+    self.cents_in_doubt -|= amount;
+    if (!accepted) self.cents += amount;
     return self.cents;
 }
