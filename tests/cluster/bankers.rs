@@ -33,7 +33,7 @@ impl Bankers {
     pub(crate) fn start(cluster: &Cluster, targets: &Arc<Targets>, threads: usize, random: &mut Random) -> Bankers {
         let mut client = cluster.running().next().unwrap().client();
         for account in 0..ACCOUNTS {
-            let path = format!("bank/b{account}/deposit");
+            let path = format!("sync-bank/b{account}/deposit");
             client.call(&path, &format!("[{START}]")).expect(200);
         }
         let start = |thread| {
@@ -64,7 +64,7 @@ fn work(targets: &Targets, thread: usize, mut random: Random) -> Done {
         number += 1;
         let from = random.below(ACCOUNTS);
         let to = (from + 1 + random.below(ACCOUNTS - 1)) % ACCOUNTS;
-        let request = Request::new("POST", format!("/v1/grains/bank/b{from}/transfer"))
+        let request = Request::new("POST", format!("/v1/grains/sync-bank/b{from}/transfer"))
             .header("idempotency-key", &format!("{thread}-{number}"))
             .header("granary-timeout", "5s")
             .body(format!("[\"b{to}\", {}]", 1 + random.below(5)));
@@ -104,7 +104,7 @@ pub(crate) fn check(cluster: &Cluster) {
     let mut sum = |method: &str| -> i64 {
         let mut of = |account: u64| {
             wait::until("an account can be read", || {
-                let reply = client.call(&format!("bank/b{account}/{method}"), "[]");
+                let reply = client.call(&format!("sync-bank/b{account}/{method}"), "[]");
                 (reply.status == 200).then(|| reply.integer())
             })
         };

@@ -109,7 +109,7 @@ fn what_clients_saw_is_what_one_correct_host_could_have_shown_them() {
     let mut random = Random::new(seed::of_this_run());
     let cluster = Cluster::start_apart(number("GRANARY_CHAOS_HOSTS", soak::or(3, 5)) as usize);
     cluster.deploy("counter");
-    cluster.deploy("bank");
+    cluster.deploy("sync-bank");
     let targets = Arc::new(Targets::new(&cluster));
     let writers = Writers::start_at(targets.clone(), 3, 4, &mut random);
     let sharers = Sharers::start(&targets, 3, &mut random);

@@ -21,15 +21,15 @@ const START: i64 = 1000;
 #[test]
 fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made() {
     let cluster = Cluster::start(3);
-    cluster.deploy("bank");
+    cluster.deploy("sync-bank");
     let mut client = cluster.hosts[0].client();
     let keys: Vec<String> = (0..12).map(|key| format!("a{key}")).collect();
     for key in &keys {
         client
-            .call(&format!("bank/{key}/deposit"), &format!("[{START}]"))
+            .call(&format!("sync-bank/{key}/deposit"), &format!("[{START}]"))
             .expect(200);
     }
-    let holder = |key: &String| cluster.holder(&format!("bank/{key}"));
+    let holder = |key: &String| cluster.holder(&format!("sync-bank/{key}"));
     let one = &keys[0];
     let other = keys
         .iter()
@@ -38,7 +38,7 @@ fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made()
     let (mut told, mut rounds) = (Vec::new(), 0);
     while told.len() < CIRCLES && rounds < ROUNDS {
         let transfer = |from: &str, to: &str, at: usize| {
-            let (path, body) = (format!("bank/{from}/transfer"), json!([to, 1]));
+            let (path, body) = (format!("sync-bank/{from}/transfer"), json!([to, 1]));
             call_in_background(&cluster.hosts[at % 3], path, &body)
         };
         let both = [transfer(one, other, rounds), transfer(other, one, rounds + 1)];
@@ -53,7 +53,7 @@ fn transfers_that_cross_between_hosts_end_at_once_and_no_money_is_lost_or_made()
     assert!(told.len() >= CIRCLES, "{} met in {rounds} rounds", told.len());
     assert_told_at_once(told);
     let sum: i64 = [one, other]
-        .map(|key| client.call(&format!("bank/{key}/balance"), "[]").integer())
+        .map(|key| client.call(&format!("sync-bank/{key}/balance"), "[]").integer())
         .iter()
         .sum();
     assert_eq!(sum, 2 * START);

@@ -322,10 +322,10 @@ const KILLS: usize = 3;
 fn retried_transfers_take_place_once_whenever_the_host_is_killed() {
     let mut random = Random::new(seed::of_this_run());
     let mut host = Host::start();
-    host.deploy("bank");
+    host.deploy("sync-bank");
     for payer in 0..PAYERS {
         host.client()
-            .call(&format!("bank/from-{payer}/deposit"), "[1000]")
+            .call(&format!("sync-bank/from-{payer}/deposit"), "[1000]")
             .expect(200);
     }
     let address = Mutex::new(host.address());
@@ -355,7 +355,7 @@ fn retried_transfers_take_place_once_whenever_the_host_is_killed() {
     for payer in 0..PAYERS {
         let balances = ["from", "to"].map(|side| {
             client
-                .fetch(&format!("/v1/grains/bank/{side}-{payer}/balance"))
+                .fetch(&format!("/v1/grains/sync-bank/{side}-{payer}/balance"))
                 .integer()
         });
         assert_eq!(balances, [1000 - TRANSFERS as i64, TRANSFERS as i64], "payer {payer}");
@@ -364,7 +364,7 @@ fn retried_transfers_take_place_once_whenever_the_host_is_killed() {
 
 fn transfer_until_known(address: &Mutex<std::net::SocketAddr>, payer: usize, transfer: usize) {
     let request = keyed(
-        &format!("bank/from-{payer}/transfer"),
+        &format!("sync-bank/from-{payer}/transfer"),
         &format!("t{payer}-{transfer}"),
         &format!(r#"["to-{payer}", 1]"#),
     );

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 use granary_tests::cli::{granary_in, run};
 use granary_tests::host::signal;
-use granary_tests::{Host, built, soak};
+use granary_tests::{Host, built, soak, wait};
 use tempfile::TempDir;
 
 /// The block of the README that is a whole grain: newcomers copy the text that is tested.
@@ -109,7 +109,11 @@ fn each_template_deploys() {
     let host = Host::start();
     let sdk = built::repository().join("guest-sdk");
     let environment: [(&str, &Path); 1] = [("CARGO_TARGET_DIR", &target())];
-    for (template, packages) in [("bank", &["shop"][..]), ("presence", &["shop-player", "shop-session"])] {
+    for (template, packages) in [
+        ("bank", &["shop"][..]),
+        ("checkout", &["shop-stock", "shop-order"]),
+        ("presence", &["shop-player", "shop-session"]),
+    ] {
         let folder = TempDir::new().unwrap();
         let words = ["shop", "--template", template, "--sdk", sdk.to_str().unwrap()];
         let shop = new(folder.path(), &words);
@@ -132,6 +136,15 @@ fn each_template_deploys() {
         granary_in(shop, &host, &["call", "shop/alice", "deposit", "amount=5"], &[]).ok(),
         "5"
     );
+    let call = |words: &[&str]| {
+        granary_in(shop, &host, &[&["call"], words].concat(), &[])
+            .ok()
+            .to_owned()
+    };
+    call(&["shop-order/o1", "place", "product=book", "quantity=1"]);
+    wait::until_equal("the stock has answered", r#""OutOfStock""#.to_owned(), || {
+        call(&["shop-order/o1", "status"])
+    });
     let heartbeat = ["call", "shop-session/valhalla", "heartbeat", "player=alice", "score=7"];
     assert_eq!(granary_in(shop, &host, &heartbeat, &[]).ok(), "1");
     assert_eq!(

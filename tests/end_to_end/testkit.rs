@@ -1,12 +1,12 @@
 //! The host that guest crates test with, `granary-testkit`: typed clients, a crash, and what is shown of failures.
 
-use bank::Account;
 use granary_testkit::Host;
 use granary_tests::built;
+use sync_bank::Account;
 
 fn bank() -> Host {
     let host = Host::start_from(built::granary());
-    host.deploy_module(built::module("bank"));
+    host.deploy_module(built::module("sync-bank"));
     assert_eq!(host.grain::<Account>("alice").deposit(100), Ok(100));
     host
 }

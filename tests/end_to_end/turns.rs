@@ -121,14 +121,14 @@ fn a_deadlock_that_is_passed_on_keeps_its_code() {
 #[test]
 fn crossing_transfers_do_not_wait_for_each_other() {
     let host = Host::start();
-    host.deploy("bank");
+    host.deploy("sync-bank");
     let mut client = host.client();
-    client.call("bank/alice/deposit", "[1000]").expect(200);
-    client.call("bank/bob/deposit", "[1000]").expect(200);
+    client.call("sync-bank/alice/deposit", "[1000]").expect(200);
+    client.call("sync-bank/bob/deposit", "[1000]").expect(200);
     let mut deadlocks = 0;
     for _ in 0..200 {
-        let there = call_in_background(host.address(), "bank/alice/transfer", r#"["bob", 1]"#);
-        let back = call_in_background(host.address(), "bank/bob/transfer", r#"["alice", 1]"#);
+        let there = call_in_background(host.address(), "sync-bank/alice/transfer", r#"["bob", 1]"#);
+        let back = call_in_background(host.address(), "sync-bank/bob/transfer", r#"["alice", 1]"#);
         for (reply, took) in [there.join().unwrap(), back.join().unwrap()] {
             if reply.status != 200 {
                 told_at_once(took);
@@ -140,7 +140,7 @@ fn crossing_transfers_do_not_wait_for_each_other() {
         }
     }
     println!("{deadlocks} deadlocks among 400 transfers");
-    let balances = ["alice", "bob"].map(|key| client.fetch(&format!("/v1/grains/bank/{key}/balance")).integer());
+    let balances = ["alice", "bob"].map(|key| client.fetch(&format!("/v1/grains/sync-bank/{key}/balance")).integer());
     assert_eq!(
         balances.iter().sum::<i64>(),
         2000,

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const EMBEDDED: [&str; 15] = [
+const EMBEDDED: [&str; 19] = [
     "Cargo.lock",
     "guest-sdk/Cargo.toml",
     "guest-sdk/src",
@@ -21,6 +21,10 @@ const EMBEDDED: [&str; 15] = [
     "guest-sdk/assemblyscript",
     "examples/counter/src",
     "examples/bank/src",
+    "examples/checkout-order/README.md",
+    "examples/checkout-order/payments.py",
+    "examples/checkout-order/src",
+    "examples/checkout-stock/src",
     "examples/presence-player/src",
     "examples/presence-session/src",
 ];

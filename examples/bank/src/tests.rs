@@ -1,138 +1,110 @@
-//! The bank on the SDK's own test host: every refusal leaves every cent where it was.
+//! The bank on the SDK's test host: whatever fails, every cent is accounted for.
 
 use granary_sdk::testing::{Fail, Host, seeds};
 
 use super::*;
 
-fn bank(balances: &[(&str, u64)]) -> Host {
-    let host = Host::new().with::<Account>();
+fn bank(host: Host, balances: &[(&str, u64)]) -> Host {
+    let host = host.with::<Account>();
     for (key, balance) in balances {
         assert_eq!(host.grain::<Account>(*key).deposit(*balance), Ok(*balance));
     }
     host
 }
 
-fn balances(host: &Host) -> [u64; 2] {
-    let calls = ["alice", "bob"].map(|key| host.outside().prepare::<Account>(key).balance());
-    host.outside().all(calls).map(Result::unwrap)
+/// The balance and the amount in doubt.
+fn account(host: &Host, key: &str) -> (u64, u64) {
+    let account = host.grain::<Account>(key);
+    (account.balance().unwrap(), account.in_doubt().unwrap())
 }
 
 #[test]
 fn a_transfer_moves_money() {
-    let host = bank(&[("alice", 100), ("bob", 1)]);
+    let host = bank(Host::new(), &[("alice", 100), ("bob", 1)]);
     assert_eq!(host.grain::<Account>("alice").transfer("bob".into(), 30), Ok(70));
-    assert_eq!(balances(&host), [70, 31]);
+    assert_eq!([account(&host, "alice"), account(&host, "bob")], [(70, 30), (1, 0)]);
+    host.settle();
+    assert_eq!([account(&host, "alice"), account(&host, "bob")], [(70, 0), (31, 0)]);
 }
 
 #[test]
-fn insufficient_funds_say_what_there_is() {
-    let host = bank(&[("alice", 100)]);
-    let refusal = host.grain::<Account>("alice").transfer("bob".into(), 101).unwrap_err();
-    assert_eq!(refusal, CallError::Guest(BankError::InsufficientFunds { balance: 100 }));
-    assert_eq!(refusal.to_string(), "Insufficient funds.");
-    assert_eq!(balances(&host), [100, 0]);
+fn a_refused_transfer_changes_nothing() {
+    let host = bank(Host::new(), &[("alice", 100)]);
+    let refusal = |to: &str, amount| host.grain::<Account>("alice").transfer(to.into(), amount).unwrap_err();
+    let poor = BankError::InsufficientFunds { balance: 100 };
+    assert_eq!(refusal("bob", 101), CallError::Guest(poor));
+    assert_eq!(refusal("bob", 0), CallError::Guest(BankError::InvalidAmount));
+    assert_eq!(refusal("alice", 1), CallError::Guest(BankError::SameAccount));
+    assert_eq!(refusal("", 1).code(), "bad_key");
+    host.settle();
+    assert_eq!([account(&host, "alice"), account(&host, "bob")], [(100, 0), (0, 0)]);
 }
 
 #[test]
-fn a_wrong_amount_changes_nothing() {
-    let host = bank(&[("alice", 100), ("bob", u64::MAX)]);
+fn money_for_a_full_account_comes_back() {
+    let host = bank(Host::new(), &[("alice", 100), ("bob", u64::MAX)]);
     let alice = host.grain::<Account>("alice");
-    let wrong = || Err(CallError::Guest(BankError::InvalidAmount));
-    assert_eq!(alice.deposit(0), wrong());
-    assert_eq!(alice.deposit(u64::MAX), wrong());
-    assert_eq!(alice.withdraw(0), wrong());
-    assert_eq!(alice.transfer("bob".into(), 0), wrong());
-    assert_eq!(alice.transfer("bob".into(), 1), wrong(), "bob's account is full");
-    assert_eq!(balances(&host), [100, u64::MAX]);
+    assert_eq!(alice.transfer("bob".into(), 30), Ok(70));
+    let no_room = alice.deposit(u64::MAX - 70);
+    assert_eq!(no_room, Err(CallError::Guest(BankError::InvalidAmount)));
+    host.settle();
+    assert_eq!(
+        [account(&host, "alice"), account(&host, "bob")],
+        [(100, 0), (u64::MAX, 0)]
+    );
 }
 
 #[test]
-fn a_transfer_to_oneself_is_refused() {
-    let host = bank(&[("alice", 100)]);
-    let refusal = host.grain::<Account>("alice").transfer("alice".into(), 1);
-    assert_eq!(refusal, Err(CallError::Guest(BankError::SameAccount)));
-    assert_eq!(balances(&host), [100, 0]);
+fn a_standing_order_pays_while_there_is_money_and_until_it_is_cancelled() {
+    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    let host = bank(Host::new(), &[("alice", 100)]);
+    let alice = host.grain::<Account>("alice");
+    alice.standing_order("bob".into(), 30, 86_400_000).unwrap();
+    host.advance(5 * DAY);
+    assert_eq!([account(&host, "alice"), account(&host, "bob")], [(10, 0), (90, 0)]);
+    alice.deposit(100).unwrap();
+    host.advance(DAY);
+    assert_eq!(alice.cancel_standing_order("bob".into()), Ok(true));
+    host.advance(5 * DAY);
+    assert_eq!([account(&host, "alice"), account(&host, "bob")], [(80, 0), (120, 0)]);
 }
 
 #[test]
-fn a_call_that_did_not_happen_puts_the_money_back() {
-    for code in ["deadlock", "mailbox_full", "trap", "overloaded"] {
-        let host = bank(&[("alice", 100)]);
-        host.fail_next::<Account>("bob", code);
-        let failure = host.grain::<Account>("alice").transfer("bob".into(), 30).unwrap_err();
-        assert_eq!(failure.code(), code);
-        assert_eq!(balances(&host), [100, 0]);
-    }
+fn a_client_cannot_forge_a_transfer() {
+    let host = bank(Host::new(), &[]);
+    let forged = host.grain::<Account>("bob").receive("alice".into(), 100);
+    assert_eq!(forged.unwrap_err().code(), "internal_method");
 }
 
 #[test]
-fn a_call_in_doubt_keeps_the_money_out_of_both() {
-    let host = bank(&[("alice", 100)]);
-    host.fail_next::<Account>("bob", "deadline");
-    let failure = host.grain::<Account>("alice").transfer("bob".into(), 30).unwrap_err();
-    assert_eq!(failure.code(), "deadline");
-    assert_eq!(balances(&host), [70, 0]);
-    assert_eq!(host.grain::<Account>("alice").in_doubt(), Ok(30));
-}
-
-const OWNERS: [&str; 3] = ["alice", "bob", "carol"];
-
-/// Each owner has 100.
-fn with_money(host: Host) -> Host {
-    let host = host.with::<Account>();
-    for owner in OWNERS {
-        assert_eq!(host.grain::<Account>(owner).deposit(100), Ok(100));
-    }
-    host
-}
-
-/// Three transfers in a circle at the same time, under one idempotency key.
-fn transfer_in_a_circle(host: &Host, key: &str) -> [Result<u64, CallError<BankError>>; 3] {
-    let ctx = host.idempotent(key);
-    ctx.all([0, 1, 2].map(|from| {
-        let to = OWNERS[(from + 1) % 3].to_owned();
-        ctx.prepare::<Account>(OWNERS[from]).transfer(to, 30)
-    }))
-}
-
-fn sum_of(host: &Host, look: fn(&Account) -> u64) -> u64 {
-    OWNERS.map(|key| host.state(key, look).unwrap()).iter().sum()
-}
-
-#[test]
-fn transfers_at_the_same_time_keep_the_sum() {
+fn the_total_is_exact_whatever_fails() {
+    const OWNERS: [&str; 3] = ["alice", "bob", "carol"];
     seeds(0..200, |host| {
-        let host = with_money(host);
-        for reply in transfer_in_a_circle(&host, "round-1") {
-            // Each may wait for the next: then one of them gives up, and its money is back.
-            assert!(reply.is_ok() || reply.unwrap_err().code() == "deadlock");
-        }
-        assert_eq!(sum_of(&host, |account| account.balance), 300);
-    });
-}
-
-#[test]
-fn whatever_fails_a_repeat_puts_the_sum_right() {
-    seeds(0..500, |host| {
-        let host = with_money(host);
-        let failures = [
-            Fail::Refused("mailbox_full".to_owned()),
-            Fail::Trap,
-            Fail::ReplyLost,
-            Fail::HostDies { after_calls: 0 },
-            Fail::HostDies { after_calls: 1 },
-        ];
-        let failure = failures[host.choose(failures.len())].clone();
-        host.fail_next::<Account>(OWNERS[host.choose(3)], failure);
-        for _ in 0..2 {
-            let _ = transfer_in_a_circle(&host, "round-1");
-        }
-        let balances = sum_of(&host, |account| account.balance);
-        let in_doubt = sum_of(&host, |account| account.in_doubt);
-        assert!(balances <= 300, "money was made: {balances}");
-        assert!(
-            balances + in_doubt >= 300,
-            "money was lost: {balances}, and {in_doubt} in doubt"
-        );
+        let host = bank(host, &OWNERS.map(|owner| (owner, 100)));
+        let break_one = || {
+            let failures = [
+                "mailbox_full".into(),
+                Fail::Trap,
+                Fail::ReplyLost,
+                Fail::HostDies { after_calls: 1 },
+            ];
+            host.fail_next::<Account>(OWNERS[host.choose(3)], failures[host.choose(4)].clone());
+        };
+        break_one();
+        // In a cycle, at the same time, and without idempotency keys or retries.
+        let ctx = host.outside();
+        let transfer = |from: usize| {
+            ctx.prepare::<Account>(OWNERS[from])
+                .transfer(OWNERS[(from + 1) % 3].into(), 30)
+        };
+        let _ = ctx.all([0, 1, 2].map(transfer));
+        break_one();
+        host.settle();
+        let accounts = OWNERS.map(|key| {
+            host.state(key, |account: &Account| (account.balance, account.in_doubt))
+                .unwrap()
+        });
+        assert_eq!(accounts.iter().map(|(balance, _)| balance).sum::<u64>(), 300);
+        assert_eq!(accounts.map(|(_, in_doubt)| in_doubt), [0; 3]);
     });
 }

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use granary_tests::cluster::prepared_member;
 use granary_tests::releases::{self, Release, surface};
-use granary_tests::{Cluster, Host, Request, built, cli, port};
+use granary_tests::{Cluster, Host, Request, built, cli, port, wait};
 use serde_json::{Value, json};
 
 const TYPES: [&str; 3] = ["counter", "bank", "probe"];
@@ -108,6 +108,9 @@ impl History {
         client.call(&format!("bank/a{step}/deposit"), "[100]").expect(200);
         let transfer = json!({ "to": format!("b{step}"), "amount": 30 });
         self.keyed(host, &format!("bank/a{step}/transfer"), &transfer);
+        wait::until_equal("the transfer is confirmed", 0, || {
+            client.call(&format!("bank/a{step}/in_doubt"), "").integer()
+        });
         client
             .call("probe/big/scatter", &format!("[100, {}]", 8 + step))
             .expect(200);

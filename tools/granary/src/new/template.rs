@@ -11,8 +11,10 @@ pub(super) enum Template {
     /// One counter per key
     #[default]
     Counter,
-    /// Accounts that call each other and return custom errors
+    /// Accounts that transfer money by messages and return custom errors
     Bank,
+    /// Orders that reserve stock, charge a payment server over HTTP and expire
+    Checkout,
     /// Two types in one workspace: players, and sessions that call them
     Presence,
 }
@@ -35,6 +37,7 @@ impl Template {
     pub(super) fn types(self, name: &str) -> Vec<String> {
         match self {
             Template::Counter | Template::Bank => vec![name.to_owned()],
+            Template::Checkout => vec![format!("{name}-stock"), format!("{name}-order")],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
         }
     }
@@ -56,6 +59,7 @@ impl Template {
                 let names = vec![("name = \"bank\"", format!("name = \"{name}\""))];
                 crate_of("", "examples/bank", &names, manifest(name, &quoted))
             }
+            Template::Checkout => checkout(name, &quoted),
             Template::Presence => presence(name, &quoted),
         };
         files.push(File::new(".gitignore", "/target\n"));
@@ -89,30 +93,50 @@ fn package(name: &str) -> String {
     format!("[package]\nname = \"{name}\"\nversion = \"0.1.0\"\nedition = \"2024\"\n")
 }
 
+fn checkout(name: &str, sdk: &str) -> Vec<File> {
+    let names = vec![
+        ("checkout-stock", format!("{name}-stock")),
+        ("checkout-order", format!("{name}-order")),
+        ("checkout_stock", format!("{}_stock", name.replace('-', "_"))),
+    ];
+    two_crates("checkout", ["stock", "order"], name, sdk, &names)
+}
+
 fn presence(name: &str, sdk: &str) -> Vec<File> {
-    let workspace = format!(
-        "[workspace]\nresolver = \"3\"\nmembers = [\"player\", \"session\"]\nexclude = [\"vendor\"]\n\n\
-         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk} }}\n"
-    );
-    let player = format!(
-        "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
-         [features]\n# Disable in guests that use this crate only for its client: a module exports one grain type.\n\
-         default = [\"export\"]\nexport = []\n\n[dependencies]\ngranary-sdk.workspace = true\n",
-        package(&format!("{name}-player"))
-    );
-    let session = format!(
-        "{}\n{MODULE}\n[dependencies]\ngranary-sdk.workspace = true\n\
-         {name}-player = {{ path = \"../player\", default-features = false }}\n",
-        package(&format!("{name}-session"))
-    );
     let names = vec![
         ("presence-player", format!("{name}-player")),
         ("presence-session", format!("{name}-session")),
         ("presence_player", format!("{}_player", name.replace('-', "_"))),
     ];
+    two_crates("presence", ["player", "session"], name, sdk, &names)
+}
+
+/// A workspace of the crates `examples/{example}-{callee}` and `examples/{example}-{caller}`.
+fn two_crates(example: &str, [callee, caller]: [&str; 2], name: &str, sdk: &str, names: &Names) -> Vec<File> {
+    let workspace = format!(
+        "[workspace]\nresolver = \"3\"\nmembers = [\"{callee}\", \"{caller}\"]\nexclude = [\"vendor\"]\n\n\
+         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk} }}\n"
+    );
+    let of_callee = format!(
+        "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
+         [features]\n# Disable in guests that use this crate only for its client: a module exports one grain type.\n\
+         default = [\"export\"]\nexport = []\n\n[dependencies]\ngranary-sdk.workspace = true\n",
+        package(&format!("{name}-{callee}"))
+    );
+    let of_caller = format!(
+        "{}\n{MODULE}\n[dependencies]\ngranary-sdk.workspace = true\n\
+         {name}-{callee} = {{ path = \"../{callee}\", default-features = false }}\n",
+        package(&format!("{name}-{caller}"))
+    );
     let mut files = vec![File::new("Cargo.toml", workspace)];
-    files.extend(crate_of("player/", "examples/presence-player", &names, player));
-    files.extend(crate_of("session/", "examples/presence-session", &names, session));
+    for (part, manifest) in [(callee, of_callee), (caller, of_caller)] {
+        files.extend(crate_of(
+            &format!("{part}/"),
+            &format!("examples/{example}-{part}"),
+            names,
+            manifest,
+        ));
+    }
     files
 }
 
