@@ -72,7 +72,8 @@ export class Timing {
  * `schedule("tick", Timing.every(1000), "add", [json(1)])`. Returns false as `send` does.
  */
 export function schedule(name: string, timing: Timing, method: string, args: Json[] = []): bool {
-  const texts = [name, timing.expression, timing.zone, method, toJson<Json[]>(args)].map<ArrayBuffer>((text) => encode(text));
+  const texts = [name, timing.expression, timing.zone, method, toJson<Json[]>(args)]
+    .map<ArrayBuffer>((text) => encode(text));
   importSchedule(
     changetype<usize>(texts[0]), texts[0].byteLength, timing.kind, timing.ms,
     changetype<usize>(texts[1]), texts[1].byteLength, changetype<usize>(texts[2]), texts[2].byteLength,

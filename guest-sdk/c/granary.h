@@ -66,13 +66,13 @@ typedef const struct json *json; // The first character of a value in JSON text 
         granary_value;                                                                                                 \
     })
 
-// Sends a one-way message when the turn commits, as in SEND("counter", "alice", "add", 5). It takes effect exactly once.
-// Returns false if the host refuses; the method then fails with the host's code, unless it calls `granary_forgive`.
+// Sends a one-way message when the turn commits, as in SEND("counter", "alice", "add", 5). It takes effect exactly
+// once. Returns false if the host refuses; the method then fails with that code, unless it calls `granary_forgive`.
 #define SEND(grain, key, method, ...) granary_send(0, grain, key, method, ARRAY(__VA_ARGS__))
 #define SEND_AFTER(delay_ms, grain, key, method, ...) granary_send(delay_ms, grain, key, method, ARRAY(__VA_ARGS__))
 
-// Schedules a method of this grain, replacing any schedule of that name: SCHEDULE("tick", granary_every(1000), "add", 1).
-// Returns false as SEND does.
+// Schedules a method of this grain, replacing any schedule of that name:
+// SCHEDULE("tick", granary_every(1000), "add", 1). Returns false as SEND does.
 #define SCHEDULE(name, timing, method, ...) granary_schedule(name, timing, method, ARRAY(__VA_ARGS__))
 
 typedef struct {
@@ -85,7 +85,7 @@ static granary_timing granary_at(uint64_t unix_ms) { return (granary_timing){1, 
 static granary_timing granary_every(uint64_t interval_ms) { return (granary_timing){2, interval_ms, "", ""}; }
 static granary_timing granary_cron(text expression, text zone) { return (granary_timing){3, 0, expression, zone}; }
 
-static bool granary_cancel(text name);  // Cancels a schedule and returns whether it existed.
+static bool granary_cancel(text name); // Cancels a schedule and returns whether it existed.
 static bool granary_delete_self(void); // Deletes the grain when the turn commits. Returns false as SEND does.
 
 // Writes a log record: LOG(info, "%d left", n). The levels are trace, debug, info, warn and error.

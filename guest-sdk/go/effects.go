@@ -79,7 +79,8 @@ func refusal() error {
 }
 
 //go:wasmimport granary:grain/effects@0.1.0 send
-func importSend(grain, grainLen, key, keyLen, method, methodLen, args, argsLen uint32, delayMs uint64, reply unsafe.Pointer)
+func importSend(grain, grainLen, key, keyLen, method, methodLen, args, argsLen uint32, delayMs uint64,
+	reply unsafe.Pointer)
 
 //go:wasmimport granary:grain/effects@0.1.0 schedule
 func importSchedule(name, nameLen, kind uint32, millis uint64, cron, cronLen, zone, zoneLen, method, methodLen, args,

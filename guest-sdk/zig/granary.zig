@@ -7,8 +7,8 @@
 //! All memory stays from turn to turn, except `turn`, which a turn's end frees. Texts and slices that a method gets are
 //! in there: copy by `gpa` what the state is to keep.
 //!
-//! Not here: several calls at a time, schemas of errors, states that JSON can't say, outgoing HTTP, configuration, listing
-//! schedules.
+//! Not here: several calls at a time, schemas of errors, states that JSON can't say, outgoing HTTP, configuration,
+//! listing schedules.
 
 const std = @import("std");
 const Grain = @import("grain");
@@ -85,7 +85,13 @@ pub fn send(grain: []const u8, to: []const u8, method: []const u8, args: anytype
 }
 
 /// Sends a message after a delay.
-pub fn sendAfter(delay_ms: u64, grain: []const u8, to: []const u8, method: []const u8, args: anytype) error{CallFailed}!void {
+pub fn sendAfter(
+    delay_ms: u64,
+    grain: []const u8,
+    to: []const u8,
+    method: []const u8,
+    args: anytype,
+) error{CallFailed}!void {
     const json = if (args.len == 0) "[]" else write(args);
     var reply: EffectResult = undefined;
     effects.send(grain.ptr, grain.len, to.ptr, to.len, method.ptr, method.len, json.ptr, json.len, delay_ms, &reply);
@@ -112,7 +118,21 @@ pub fn schedule(name: []const u8, timing: Timing, method: []const u8, args: anyt
         .cron => |given| .{ 3, 0, given.expression, given.zone },
     };
     var reply: EffectResult = undefined;
-    effects.schedule(name.ptr, name.len, kind, ms, cron.ptr, cron.len, zone.ptr, zone.len, method.ptr, method.len, json.ptr, json.len, &reply);
+    effects.schedule(
+        name.ptr,
+        name.len,
+        kind,
+        ms,
+        cron.ptr,
+        cron.len,
+        zone.ptr,
+        zone.len,
+        method.ptr,
+        method.len,
+        json.ptr,
+        json.len,
+        &reply,
+    );
     try reply.check();
 }
 
@@ -298,7 +318,8 @@ fn describe() []const u8 {
         });
         // Only internal methods have the field, which older hosts would reject.
         for (options.internal) |internal| {
-            if (std.mem.eql(u8, internal, name)) method.json = print("{{\"visibility\":\"internal\",{s}", .{method.json[1..]});
+            if (!std.mem.eql(u8, internal, name)) continue;
+            method.json = print("{{\"visibility\":\"internal\",{s}", .{method.json[1..]});
         }
     }
     // A misspelled name would leave its method public.
@@ -443,8 +464,14 @@ const EffectResult = extern struct {
 
 const effects = struct {
     const Text = [*]const u8;
-    const send = import("send", fn (Text, usize, Text, usize, Text, usize, Text, usize, u64, *EffectResult) callconv(.c) void);
-    const schedule = import("schedule", fn (Text, usize, u32, u64, Text, usize, Text, usize, Text, usize, Text, usize, *EffectResult) callconv(.c) void);
+    const send = import(
+        "send",
+        fn (Text, usize, Text, usize, Text, usize, Text, usize, u64, *EffectResult) callconv(.c) void,
+    );
+    const schedule = import(
+        "schedule",
+        fn (Text, usize, u32, u64, Text, usize, Text, usize, Text, usize, Text, usize, *EffectResult) callconv(.c) void,
+    );
     const cancel = import("cancel", fn (Text, usize, *EffectResult) callconv(.c) void);
     const deleteSelf = import("delete-self", fn (*EffectResult) callconv(.c) void);
 
