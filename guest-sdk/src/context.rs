@@ -1,5 +1,6 @@
 //! A turn's context: its grain's key, its request, and the way to other grains.
 
+use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use crate::call::Failure;
@@ -18,8 +19,10 @@ use crate::testing as outside;
 pub struct Context {
     key: String,
     request_id: String,
-    link: outside::Link,
+    pub(crate) link: outside::Link,
     pub(crate) ids: IdCounter,
+    /// The name of the type whose turn this is, once the turn has begun.
+    pub(crate) grain_type: OnceLock<&'static str>,
 }
 
 impl Context {
@@ -29,6 +32,7 @@ impl Context {
             request_id,
             link,
             ids: IdCounter::new(),
+            grain_type: OnceLock::new(),
         }
     }
 

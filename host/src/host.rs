@@ -33,7 +33,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::addresses::Addresses;
-use self::figures::{LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
+use self::figures::{DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
@@ -55,6 +55,7 @@ use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
 use granary_runtime::operations::{Executable, Operations};
 use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
+use granary_runtime::type_config::TypeConfigs;
 use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
 use granary_wasm::{CheckedModule, Engine};
@@ -154,11 +155,13 @@ impl Host {
         let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let operations = Operations::new(calls.clone(), member.clone(), program, background);
-        let tasks = start_tasks(&config, &operations);
+        let mut tasks = start_tasks(&config, &operations);
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&operations, member, handle, &audit).await?),
             _ => None,
         };
+        // Not earlier: a member would activate grains as if it were standalone.
+        tasks.spawn(threads::task("wake", operations.clone().wake_due_grains()));
 
         let port = restarting::port(&config, before).await;
         let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
@@ -258,7 +261,8 @@ impl Host {
         let (stops, next) = (Notify::new(), OnceLock::new());
         // The order to restart, once there is little left to stop.
         let restart = async {
-            let accepted = restarts.next(|| [modules.in_use(), addresses.clone()].concat()).await;
+            let inventory = || [modules.in_use(), addresses.clone()].concat();
+            let accepted = restarts.next(inventory, || modules.format_level()).await;
             operations.stop_bulk_upgrades().await;
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {
@@ -331,6 +335,7 @@ fn check(config: &HostConfig) -> Result<u64, StartError> {
         );
         return Err(StartError::Refused(detail));
     }
+    granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?;
     check_member(config)?;
     Ok(memory_bytes)
 }
@@ -418,6 +423,7 @@ async fn open_parts(
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
     let (storage, checked) = open_storage(config).await?;
+    let configs = TypeConfigs::open(&config.data, config.secret_key.as_ref()).map_err(StartError::Storage)?;
     let metrics = Arc::new(Metrics::new());
     let backlog = open_backlog(config, memory_bytes, &metrics);
     let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
@@ -439,6 +445,8 @@ async fn open_parts(
 
     let watched = storage.clone();
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
+    let watched = storage.clone();
+    metrics.watch(&DUE_FIGURES, move || watched.clone());
     metrics.watch(&LOG_FIGURES, outlet::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());
@@ -449,6 +457,8 @@ async fn open_parts(
         engine,
         tracking,
         modules,
+        configs: Arc::new(configs),
+        outgoing: granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?,
         release,
         budget,
         backlog,

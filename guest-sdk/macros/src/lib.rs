@@ -9,6 +9,7 @@
 mod client;
 mod delegate;
 mod docs;
+mod effects;
 mod error;
 mod expand;
 mod log_write;
@@ -45,6 +46,8 @@ use proc_macro::TokenStream;
 /// - `#[grain(skip_save_check)]`: accepts a state that fails the previous revision's round-trip check.
 ///
 /// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
+/// `#[internal]` hides a method from HTTP clients: only grains and schedules can call it. `#[callback]` marks an internal
+/// method whose last parameter is the result of a `ctx.fetch`.
 /// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {

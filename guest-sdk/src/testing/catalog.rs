@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::RawCall;
 use crate::call::Failure;
 
+use super::effects::Agenda;
 use super::fail::Fail;
 use super::journal::Journal;
 use super::kind::GrainKind;
@@ -33,6 +34,7 @@ pub(super) struct Known {
     /// How many IDs were given to calls without a key. A count, so that a seed reproduces them.
     pub(super) unkeyed_ids: u64,
     pub(super) now: SystemTime,
+    pub(super) agenda: Agenda,
 }
 
 /// A grain between its turns.
@@ -63,6 +65,7 @@ impl Catalog {
                 journal: Journal::default(),
                 unkeyed_ids: 0,
                 now: UNIX_EPOCH + BEGINNING,
+                agenda: Agenda::default(),
             }),
         }
     }

@@ -42,6 +42,12 @@ pub enum Topic {
     Views = 3,
     /// The cluster's authority and join tokens.
     Keys = 4,
+    /// The cluster's format level.
+    Format = 5,
+    /// The types' configuration, secrets and allowed origins.
+    TypeConfig = 6,
+    /// The outgoing HTTP requests that a host is sending.
+    Claims = 7,
 }
 
 /// Encodes a question on a topic.
@@ -56,6 +62,9 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         2 => Topic::Revisions,
         3 => Topic::Views,
         4 => Topic::Keys,
+        5 => Topic::Format,
+        6 => Topic::TypeConfig,
+        7 => Topic::Claims,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

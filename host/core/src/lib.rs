@@ -6,11 +6,13 @@
 //! - the [`activation`] machine of a grain in memory;
 //! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
 //!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
+//! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]);
 //! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]), how a host stops ([`stopping`]).
 //!
 //! Many hosts:
 //!
 //! - whether a new host joins a cluster or founds one ([`founding`]);
+//! - when hosts may write a newer format ([`format_level`]);
 //! - which hosts seem to be there ([`membership`]), and which hold copies ([`configuration`], [`assignment`]);
 //! - which activation may commit ([`replication`]), where an activation is ([`directory`], [`routing`]) and where it
 //!   goes ([`placement`]), and which grains migrate when a host has too much work ([`balance`]);
@@ -37,6 +39,7 @@ pub mod commit;
 pub mod configuration;
 pub mod directory;
 pub mod fingerprint;
+pub mod format_level;
 pub mod founding;
 pub mod id;
 pub mod idempotency;
@@ -55,5 +58,6 @@ pub mod rng;
 pub mod routing;
 pub mod slot;
 pub mod stopping;
+pub mod system;
 pub mod time;
 pub mod waits;

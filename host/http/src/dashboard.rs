@@ -48,6 +48,7 @@ static FILES: &[File] = &files! {
     "busiest.js"
     "grain.js"
     "waits.js"
+    "dead-letters.js"
     "logs.js"
 };
 

@@ -106,6 +106,7 @@ fn plain() -> Method {
         name: "m".into(),
         doc: String::new(),
         kind: MethodKind::Read,
+        visibility: Default::default(),
         stale_ms: None,
         params: vec![
             param("a", "integer", true),

@@ -10,20 +10,24 @@ pub(super) mod admin;
 pub(super) mod cluster;
 pub(crate) mod conditions;
 mod delete_type;
+mod dead_letters;
 mod documents;
 mod dry_run;
+mod effects;
 pub(super) mod grains;
 pub(super) mod invoke;
 pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
+mod send;
+mod type_config;
 pub(super) mod upgrades;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
@@ -44,6 +48,11 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
             "/v1/modules/{type}/upgrade",
             get(upgrades::status::<H>).post(upgrades::start::<H>),
         )
+        .route("/v1/config/{type}", get(type_config::show::<H>))
+        .route(
+            "/v1/config/{type}/{section}/{name}",
+            put(type_config::put::<H>).delete(type_config::delete::<H>),
+        )
         .route("/v1/cluster", get(cluster::view::<H>))
         .route("/v1/cluster/token", post(cluster::token::<H>))
         .route("/v1/cluster/rotate", post(cluster::rotate::<H>))
@@ -59,6 +68,10 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/logs", get(logs::read::<H>))
         .route("/v1/activity", get(activity::read::<H>))
         .route("/v1/query/{type}/{method}", post(queries::ask::<H>))
+        .route("/v1/send/{type}/{key}/{method}", post(send::post::<H>))
+        .route("/v1/dead-letters", get(dead_letters::list::<H>))
+        .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
+        .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))

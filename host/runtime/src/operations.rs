@@ -3,7 +3,7 @@
 //! Looking: `status`, `state`, `list`, `digest`, `logs`, `activity`, `readiness`; `query` reads all grains of a type.
 //! Migrating grains to other hosts: `migrate` one, `drain` all, `balance` some when this host has more work than others
 //! (`migrations` says which). Upgrading grains to their type's current revision: `upgrade` on all hosts, each of which
-//! does its share by `bulk_upgrade`; `dry_run` tries it on copies. Cleaning up: `vacancies`. Replacing a host's program: `restart`. Asking other hosts:
+//! does its share by `bulk_upgrade`; `dry_run` tries it on copies. Cleaning up: `vacancies`. Schedules and messages: `wake` and `effects`. Replacing a host's program: `restart`. Asking other hosts:
 //! `peers`, who `answer`.
 //!
 //! **Not here:** calls (`calls`), deploys (`modules`).
@@ -17,6 +17,8 @@ mod digest;
 mod drain;
 mod dry_run;
 mod dry_run_report;
+mod effects;
+mod fetch;
 mod health;
 mod http_addresses;
 mod list;
@@ -32,6 +34,7 @@ mod status;
 mod upgrade;
 mod vacancies;
 mod views;
+mod wake;
 mod wire;
 
 use std::fmt;
@@ -45,6 +48,8 @@ use granary_core::query::Pace;
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOptions};
+pub use self::effects::{DeadLetterFilter, DeadLetterPage};
+use self::fetch::Fetches;
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]
@@ -73,6 +78,7 @@ pub struct Operations {
     member: Option<Arc<ClusterMember>>,
     bulk_upgrades: BulkUpgrades,
     balancing: Balancing,
+    fetches: Fetches,
     /// For all queries' reads on this host.
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
@@ -94,6 +100,7 @@ impl Operations {
             member,
             bulk_upgrades: BulkUpgrades::default(),
             balancing: Balancing::new(me),
+            fetches: Fetches::default(),
             query_pace: Mutex::default(),
             background,
             program,

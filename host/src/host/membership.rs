@@ -174,6 +174,15 @@ impl RpcHandler for Membership {
                 let answer = tokio::task::spawn_blocking(move || member.handle_key_request(from, &asked));
                 Box::pin(async move { answer.await.map_or(RpcOutcome::Lost, answered) })
             }
+            Topic::Format => {
+                let member = self.member.clone();
+                Box::pin(async move { answered(member.handle_format_request(&asked).await) })
+            }
+            Topic::TypeConfig => {
+                let configs = self.operations.parts().configs.clone();
+                Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
+            }
+            Topic::Claims => Box::pin(std::future::ready(RpcOutcome::With(self.operations.held_claims()))),
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })
@@ -186,6 +195,8 @@ impl RpcHandler for Membership {
         Box::pin(async move {
             let membership = membership.ok_or("the host is shutting down")?;
             membership.found().await?;
+            let configs = &membership.operations.parts().configs;
+            configs.seed().await.map_err(|failure| failure.detail)?;
             membership.write_down(host, from).await
         })
     }

@@ -6,10 +6,13 @@
 mod arguments;
 mod calls;
 mod ids;
+mod effects;
+mod http;
 mod last_words;
 mod log;
 mod log_rate;
 mod poll;
+mod returned;
 mod wasi;
 
 use std::any::Any;
@@ -19,11 +22,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::id::CallId;
+use granary_core::api::{CallFailure, Code};
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
+pub use self::effects::{EffectOutcome, GuestEffect};
+pub use self::http::{GuestFetch, Refusal};
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
 pub(super) use self::log_rate::LogRate;
@@ -43,6 +49,35 @@ pub trait TurnHost: Send + Sync {
 
     /// The ID of the turn's call, if a repeat of the call would have the same one.
     fn call_id(&self) -> Option<CallId> {
+        None
+    }
+
+    /// Records an effect for the turn's commit. Only a turn that commits can have effects.
+    fn effect(&self, _effect: GuestEffect) -> EffectOutcome<'_> {
+        let detail = "messages, schedules and self-deletion are only available in a grain's write methods";
+        Box::pin(std::future::ready(Err(CallFailure::before(
+            Code::EffectNotAllowed,
+            detail,
+        ))))
+    }
+
+    /// The grain's schedules, as the JSON array that the `effects` interface describes.
+    fn schedules(&self) -> Vec<u8> {
+        b"[]".to_vec()
+    }
+
+    /// Records an HTTP request for the turn's commit, and returns its id.
+    fn fetch(&self, _fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
+        Err(http::not_allowed())
+    }
+
+    /// Cancels an HTTP request and returns whether it was pending.
+    fn cancel_fetch(&self, _id: u64) -> Result<bool, Refusal> {
+        Err(http::not_allowed())
+    }
+
+    /// A configuration value of the grain's type.
+    fn config(&self, _name: &str) -> Option<String> {
         None
     }
 
@@ -277,6 +312,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     calls::add_to_linker(linker)?;
     ids::add_to_linker(linker)?;
+    effects::add_to_linker(linker)?;
+    http::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;
     poll::add_to_linker(linker)

@@ -6,6 +6,7 @@
 //! **Not here:** promises of the host's parts, which `granary_host::fuzzing` checks next to their code.
 
 mod commit;
+mod effects;
 
 use granary_host::fuzzing;
 
@@ -16,12 +17,14 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: &[(&str, Target)] = &[
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
+    ("effects", effects::effects),
     ("floats", fuzzing::fuzz_floats),
     ("head", fuzzing::head_value),
     ("http", fuzzing::http_arguments),
     ("image", fuzzing::image_file),
     ("log", fuzzing::log_replay),
     ("module", fuzzing::module),
+    ("request", fuzzing::fuzz_request),
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),
 ];

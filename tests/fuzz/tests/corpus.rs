@@ -95,12 +95,14 @@ macro_rules! replays {
 replays! {
     commits_and_patches: "commit";
     query_conditions: "condition";
+    effects: "effects";
     float_states: "floats";
     head_values: "head";
     http_arguments: "http";
     image_files: "image";
     log_replay: "log";
     modules: "module";
+    outgoing_requests: "request";
     secret_files: "secret";
     settings: "settings";
 }

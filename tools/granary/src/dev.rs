@@ -4,6 +4,7 @@
 
 mod browser;
 mod changes;
+mod key;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -49,6 +50,9 @@ impl Dev {
                 .allowing_origins(allow_origin)
                 .settings_with(config_text)?;
             settings.log = Form::Short;
+            if settings.config.secret_key.is_none() {
+                settings.config.secret_key = Some(key::beside(&data)?);
+            }
             Ok(settings)
         };
         serving::run(settings, |url| {

@@ -17,6 +17,7 @@ use crate::membership::Membership;
 use crate::otlp::Traces;
 use crate::sources::Sources;
 use crate::{Failure, toml_error};
+use crate::outgoing::Outgoing;
 
 /// The settings that may stand in the file. Unknown ones are an error: a misspelt limit must not be silently ignored.
 #[derive(Debug, Default, PartialEq, Deserialize)]
@@ -42,6 +43,7 @@ pub(crate) struct File {
     pub(crate) compile_memory: Option<String>,
     pub(crate) function_limit: Option<String>,
     pub(crate) traces: Traces,
+    pub(crate) outgoing: Outgoing,
     pub(crate) cluster: Membership,
     pub(crate) http: HttpLimits,
 }

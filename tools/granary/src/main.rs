@@ -14,6 +14,8 @@ mod call;
 mod client;
 mod completions;
 mod crate_types;
+mod config;
+mod dead_letters;
 mod deploy;
 mod dev;
 mod doctor;
@@ -32,7 +34,9 @@ mod ls;
 mod membership;
 mod migrate;
 mod new;
+mod origin;
 mod otlp;
+mod outgoing;
 mod output;
 mod owner;
 mod progress;
@@ -42,6 +46,8 @@ mod restart;
 mod rm;
 mod rollback;
 mod rollout;
+mod secret;
+mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]
 mod serving;
 mod signals;
@@ -51,6 +57,7 @@ mod supervisor;
 mod token;
 mod toml_error;
 mod top;
+mod type_config;
 mod type_name;
 mod units;
 mod up;
@@ -90,8 +97,21 @@ enum Verb {
     Deploy(deploy::Deploy),
     /// Roll a grain type back to its previous revision
     Rollback(rollback::Rollback),
+    /// Manage the configuration values that a grain type can read
+    #[command(subcommand)]
+    Config(config::Config),
+    /// Manage the secrets that a grain type can send in HTTP requests
+    #[command(subcommand)]
+    Secret(secret::Secret),
+    /// Manage the origins that a grain type may send HTTP requests to
+    #[command(subcommand)]
+    Origin(origin::Origin),
     /// Call a grain method and print the result
     Call(call::Call),
+    /// Send a durable message to a grain without waiting for it to run
+    Send(send::Send),
+    /// List, retry or drop messages that kept failing
+    DeadLetters(dead_letters::DeadLetters),
     /// Measure the throughput and latency of a method
     Bench(bench::Bench),
     /// Run a read method on every grain of a type and aggregate the results
@@ -212,7 +232,12 @@ fn main() -> ExitCode {
         Verb::Build(build) => build.run(),
         Verb::Deploy(deploy) => deploy.run(),
         Verb::Rollback(rollback) => rollback.run(),
+        Verb::Config(config) => config.run(),
+        Verb::Secret(secret) => secret.run(),
+        Verb::Origin(origin) => origin.run(),
         Verb::Call(call) => call.run(),
+        Verb::Send(send) => send.run(),
+        Verb::DeadLetters(dead_letters) => dead_letters.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
         Verb::Balance(balance) => balance.run(),

@@ -13,6 +13,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revis
 use granary_core::message::Reply;
 use granary_core::query::Completeness;
 use granary_core::release::ReleaseNumber;
+use granary_core::system::Listing;
 use granary_runtime::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::RevisionSummary;
@@ -22,7 +23,9 @@ use granary_runtime::operations::{
     UpgradeFailure, UpgradeStatus,
 };
 use granary_runtime::operations::{DryRun, DryRunOptions};
+use granary_runtime::operations::{DeadLetterFilter, DeadLetterPage};
 use granary_runtime::restart::Checked;
+use granary_runtime::type_config::TypeConfigs;
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -51,6 +54,7 @@ pub(super) struct Script {
     /// Whether the type has gone back already.
     back: Mutex<bool>,
     sweeping: Mutex<bool>,
+    configs: Arc<TypeConfigs>,
     /// Log records, numbered from 0.
     pub(super) written: Mutex<Vec<LogRecord>>,
 }
@@ -250,6 +254,22 @@ impl Backend for Script {
         }
     }
 
+    async fn post(&self, call: Invocation, _: Duration) -> Reply {
+        self.invoke(call).await
+    }
+
+    async fn effects(&self, _: &GrainName) -> Result<Listing, CallFailure> {
+        Ok(Listing::default())
+    }
+
+    async fn dead_letters(&self, _: DeadLetterFilter) -> Result<DeadLetterPage, CallFailure> {
+        Ok(DeadLetterPage::default())
+    }
+
+    async fn resolve(&self, _: &GrainName, _: Option<u64>, _: bool) -> Result<u64, CallFailure> {
+        Ok(0)
+    }
+
     async fn delete(&self, _: Deletion) -> Reply {
         reply(Ok(Vec::new()))
     }
@@ -359,6 +379,10 @@ impl Backend for Script {
             revision: Revision(2),
             ..deployed()
         })
+    }
+
+    fn configs(&self) -> &Arc<TypeConfigs> {
+        &self.configs
     }
 
     fn history(&self, _: &GrainType) -> Vec<RevisionSummary> {

@@ -10,6 +10,7 @@ use granary_base::telemetry::Metrics;
 use granary_cluster as cluster;
 use granary_core::activation::Limits;
 use granary_core::api::{CallFailure, Code};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{Ballot, GrainName};
 use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
@@ -22,6 +23,7 @@ use tokio::sync::Semaphore;
 
 use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, WriteStall};
 use crate::modules::Modules;
+use crate::type_config::TypeConfigs;
 
 /// The parts of a host that activations work with.
 pub struct Parts {
@@ -29,6 +31,10 @@ pub struct Parts {
     pub engine: Arc<Engine>,
     pub tracking: Arc<Tracking>,
     pub modules: Modules,
+    /// The types' configuration values, secrets and allowed origins.
+    pub configs: Arc<TypeConfigs>,
+    /// Sends guests' HTTP requests.
+    pub outgoing: granary_outgoing::Client,
     pub release: Arc<CommitWaiters>,
     /// How much memory the host may take.
     pub budget: Arc<Budget>,
@@ -101,6 +107,12 @@ impl Parts {
     /// The cluster, unless this host is alone.
     pub fn cluster(&self) -> Option<&cluster::Handle> {
         self.cluster.get()
+    }
+
+    /// The format level that new commits may use; see [`Modules::format_level`].
+    pub fn format_level(&self) -> FormatLevel {
+        self.cluster()
+            .map_or(FormatLevel::NEWEST, cluster::Handle::format_level)
     }
 
     pub(crate) fn token(&self) -> Token {

@@ -173,6 +173,12 @@ impl Calls {
             });
             return refined.await.map_err(|_| CallFailure::stopped());
         }
+        // A method that this host does not know yet would turn the message into a dead letter.
+        if let Work::System(work) = &envelope.work
+            && let Some(revision) = work.revision().filter(|revision| revisions.is_pending(*revision))
+        {
+            Box::pin(modules.wait_for(&revisions, revision)).await?;
+        }
         Ok(envelope)
     }
 

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use granary_cluster::{decode, encode};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 
+use super::effects::sent_name;
 use super::wire::{SentStatus, ViewRequest, ViewResponse};
 use super::{ActivityFilter, KeyPage, Operations};
 
@@ -74,6 +75,15 @@ impl Operations {
                 ViewResponse::HealthNoted
             }
             ViewRequest::DryRun(request) => self.answer_dry_run(request).await,
+            ViewRequest::DeadLetterGrains(from) => {
+                let from = from.and_then(|(kind, key)| name(&kind, &key));
+                ViewResponse::Grains(
+                    self.dead_letter_grains_here(from.as_ref())
+                        .iter()
+                        .map(sent_name)
+                        .collect(),
+                )
+            }
             ViewRequest::ListForQuery { .. }
             | ViewRequest::Read(_)
             | ViewRequest::ListHeads { .. }

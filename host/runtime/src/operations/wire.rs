@@ -126,6 +126,8 @@ pub(super) enum ViewRequest {
     HttpAddress,
     /// Upgrade copies of your share of a type's grains to this module.
     DryRun(DryRunRequest),
+    /// Which of your grains have dead letters, from this type and key on? Asked only at format level 2.
+    DeadLetterGrains(Option<(String, String)>),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -165,6 +167,8 @@ pub(super) enum ViewResponse {
     ReadPlanned(PlannedResult),
     HttpAddress(String),
     DryRun(DryRun),
+    /// Types and keys.
+    Grains(Vec<(String, String)>),
 }
 
 /// Purpose of a question about a bulk upgrade.

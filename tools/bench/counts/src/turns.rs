@@ -84,6 +84,7 @@ impl Default for World {
         World {
             machine: Activation::new(Durability::Committed, Limits::default()),
             now: Now {
+                wall_ms: 0,
                 target: Revision(1),
                 ..Now::default()
             },

@@ -63,6 +63,7 @@ impl World {
 
     fn now(&self) -> Now {
         Now {
+            wall_ms: 0,
             time: Time(self.real - self.started),
             durable: Lsn(self.durable as u64),
             target: self.revision,
@@ -111,10 +112,12 @@ impl World {
                     shown: self
                         .absent
                         .resume(&grain(), state, (replies.newest(), Default::default()), time),
-                    replies,
+                    system: crate::system::SystemState { replies, effects: None },
+                    seed: 0,
                 };
                 self.input(Input::Loaded(loaded));
             }
+            Output::Send(_) => unreachable!("these grains send no messages"),
             Output::Run(request) => self.running = Some(request),
             Output::Upgrade => {
                 let upgraded = Upgraded {
@@ -145,7 +148,7 @@ impl World {
 
     fn commit(&mut self, order: CommitOrder) {
         assert_eq!(order.seq.0, self.log.len() as u64 + 1);
-        let added = order.replies.last().map(|reply| u64::from(reply.call.0[0]));
+        let added = order.system.replies.last().map(|reply| u64::from(reply.call.0[0]));
         let effect = added.map(|key| (key, self.real));
         if let Some((key, _)) = effect
             && let Some(earlier) = self.effects(key).last()
@@ -159,7 +162,7 @@ impl World {
         }
         self.log.push(Record {
             makes: order.makes,
-            replies: order.replies,
+            replies: order.system.replies,
             effect,
         });
         self.input(Input::Appended {

@@ -11,11 +11,13 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId, Revision, Seq};
 use granary_core::message::{Reply, RestsOn};
 use granary_core::replication::messages::CommitHash;
+use granary_core::system::Effects;
 use granary_storage::Stored;
 use granary_wasm::{GuestCall, Instance, LogLevel, LogSource, Replies, TurnHost};
 use tokio::sync::Semaphore;
 
 use super::answer::{result_alone, turn_end, turn_failure};
+use super::effects::WithSchedules;
 use super::log_only::LogOnly;
 use super::translate;
 use super::upgrade::{WAIT_LIMIT, save_readably};
@@ -46,6 +48,7 @@ struct StoredCopy {
     seq: Seq,
     hash: Option<CommitHash>,
     revision: Revision,
+    effects: Option<Arc<Effects>>,
     _room: Charge,
 }
 
@@ -69,6 +72,7 @@ async fn stored_copy(
         Some(head) => parts.modules.revision(revisions, head.revision, head.module).await?,
         None => revisions.current(),
     };
+    let effects = stored.as_ref().and_then(|stored| stored.system.effects.clone());
     let deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     reservation::charge(&mut room, &deltas, 0)?;
     let hash = head.as_ref().map(|head| head.hash);
@@ -79,6 +83,7 @@ async fn stored_copy(
         seq,
         hash,
         revision,
+        effects,
         _room: room,
     })
 }
@@ -97,6 +102,7 @@ pub(crate) async fn saved_copy(
         grain: grain.clone(),
         id: RequestId([0; 16]),
         records: parts.records.clone(),
+        config: parts.configs.of(&grain.kind),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,
@@ -172,10 +178,12 @@ async fn run(
         grain: read.grain.clone(),
         id: read.id,
         records: parts.records.clone(),
+        config: parts.configs.of(&read.grain.kind),
         until: Instant::now() + read.timeout,
         refusal: (Code::Forbidden, "a read served by a replica cannot call other grains"),
     });
     let host = Arc::new(Watched(host, has_called));
+    let host = Arc::new(WithSchedules(host, copy.effects.take()));
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy.instance.call(host, key, &id, &read.target.method, &args);
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;

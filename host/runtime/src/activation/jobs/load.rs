@@ -98,7 +98,8 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
             revision: deployment.revision,
             durability: deployment.contract.durability,
             window: deployment.contract.window,
-            replies: left.replies,
+            system: left.system,
+            seed: seed(),
             shown,
             ..Loaded::default()
         },
@@ -142,6 +143,7 @@ async fn restore<B: Before + 'static>(
     let deployment = deployment(grain, stored.as_ref(), unsaved.as_ref()).await?;
     let mut loaded = Loaded {
         seq,
+        seed: seed(),
         revision: deployment.revision,
         durability: deployment.contract.durability,
         window: deployment.contract.window,
@@ -152,7 +154,7 @@ async fn restore<B: Before + 'static>(
         loaded.exists = stored.exists();
         loaded.lsn = stored.lsn;
         loaded.shown = reply_clock(grain, &stored, loaded.window);
-        loaded.replies = stored.replies;
+        loaded.system = stored.system;
         if loaded.exists {
             deltas = stored.parts;
         }
@@ -173,6 +175,10 @@ async fn restore<B: Before + 'static>(
     })
 }
 
+fn seed() -> u64 {
+    getrandom::u64().expect("the kernel's random numbers are there once the system has started")
+}
+
 /// The clock of the grain's stored replies, if this host has kept it.
 fn reply_clock(grain: &Grain, stored: &Stored, window: Window) -> Option<TableTime> {
     let parts = &grain.parts;
@@ -180,7 +186,7 @@ fn reply_clock(grain: &Grain, stored: &Stored, window: Window) -> Option<TableTi
     absent.resume(
         &grain.name,
         stored.head.hash,
-        (stored.replies.newest(), window),
+        (stored.system.replies.newest(), window),
         parts.clock.time(),
     )
 }

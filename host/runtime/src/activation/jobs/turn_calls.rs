@@ -9,12 +9,17 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
-use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Request};
+use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request};
+use granary_core::system::TurnEffects;
 use granary_core::time::Time;
-use granary_wasm::{GuestCall, GuestCallError, LogLevel, LogSource, Replies, TurnHost};
+use granary_wasm::{
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+};
 
 use super::callee_statuses::CalleeStatuses;
+use super::effects::{Recorder, not_allowed};
 use crate::activation::grain::Grain;
+use crate::type_config::TypeConfig;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
 const RESERVE: Duration = Duration::from_millis(100);
@@ -37,10 +42,19 @@ pub(super) struct TurnCalls {
     seen: AtomicU64,
     /// The turn's span, if it's traced: its calls are parts of it.
     span: Option<SpanId>,
+    /// Set if the module imports effects and the grain has state.
+    effects: Option<Box<Recorder>>,
+    /// The version of the configuration that the turn has seen.
+    config: OnceLock<Arc<TypeConfig>>,
 }
 
 impl TurnCalls {
-    pub(super) fn new(grain: &Arc<Grain>, seq: Seq, request: &Request) -> Arc<TurnCalls> {
+    pub(super) fn new(
+        grain: &Arc<Grain>,
+        seq: Seq,
+        request: &Request,
+        effects: Option<Box<Recorder>>,
+    ) -> Arc<TurnCalls> {
         Arc::new(TurnCalls {
             grain: grain.clone(),
             seq,
@@ -57,7 +71,14 @@ impl TurnCalls {
             callee_statuses: CalleeStatuses::default(),
             seen: AtomicU64::new(0),
             span: request.span,
+            effects,
+            config: OnceLock::new(),
         })
+    }
+
+    /// The effects of the turn, once it has ended.
+    pub(super) fn take_effects(&self) -> Option<TurnEffects> {
+        self.effects.as_ref().map(|recorder| recorder.take())
     }
 
     /// The highest place in the log that a reply to the turn's calls rests on.
@@ -117,7 +138,7 @@ impl TurnCalls {
             GrainKey::new(&call.key).map_err(bad)?,
         );
         let revisions = self.grain.parts.modules.find(&grain.kind).await?;
-        let target = revisions.method(&call.method)?;
+        let target = revisions.method_for(Principal::Grain, &call.method)?;
         let chain = self.chain();
         if chain.len() >= CALL_DEPTH_LIMIT {
             let detail =
@@ -147,6 +168,15 @@ impl TurnCalls {
             stateless: target.stateless,
             span: self.span,
         })
+    }
+
+    fn recorder(&self) -> Result<&Recorder, CallFailure> {
+        self.effects.as_deref().ok_or_else(|| not_allowed("a stateless type"))
+    }
+
+    fn type_config(&self) -> &TypeConfig {
+        self.config
+            .get_or_init(|| self.grain.parts.configs.of(&self.grain.name.kind))
     }
 
     fn children(&self) -> Option<MutexGuard<'_, ChildCalls>> {
@@ -179,6 +209,28 @@ impl TurnHost for TurnCalls {
 
     fn call_id(&self) -> Option<CallId> {
         self.call_id
+    }
+
+    fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
+        Box::pin(async move { self.recorder()?.record(&self.grain, effect).await })
+    }
+
+    fn fetch(&self, fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
+        self.recorder()?.fetch(&self.grain, self.type_config(), fetch)
+    }
+
+    fn cancel_fetch(&self, id: u64) -> Result<bool, Refusal> {
+        self.recorder()?.cancel_fetch(id)
+    }
+
+    fn config(&self, name: &str) -> Option<String> {
+        self.type_config().values.get(name).cloned()
+    }
+
+    fn schedules(&self) -> Vec<u8> {
+        self.effects
+            .as_ref()
+            .map_or_else(|| b"[]".to_vec(), |recorder| recorder.schedules())
     }
 
     fn time_left(&self) -> Duration {

@@ -133,6 +133,7 @@ fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
         grain: grain.clone(),
         id: REQUEST,
         records: parts.records.clone(),
+        config: parts.configs.of(&grain.kind),
         until: Instant::now() + WAIT_LIMIT,
         refusal: (
             Code::Forbidden,
