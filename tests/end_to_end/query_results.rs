@@ -6,24 +6,24 @@ use serde_json::{Value, json};
 
 const TOTALS: [&str; 6] = ["39.98", "0.10", "0.2", "100", "9.5", "9.50"];
 
-/// A host with a shop for each of [`TOTALS`].
-fn shops() -> Host {
+/// A host with an outlet for each of [`TOTALS`].
+fn outlets() -> Host {
     let host = Host::start();
-    host.deploy("shop");
+    host.deploy("outlet");
     for (at, total) in TOTALS.iter().enumerate() {
-        let shop = json!({
+        let outlet = json!({
             "total": total, "zip": "12345", "visits": 999_999_999_999_999_999_u64,
             "labels": {"tier": "gold", "land": "de", "size": "s"}, "tags": ["a", "b", "c", "d"],
         });
         host.client()
-            .call(&format!("shop/s{at}/set"), &json!([shop]).to_string())
+            .call(&format!("outlet/s{at}/set"), &json!([outlet]).to_string())
             .expect(200);
     }
     host
 }
 
 fn summaries(host: &Host, options: &str) -> (Vec<Value>, Value) {
-    ask(&mut host.client(), &format!("shop/summary?deadline=60s&{options}"))
+    ask(&mut host.client(), &format!("outlet/summary?deadline=60s&{options}"))
 }
 
 /// One field of each row.
@@ -33,7 +33,7 @@ fn column(rows: &[Value], name: &str) -> Value {
 
 #[test]
 fn values_are_summed_ordered_and_grouped_by_meaning() {
-    let host = shops();
+    let host = outlets();
     for (options, field, expected) in [
         ("reduce=sum&path=/total", "value", json!(["159.28"])),
         ("reduce=min&path=/total", "value", json!(["0.10"])),
@@ -64,7 +64,7 @@ fn values_are_summed_ordered_and_grouped_by_meaning() {
 
 #[test]
 fn mistakes_and_limits_are_reported() {
-    let host = shops();
+    let host = outlets();
     for (options, codes) in [
         ("reduce=sum&path=/zip", json!(["no_numbers"])),
         ("reduce=sum&path=/totl", json!(["path_not_found", "no_numbers"])),
@@ -86,14 +86,14 @@ fn mistakes_and_limits_are_reported() {
         let (lines, completeness) = summaries(&host, options);
         assert_eq!((lines.len(), &completeness["cut"]), (rows, &cut), "{options}");
     }
-    let wrong = Request::new("POST", "/v1/query/shop/summary?where=/visits%3D%3E2");
+    let wrong = Request::new("POST", "/v1/query/outlet/summary?where=/visits%3D%3E2");
     let problem = host.client().send(&wrong).problem(400, "bad_arguments");
     assert!(problem["detail"].as_str().unwrap().contains("`/level>=3`"), "{problem}");
 
     let query = |more: &[&str]| {
         cli::granary(
             &host,
-            &[&["query", "shop", "summary", "--require-complete"], more].concat(),
+            &[&["query", "outlet", "summary", "--require-complete"], more].concat(),
         )
     };
     assert_eq!(query(&["--reduce", "sum", "--path", "/total"]).ok(), "\"159.28\"");

@@ -13,8 +13,8 @@ mod following;
 mod pending;
 mod revisions;
 mod table;
-mod undeployed;
 mod tombstone;
+mod undeployed;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -5,9 +5,9 @@
 
 mod arguments;
 mod calls;
-mod ids;
 mod effects;
 mod http;
+mod ids;
 mod last_words;
 mod log;
 mod log_rate;
@@ -21,8 +21,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::id::CallId;
 use granary_core::api::{CallFailure, Code};
+use granary_core::id::CallId;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 

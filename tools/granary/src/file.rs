@@ -15,9 +15,9 @@ use self::keys::{Keys, TOP};
 use crate::http_limits::HttpLimits;
 use crate::membership::Membership;
 use crate::otlp::Traces;
+use crate::outgoing::Outgoing;
 use crate::sources::Sources;
 use crate::{Failure, toml_error};
-use crate::outgoing::Outgoing;
 
 /// The settings that may stand in the file. Unknown ones are an error: a misspelt limit must not be silently ignored.
 #[derive(Debug, Default, PartialEq, Deserialize)]

@@ -22,8 +22,8 @@ use granary_runtime::operations::{
     LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
     UpgradeFailure, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions};
 use granary_runtime::operations::{DeadLetterFilter, DeadLetterPage};
+use granary_runtime::operations::{DryRun, DryRunOptions};
 use granary_runtime::restart::Checked;
 use granary_runtime::type_config::TypeConfigs;
 use prometheus::Registry;

@@ -1,12 +1,12 @@
-//! A shop whose summary has values that are equal without being spelled alike.
+//! An outlet whose summary has values that are equal without being spelled alike.
 
 use std::collections::{HashMap, HashSet};
 
 use granary_sdk::prelude::*;
 
-/// What is known of a shop.
+/// What is known of an outlet.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Shop {
+pub struct Outlet {
     /// Has the schema of a `rust_decimal::Decimal` in a result.
     #[schemars(extend("pattern" = r"^-?\d+(\.\d+)?$"))]
     total: String,
@@ -17,17 +17,17 @@ pub struct Shop {
 }
 
 #[grain]
-impl Shop {
+impl Outlet {
     /// Replaces everything.
-    pub fn set(&mut self, shop: Shop) {
-        *self = shop;
+    pub fn set(&mut self, outlet: Outlet) {
+        *self = outlet;
     }
 
     /// Everything.
     #[read]
-    pub fn summary(&self) -> Shop {
+    pub fn summary(&self) -> Outlet {
         self.clone()
     }
 }
 
-granary_sdk::export!(Shop);
+granary_sdk::export!(Outlet);
