@@ -12,6 +12,7 @@ pub use granary_outgoing::ClientConfig as OutgoingConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
 use granary_wasm::snapshot::SnapshotConfig;
+use rustix::process::{Resource, getrlimit};
 
 /// A host's settings.
 #[derive(Clone, Debug)]
@@ -123,6 +124,18 @@ impl HostConfig {
         self.storage.log_grains = self.storage.log_grains.min(budget / 8 / LOG_GRAIN_BYTES);
         self.storage.cache_bytes = self.storage.cache_bytes.min(budget / 8);
         self.memory.waiting_bytes.get_or_insert(budget / 8);
+        self.outgoing.requests = self.outgoing.requests.min(self.spare_descriptors());
         self
+    }
+
+    /// File descriptors that outgoing requests can take without starving storage, whose failure would end the host.
+    fn spare_descriptors(&self) -> usize {
+        // The HTTP server raises the soft limit to this, and leaves 512 descriptors to the rest of the host.
+        let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        limit
+            .saturating_sub(self.http.connection_limit)
+            .saturating_sub(512)
+            .max(64)
     }
 }

@@ -6,31 +6,34 @@ use granary_tests::cli::granary;
 use granary_tests::fetcher::{fetch, results, until_done};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::web_server::{Received, WebServer};
-use granary_tests::{Cluster, wait};
+use granary_tests::{Cluster, Host, wait};
 use serde_json::{Value, json};
 
-/// A cluster whose grain `fetcher/a` has one request of each kind waiting for its response.
-fn with_pending_requests() -> (Cluster, WebServer) {
+fn start() -> (Cluster, WebServer) {
     let (cluster, server) = (Cluster::start(3), WebServer::start(|_, _| (200, Vec::new())));
     cluster.deploy("fetcher");
     server.allow(&cluster.hosts[1], "fetcher");
     server.hold(true);
-    for (path, at_most_once) in [("/again", false), ("/once", true)] {
-        let request = json!({"url": server.url(path), "timeout_ms": 300_000, "at_most_once": at_most_once});
-        fetch(&cluster.hosts[0], "a", request);
-        server.keys(path, 1);
-    }
     (cluster, server)
 }
 
-fn senders(cluster: &Cluster) -> Vec<usize> {
-    let is_sending = |at: &usize| cluster.hosts[*at].metric("granary_outgoing_active") > Some(0.0);
-    (0..cluster.hosts.len()).filter(is_sending).collect()
+/// Has the grain `fetcher/a` request `/once`, at most once, or another path. Returns when the server has the request.
+fn request(cluster: &Cluster, server: &WebServer, path: &str) {
+    let request = json!({"url": server.url(path), "timeout_ms": 300_000, "at_most_once": path == "/once"});
+    fetch(&cluster.hosts[0], "a", request);
+    server.keys(path, 1);
+}
+
+fn kill_a_sender(cluster: &mut Cluster) {
+    let is_sending = |host: &&mut Host| host.metric("granary_outgoing_active") > Some(0.0);
+    cluster.hosts.iter_mut().find(is_sending).unwrap().kill();
 }
 
 #[test]
 fn a_migration_neither_repeats_nor_loses_a_request() {
-    let (cluster, server) = with_pending_requests();
+    let (cluster, server) = start();
+    request(&cluster, &server, "/again");
+    request(&cluster, &server, "/once");
     cluster.migrate(0, "fetcher/a", (cluster.holder("fetcher/a") + 1) % 3);
     for host in &cluster.hosts {
         wait::until_equal("every replica watches", Some(2.0), || {
@@ -48,19 +51,24 @@ fn a_migration_neither_repeats_nor_loses_a_request() {
 }
 
 #[test]
-fn another_host_takes_over_the_requests_of_a_dead_one() {
-    let (mut cluster, server) = with_pending_requests();
-    let [sender] = senders(&cluster)[..] else {
-        panic!("one host sends both requests");
-    };
-    cluster.hosts[sender].kill();
-    let keys = server.keys("/again", 2);
-    let survivor = cluster.running().next().unwrap();
-    assert_eq!(results(survivor, "a", 1)[0]["code"], "unknown");
+fn another_host_repeats_the_request_of_a_dead_one_with_the_same_key() {
+    let (mut cluster, server) = start();
+    request(&cluster, &server, "/again");
+    kill_a_sender(&mut cluster);
+    let key = server.keys("/again", 2).remove(0);
     server.hold(false);
-    assert_eq!(results(survivor, "a", 2)[1]["status"], 200);
+    assert_eq!(results(cluster.running().next().unwrap(), "a", 1)[0]["status"], 200);
     until_done(cluster.running());
-    assert_eq!(server.keys("/again", 2), [keys[0].as_str(); 2]);
+    assert_eq!(server.keys("/again", 2), [key.as_str(); 2]);
+}
+
+#[test]
+fn an_at_most_once_request_of_a_dead_host_ends_as_unknown() {
+    let (mut cluster, server) = start();
+    request(&cluster, &server, "/once");
+    kill_a_sender(&mut cluster);
+    assert_eq!(results(cluster.running().next().unwrap(), "a", 1)[0]["code"], "unknown");
+    until_done(cluster.running());
     assert_eq!(server.received("/once").len(), 1);
 }
 
@@ -116,19 +124,18 @@ fn checkout_charges_each_order_under_one_key_when_a_host_dies() {
             &format!("checkout-order/{order}/status"),
             json!("AwaitingPayment"),
         );
-        let card = json!([["visa", "declined"][order % 2]]).to_string();
+        let card = format!("[{:?}]", ["visa", "declined"][order % 2]);
         client.call(&format!("checkout-order/{order}/pay"), &card).expect(200);
     }
     server.keys("/charges", ORDERS);
-    let sender = senders(&cluster)[0];
-    cluster.hosts[sender].kill();
+    kill_a_sender(&mut cluster);
     server.hold(false);
 
     for order in 0..ORDERS {
         until(
             &cluster,
             &format!("checkout-order/{order}/status"),
-            json!(["Paid", "Declined"][order % 2]),
+            ["Paid", "Declined"][order % 2].into(),
         );
     }
     until(&cluster, "checkout-stock/book/available", json!(100 - ORDERS));

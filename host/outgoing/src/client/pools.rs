@@ -4,7 +4,7 @@
 //! between the check and the connection.
 
 use std::error::Error;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 
 use crate::address;
 use crate::failure::{Failure, FailureCode};
@@ -130,7 +130,7 @@ impl tower_service::Service<Name> for Resolver {
             let mut addresses: Vec<SocketAddr> = match name.as_str() {
                 // RFC 6761: this name is never sent to a DNS server.
                 "localhost" => vec![(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()],
-                name => tokio::net::lookup_host((name, 0)).await?.collect(),
+                name => look_up(name.to_owned()).await?,
             };
             addresses.retain(|address| address::is_allowed(address.ip(), private));
             if addresses.is_empty() {
@@ -139,4 +139,16 @@ impl tower_service::Service<Name> for Resolver {
             Ok(addresses.into_iter())
         })
     }
+}
+
+/// Asks the system's resolver, which blocks a thread of the pool that storage reads use too.
+async fn look_up(name: String) -> std::io::Result<Vec<SocketAddr>> {
+    static LOOKUPS: Semaphore = Semaphore::const_new(32);
+    let permit = LOOKUPS.acquire().await.expect("the semaphore is never closed");
+    // The thread keeps the permit, because a lookup goes on after its request has timed out.
+    let lookup = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        Ok((name, 0).to_socket_addrs()?.collect())
+    });
+    lookup.await?
 }

@@ -5,7 +5,7 @@ use granary_core::system::OUTBOX_BYTE_LIMIT;
 use wasmtime::{Caller, Linker};
 
 use super::calls::Reply;
-use super::returned::Returned;
+use super::returned::{Refusal, Returned};
 use super::{GuestState, memory_and_state};
 use crate::abi::GuestMemory;
 use crate::failure::{TurnFailure, raise};
@@ -25,24 +25,6 @@ pub struct GuestFetch<'a> {
     pub callback: &'a str,
     /// Its arguments before the result.
     pub args: &'a [u8],
-}
-
-/// The `refusal` of the guest interface. Some of its codes are not those of any call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// What the guest matches on.
-    pub code: &'static str,
-    /// For a person.
-    pub message: String,
-}
-
-impl From<CallFailure> for Refusal {
-    fn from(failure: CallFailure) -> Refusal {
-        Refusal {
-            code: failure.code.as_str(),
-            message: failure.detail,
-        }
-    }
 }
 
 /// The refusal of a host whose turn commits nothing.
