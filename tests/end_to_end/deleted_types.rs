@@ -1,7 +1,7 @@
 //! Deleting a type with its grains on one host.
 
 use granary_tests::cli::granary;
-use granary_tests::{Host, Reply, Request, built, wait};
+use granary_tests::{Host, Reply, Request, built, courier, wait};
 use serde_json::json;
 
 fn delete(host: &Host, path: &str) -> Reply {
@@ -120,4 +120,25 @@ fn rm_refuses_a_pattern_unless_a_grain_has_that_very_key() {
     granary(&host, &["call", "counter/*", "add", "n=1"]).ok();
     granary(&host, &["rm", "counter/*"]).ok();
     assert_eq!(granary(&host, &["ls", "counter"]).ok(), "");
+}
+
+#[test]
+fn a_deleted_type_takes_its_effects_along_and_blocks_no_sender() {
+    let host = courier::start(&[]);
+    host.deploy("counter");
+    let send = |delay_ms: u64| courier::call(&host, "a", "send", json!(["counter", "b", "add", [1], delay_ms]));
+    send(1_000).expect(200);
+    granary(&host, &["rm", "--type", "counter", "--yes"]).ok();
+    assert_eq!(send(0).problem(422, "guest_error")["error"]["code"], "unknown_type");
+    courier::until_drained(&host, "courier/a");
+    host.deploy("counter");
+    assert_eq!(host.client().call("counter/b/get", "[]").integer(), 0);
+
+    send(3_600_000).expect(200);
+    courier::call(&host, "a", "expire_after", json!([3_600_000])).expect(200);
+    granary(&host, &["rm", "--type", "courier", "--yes"]).ok();
+    host.deploy("courier");
+    courier::call(&host, "a", "record", json!([1])).expect(200);
+    let effects = courier::effects(&host, "courier/a");
+    assert_eq!((&effects["messages"], &effects["schedules"]), (&json!([]), &json!([])));
 }

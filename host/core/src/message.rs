@@ -56,7 +56,7 @@ impl Envelope {
     pub fn principal(&self) -> Principal {
         match &self.work {
             _ if !self.chain.is_empty() => Principal::Grain,
-            Work::Call { .. } | Work::Delete => Principal::Client,
+            Work::Call { .. } | Work::Delete | Work::DeleteIf(_) => Principal::Client,
             Work::System(work) if matches!(**work, SystemWork::Post { .. }) => Principal::Client,
             Work::System(_) | Work::Expire | Work::Upgrade => Principal::Host,
         }

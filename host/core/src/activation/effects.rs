@@ -233,6 +233,8 @@ impl Activation {
                 fingerprint: [0; 16],
                 client: 0,
                 legacy: None,
+                alias: None,
+                exact: None,
             }),
             span,
         }));
@@ -317,17 +319,15 @@ impl Activation {
     fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
         self.ledger(now);
         let stored = self.stored_replies(now, &running, &Outcome::Value(reply.clone()));
-        let stored = stored
-            .map(Arc::new)
-            .inspect(|stored| self.replies.insert(stored.clone()));
+        stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
         let (makes, replies) = match &mut self.unsaved {
             // Storage may not know this `volatile` grain yet, so the commit has to bring its memory.
             Some(count) => {
-                *count += usize::from(!stored.is_empty());
+                *count += stored.len();
                 (Makes::Changes, self.unsaved_replies())
             }
-            None if self.exists => (Makes::SystemOnly, stored.into_iter().collect()),
-            None => (Makes::Vacancy, stored.into_iter().collect()),
+            None if self.exists => (Makes::SystemOnly, stored),
+            None => (Makes::Vacancy, stored),
         };
         let has_instance = matches!(self.phase, Phase::Idle);
         self.order_commit(makes, replies, out);

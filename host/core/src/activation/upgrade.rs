@@ -108,6 +108,7 @@ impl Activation {
             caller: order.asked.map_or(Caller::Outside, |(_, caller)| caller),
             may_commit: true,
             delete: true,
+            is_system: false,
             once: None,
         };
         // The reply's revision confirms that this host knew of the deletion.

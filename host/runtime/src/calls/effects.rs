@@ -53,7 +53,8 @@ impl Calls {
             let once = call.idempotency.as_ref().map(|key| {
                 // The same key on a call, or with another delay, is a different request.
                 let mut hasher = blake3::Hasher::new_derive_key("granary 2026 fingerprint of a message");
-                hasher.update(&receiver.contract.fingerprint(&call.method, &call.args));
+                let exact = receiver.contract.exact_fingerprint(&call.method, &call.args);
+                hasher.update(&exact.unwrap_or_else(|| receiver.contract.fingerprint(&call.method, &call.args)));
                 let mut fingerprint = [0; 16];
                 hasher
                     .update(&delay_ms.to_le_bytes())

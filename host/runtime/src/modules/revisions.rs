@@ -82,6 +82,9 @@ impl Deployment {
     /// A method that `principal` may call, and its name to keep.
     pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<(&Arc<str>, &Method), CallFailure> {
         let (method, found) = self.contract.method(name).ok_or_else(|| {
+            if self.is_tombstone() {
+                return unknown_type(&self.kind);
+            }
             let methods = self.contract.description.methods.iter();
             let visible = methods.filter(|method| method.visibility.admit(&method.name, principal).is_ok());
             let names: Vec<_> = visible.map(|method| method.name.as_str()).collect();
@@ -194,9 +197,6 @@ impl TypeRevisions {
     pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
         let current = self.current();
         let contract = &current.contract;
-        if current.is_tombstone() {
-            return Err(unknown_type(&self.kind));
-        }
         let (method, found) = current.method_for(principal, name)?;
         Ok(Target {
             method: method.clone(),

@@ -33,7 +33,7 @@ impl Operations {
         let parts = self.parts();
         let revisions = match parts.modules.find(&kind).await {
             Err(failure) if failure.code == Code::UnknownType => None,
-            found => Some(found?),
+            found => Some(found?).filter(|revisions| revisions.deployed().is_ok()),
         };
         let target = parts.modules.candidate(&kind, module.clone(), options.allow_breaking);
         let (target, Some(revisions)) = (target.await?, revisions) else {

@@ -155,6 +155,10 @@ impl TurnHost for Watched {
         self.0.clone().invoke(calls)
     }
 
+    fn config(&self, name: &str) -> Option<String> {
+        self.0.config(name)
+    }
+
     fn time_left(&self) -> Duration {
         self.0.time_left()
     }
