@@ -31,7 +31,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(super) use self::codec::Codec;
-use self::codec::{Job, LARGE_BYTES};
+use self::codec::Job;
+use self::frames::LARGE_BYTES;
 use super::commands::Counts;
 use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Route, TaskStatus};
 use super::persistence::files::Files;

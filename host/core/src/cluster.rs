@@ -27,12 +27,11 @@ pub mod soundness;
 use std::collections::{BTreeSet, VecDeque};
 
 use self::activations::{Activations, Effects};
-pub use self::event::{ActivationEvent, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
+pub use self::event::{ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
 use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
 use self::protocols::{Output as Said, Protocols};
-use self::soundness::Checked;
 use crate::id::{GrainId, HostId};
 use crate::message::Token;
 use crate::replication::messages::{CommitHash, GrainState};
@@ -157,7 +156,7 @@ impl Cluster {
     }
 
     fn received(&mut self, from: HostId, message: Checked, out: &mut Vec<Output>) {
-        match message.into_sound() {
+        match message.0 {
             Some(message) => self.inputs.push_back(protocols::Input::Received { from, message }),
             None => out.push(Output::Unsound { from }),
         }

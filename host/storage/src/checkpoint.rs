@@ -383,8 +383,8 @@ impl Checkpointer {
             if old.as_ref().is_some_and(|old| old.image.is_none()) {
                 chunk.together.push((grain_key(Table::Tombstone, grain), None));
             }
-            if !stored.replies.is_empty() {
-                self.index.note_replies(grain, stored.replies.bytes());
+            if !stored.system.replies.is_empty() {
+                self.index.note_replies(grain, stored.system.replies.bytes());
             }
             let packed = PackedImage::pack(&merged(&stored.parts), &stored.system);
             Some(self.place(&key, packed, self.inline_limit, chunk)?)

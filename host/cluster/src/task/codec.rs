@@ -9,8 +9,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use bytes::Bytes;
 use granary_base::threads;
-use granary_core::cluster::soundness::Checked;
-use granary_core::cluster::{Input, PeerMessage};
+use granary_core::cluster::{Checked, Input, PeerMessage};
 use granary_core::id::HostId;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -20,8 +19,6 @@ use crate::transport::Transport;
 use crate::transport::quic::Held;
 use crate::wire;
 
-/// Frames above this size take more than a millisecond to process.
-pub(super) const LARGE_BYTES: usize = 1 << 20;
 /// Frames that may wait. Further ones are dropped, and their senders retry. The transport bounds the bytes of received
 /// frames, and the others share their payloads with the proposers.
 const QUEUE_LIMIT: usize = 512;

@@ -5,9 +5,10 @@ use granary_core::cluster::PeerMessage;
 use granary_core::id::HostId;
 use granary_core::replication::messages::{Handover, Message};
 
-use super::codec::LARGE_BYTES;
 use crate::wire;
 
+/// Frames above this size take more than a millisecond to process.
+pub(super) const LARGE_BYTES: usize = 1 << 20;
 /// More bytes than this for one peer go out as bulk frames, so that they do not delay later short ones.
 const BULK_BYTES: usize = 64 << 10;
 /// Messages share a frame up to this size; a longer message has its own. The receiver handles a frame in one step, and

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::soundness::Checked;
 use crate::configuration::config::{Config, ConfigNumber, Member};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
@@ -43,6 +42,10 @@ pub enum ClusterRecord {
     /// A record of a slot's replica.
     Replica(Slot, record::ReplicaRecord),
 }
+
+/// A peer's message, or `None` if it is [unsound](super::soundness). A driver can check a large one on another thread.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Checked(pub(super) Option<PeerMessage>);
 
 /// An event for the cluster machine. The driver draws each [`Token`], which names a later answer.
 #[derive(Clone, Debug, PartialEq)]

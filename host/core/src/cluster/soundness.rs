@@ -1,26 +1,17 @@
 //! Checks that the states and commits of a peer match their descriptions. A replica that acknowledges a commit which it
 //! can't store would make a quorum of nothing, so no replica ever sees an unsound message.
 
-use super::event::PeerMessage;
+use super::event::{Checked, PeerMessage};
 use super::persistence::is_table;
 use crate::commit::{Commit, CommitChange, NOTHING};
 use crate::id::{Ballot, GrainId};
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Handover, Message, Payload, ReplicaRequest, ReplicaResponse};
 
-/// A message whose soundness is known. A driver can check a large message on another thread than the machine's.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Checked(Option<PeerMessage>);
-
 impl Checked {
     /// Decodes and hashes the message's payload.
     pub fn new(message: PeerMessage) -> Checked {
         Checked(is_sound(&message).then_some(message))
-    }
-
-    /// The message, unless it is unsound.
-    pub(super) fn into_sound(self) -> Option<PeerMessage> {
-        self.0
     }
 }
 

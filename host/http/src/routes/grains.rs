@@ -13,8 +13,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::invoke::deployed;
-use super::{conditions, documents};
-use super::{documents, effects};
+use super::{conditions, documents, effects};
 use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::query;

@@ -254,6 +254,11 @@ impl Driver {
         state.machine.exists() && state.machine.durability() != Durability::Committed
     }
 
+    /// Whether the grain commits only when it leaves memory.
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.lock().machine.durability() == Durability::Volatile
+    }
+
     /// Whether the activation has its replicas' promise, as far as it knows, or is about to get it.
     pub(crate) fn is_serving(&self) -> bool {
         let state = self.lock();

@@ -26,7 +26,7 @@ enum Form {
 /// A field: its name, its form, and whether it has to be there.
 type Field = (&'static str, Form, bool);
 
-const TYPE: [Field; 8] = [
+const TYPE: [Field; 9] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("durability", Form::Text, true),

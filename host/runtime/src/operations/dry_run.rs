@@ -101,7 +101,7 @@ impl Operations {
         let mut report = DryRun::default();
         let kind = revisions.kind();
         // Volatile grains may exist only in memory.
-        let in_memory: BTreeSet<_> = self.catalog().volatile_keys(kind).into_iter().collect();
+        let in_memory: BTreeSet<_> = self.catalog().uncommitted_keys(kind).into_iter().collect();
         let name = |key| GrainName::new(kind.clone(), key);
         let mut grains: Vec<GrainName> = in_memory.iter().cloned().map(name).collect();
         let mut after = None;

@@ -125,13 +125,13 @@ impl Operations {
         }
         if !marks.is_empty() {
             // Probing may take long, and must not keep the grain's schedules from being woken.
-            tokio::spawn(self.clone().sweep(grain.clone(), marks));
+            tokio::spawn(self.clone().sweep_marks(grain.clone(), marks));
         }
         grain
     }
 
     /// Drops those of a grain's marks that their senders no longer need. The next sweep makes up for any failure.
-    async fn sweep(self: Arc<Self>, grain: GrainName, mut marks: Vec<(Sender, u64)>) {
+    async fn sweep_marks(self: Arc<Self>, grain: GrainName, mut marks: Vec<(Sender, u64)>) {
         let (mut probes, mut unneeded) = (JoinSet::new(), Vec::new());
         while !self.calls.has_stopped_effects() {
             if let Some((sender, number)) = marks.pop() {

@@ -160,7 +160,7 @@ async fn restore<B: Before + 'static>(
         }
     }
     deltas.extend(unsaved.map(|(_, delta)| delta));
-    charge(reservation, &deltas, loaded.replies.bytes())?;
+    charge(reservation, &deltas, loaded.system.replies.bytes())?;
     // More restores at a time would take more memory than was charged.
     let _one_of_few = parts.restores.acquire().await;
     let resident = ResidentInstance::start(parts, &grain.name, deployment.clone(), &deltas)?;

@@ -57,7 +57,7 @@ pub(crate) async fn try_upgrade(
     }
     let mut deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     deltas.extend(unsaved);
-    reservation::charge(&mut room, &deltas)?;
+    reservation::charge(&mut room, &deltas, 0)?;
     let old = Box::new(ResidentInstance::start(parts, grain, from.clone(), &deltas)?);
     drop((deltas, room));
     let host = || -> Arc<dyn TurnHost> { Arc::new(Silent(guest_host(parts, grain))) };
