@@ -154,13 +154,11 @@ impl Host {
         let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let operations = Operations::new(calls.clone(), member.clone(), program, background);
-        let mut tasks = start_tasks(&config, &operations);
+        let tasks = start_tasks(&config, &operations);
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&operations, member, handle, &audit).await?),
             _ => None,
         };
-        // Not earlier: a member would activate grains as if it were standalone.
-        tasks.spawn(threads::task("wake", operations.clone().wake_due_grains()));
 
         let port = restarting::port(&config, before).await;
         let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
@@ -250,8 +248,11 @@ impl Host {
     }
 
     async fn serve(self, mut shutdown: HostFuture<()>) -> Ended {
-        let (running, mut restarts, modules) = (self.running, self.restarts, self.modules);
+        let (mut running, mut restarts, modules) = (self.running, self.restarts, self.modules);
         let (operations, member) = (running.operations.clone(), running.member.clone());
+        // Not with the other tasks: before it has joined, a member would activate grains as if it were standalone.
+        let wake = threads::task("wake", operations.clone().wake_due_grains());
+        running.tasks.spawn(wake);
         let catalog = operations.catalog().clone();
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);

@@ -360,7 +360,8 @@ impl Activation {
                 self.forget_call(request.once);
                 continue;
             }
-            if request.deadline <= now.time {
+            // For a batch or a wake-up, the deadline only ends its series of turns.
+            if request.deadline <= now.time && !matches!(&request.work, Work::System(work) if work.runs_turns()) {
                 self.forget_call(request.once);
                 self.fail(request.token, CallFailure::deadline(Committed::No), out);
                 continue;

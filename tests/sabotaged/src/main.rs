@@ -61,6 +61,10 @@ fn settings() -> Result<HostConfig, String> {
                 None => return Err("--cluster-listen comes first".to_owned()),
             },
             "--cluster-join-after" => {}
+            "--idle-timeout" => {
+                let ms = value.strip_suffix("ms").and_then(|ms| ms.parse().ok());
+                config.idle_timeout = std::time::Duration::from_millis(ms.ok_or("--idle-timeout must be in ms")?);
+            }
             "--dirty-tracking" if value == "compare" => config.snapshot.choice = Choice::Compare,
             "--dirty-tracking" => config.snapshot.choice = Choice::Userfaultfd,
             _ => return Err(format!("unknown: {flag}")),

@@ -5,6 +5,7 @@
 
 mod compared;
 mod crash;
+mod effects;
 mod growth;
 mod overload;
 pub(crate) mod presence;
@@ -62,6 +63,8 @@ pub(crate) const ALL: &[Case] = &[
     ("turn", turn::measure),
     ("state", state::measure),
     ("presence", presence::measure),
+    ("messages", effects::messages),
+    ("schedules", effects::schedules),
     ("three", three_hosts::measure),
     ("overload", overload::measure),
     ("growth", growth::measure),

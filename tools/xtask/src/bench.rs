@@ -9,8 +9,9 @@ use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
 /// The guests that the bench deploys.
-const GUESTS: [&str; 5] = [
+const GUESTS: [&str; 6] = [
     "counter",
+    "courier",
     "presence-player",
     "presence-session",
     "probe",

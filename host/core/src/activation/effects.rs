@@ -13,11 +13,13 @@ use crate::id::{GrainName, Lsn, RequestId};
 use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
-use crate::system::{Effects, EffectsChange, Encoding, Ledger, Origin, Receipt, SystemWork, Task, TurnEffects};
+use crate::system::{Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Receipt, SystemWork, Task, TurnEffects};
 use crate::time::Time;
 
 /// How long one request may keep running turns before the requests behind it get theirs.
 const SLICE_NANOS: u64 = 5_000_000;
+/// How long one request runs turns before it reports its progress. A host that stops waits for this.
+const REQUEST_NANOS: u64 = 1_000_000_000;
 /// How long the turn of a message or schedule may wait for other grains.
 const TURN_NANOS: u64 = 30_000_000_000;
 
@@ -193,7 +195,8 @@ impl Activation {
         commits
     }
 
-    fn run_task(&mut self, now: Now, task: Task, request: Request, out: &mut Vec<Output>) -> bool {
+    fn run_task(&mut self, now: Now, task: Task, mut request: Request, out: &mut Vec<Output>) -> bool {
+        request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
         let message = &task.message;
         let (id, span) = match task.origin {
             Origin::Message(..) => (message.request, message.span),
@@ -251,7 +254,7 @@ impl Activation {
                 if let Origin::Message(sender, number) = &task.origin {
                     ledger.advance_mark(sender, *number, 0);
                 }
-                let reply = active.after(&task, request);
+                let reply = active.after(now, &task, request);
                 return Some((running, TurnEnd::Done(Outcome::Value(reply))));
             }
             TurnEnd::Refused(failure) if task.is_some() => (failure, false),
@@ -292,7 +295,7 @@ impl Activation {
         let is_finished = self.ledger(now).fail(&task, &failure, is_misfit);
         let reply = match progress {
             Some(receipt) if !is_finished => receipt,
-            _ => self.active().after(&task, request),
+            _ => self.active().after(now, &task, request),
         };
         self.record(now, running, reply, out);
     }
@@ -394,15 +397,19 @@ impl ActiveEffects {
     }
 
     /// Returns the request's reply if `task` was its last. Otherwise the request continues after the task's commit.
-    fn after(&mut self, task: &Task, request: Request) -> Vec<u8> {
-        if let (Origin::Message(_, number), Work::System(work)) = (&task.origin, &request.work)
-            && matches!(&**work, SystemWork::Deliver(batch) if batch.messages.last().is_some_and(|last| last.0 == *number))
-        {
-            self.slice_ends = None;
-            return Receipt::Through(*number).to_bytes();
-        }
-        self.unfinished = Some(request);
-        Vec::new()
+    fn after(&mut self, now: Now, task: &Task, request: Request) -> Vec<u8> {
+        let is_last = |number: u64| matches!(&request.work, Work::System(work) if work.last_number() == Some(number));
+        let is_late = request.deadline <= now.time;
+        let reply = match task.origin {
+            Origin::Message(_, number) if is_late || is_last(number) => Receipt::Through(number).to_bytes(),
+            Origin::Schedule(..) if is_late => Awake::after(0).to_bytes(),
+            _ => {
+                self.unfinished = Some(request);
+                return Vec::new();
+            }
+        };
+        self.slice_ends = None;
+        reply
     }
 }
 

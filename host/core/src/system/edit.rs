@@ -13,6 +13,9 @@ use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use crate::codec::{DecodeError, Reader, put_bytes};
 
+/// A section's tag and an encoded key.
+pub(super) type SectionKey = (u8, Box<[u8]>);
+
 /// Sets an entry, or removes it if the value is `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
@@ -29,7 +32,7 @@ pub enum Edit {
     /// A dead letter, by id.
     DeadLetter(u64, Option<Arc<DeadLetter>>),
     /// An entry of a later release, by section and key.
-    Unknown((u8, Box<[u8]>), Option<Box<[u8]>>),
+    Unknown(SectionKey, Option<Box<[u8]>>),
 }
 
 /// Section tags, as stored.

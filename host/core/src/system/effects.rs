@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::EffectsChange;
-use super::edit::Edit;
+use super::edit::{Edit, SectionKey};
 use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use crate::codec::{DecodeError, Reader};
@@ -68,7 +68,7 @@ pub struct Effects {
     pub(super) marks: BTreeMap<Sender, Mark>,
     pub(super) schedules: BTreeMap<Arc<str>, Arc<Schedule>>,
     pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
-    unknown: BTreeMap<(u8, Box<[u8]>), Box<[u8]>>,
+    unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
     /// The cost of messages and schedules.

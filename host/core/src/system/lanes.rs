@@ -65,8 +65,6 @@ pub struct Lanes {
 #[derive(Debug, Default)]
 struct Lane {
     queue: VecDeque<(u64, Arc<Message>)>,
-    /// The number of the last message in flight.
-    last_sent: u64,
     /// Whether the batch in flight counts against the window.
     is_counted: bool,
     /// Failed attempts to deliver the first message.
@@ -102,7 +100,6 @@ impl Lanes {
             .take_while(fits)
             .cloned()
             .collect();
-        lane.last_sent = messages.last()?.0;
         let ticket = lane.ticket.take();
         // A failing receiver must not keep the others waiting, so retries are outside the window.
         lane.is_counted = lane.failures == 0;
@@ -126,11 +123,11 @@ impl Lanes {
         match receipt {
             Some(Receipt::Ticket(ticket)) => lane.ticket = Some(ticket),
             Some(Receipt::Through(through)) => {
+                lane.failures = lane.failures.saturating_add(1);
                 while let Some((number, _)) = lane.queue.pop_front_if(|(number, _)| *number <= through) {
                     self.acknowledged.push(number);
                     lane.failures = 0;
                 }
-                lane.failures = lane.failures.saturating_add(u32::from(through < lane.last_sent));
             }
             None => lane.failures = lane.failures.saturating_add(1),
         }

@@ -63,7 +63,7 @@ fields!(Batch: sender, clock, ticket, messages);
 /// A receiver's reply to a [`Batch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
-    /// Every message up to this number is durably processed. If the batch had more, the next one has failed.
+    /// Every message up to this number is durably processed. If that is none of the batch, its first one failed.
     Through(u64),
     /// The receiver has no mark for the sender, and ran nothing.
     Ticket(u64),
@@ -78,6 +78,16 @@ pub struct Awake {
     pub marks: Vec<(Sender, u64)>,
 }
 fields!(Awake: wait_ms, marks);
+
+impl Awake {
+    /// Asks for another wake-up and nothing else.
+    pub fn after(wait_ms: u64) -> Awake {
+        Awake {
+            wait_ms: Some(wait_ms),
+            marks: Vec::new(),
+        }
+    }
+}
 
 /// A bounded view of a grain's effects, for operators. Arguments that did not fit are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,6 +124,14 @@ impl SystemWork {
     /// Whether the request may run guest code.
     pub fn runs_turns(&self) -> bool {
         matches!(self, SystemWork::Deliver(_) | SystemWork::Wake)
+    }
+
+    /// The number of a batch's last message.
+    pub(crate) fn last_number(&self) -> Option<u64> {
+        match self {
+            SystemWork::Deliver(batch) => batch.messages.last().map(|(number, _)| *number),
+            _ => None,
+        }
     }
 
     /// The newest revision that the request's messages were written for.

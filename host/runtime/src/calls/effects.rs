@@ -94,6 +94,16 @@ impl Calls {
         T::from_bytes(&self.system_request(grain, work).await?).map_err(invalid)
     }
 
+    /// Like [`Calls::system`] for a request that only looks. A grain that was activated here just for it leaves again.
+    pub(crate) async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
+        let was_here = self.catalog.find(grain.id()).is_some();
+        let reply = self.system(grain, work).await;
+        if let Some(driver) = self.catalog.find(grain.id()).filter(|_| !was_here) {
+            driver.evict();
+        }
+        reply
+    }
+
     pub(super) async fn send_batch(&self, delivery: Delivery) -> Option<Receipt> {
         let Delivery {
             shipment,

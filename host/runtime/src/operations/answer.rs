@@ -6,7 +6,6 @@ use bytes::Bytes;
 use granary_cluster::{decode, encode};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 
-use super::effects::sent_name;
 use super::wire::{SentStatus, ViewRequest, ViewResponse};
 use super::{ActivityFilter, KeyPage, Operations};
 
@@ -30,8 +29,7 @@ impl Operations {
                 ViewResponse::Migrated(migrated.map_err(|failure| (failure.code.as_str().to_owned(), failure.detail)))
             }
             ViewRequest::Take { kind, key } => {
-                let cluster = self.cluster()?;
-                ViewResponse::Taken(self.take(cluster, name(&kind, &key)?).await)
+                ViewResponse::Taken(self.take(self.cluster()?, name(&kind, &key)?).await)
             }
             ViewRequest::List {
                 kind,
@@ -73,15 +71,7 @@ impl Operations {
                 self.cluster()?.note_health(self.parts().clock.time(), host, health);
                 ViewResponse::HealthNoted
             }
-            ViewRequest::DeadLetterGrains(from) => {
-                let from = from.and_then(|(kind, key)| name(&kind, &key));
-                ViewResponse::Grains(
-                    self.dead_letter_grains_here(from.as_ref())
-                        .iter()
-                        .map(sent_name)
-                        .collect(),
-                )
-            }
+            ViewRequest::DeadLetterGrains(from) => self.answer_dead_letter_grains(from.as_ref()),
             ViewRequest::ListForQuery { .. } | ViewRequest::Read(_) => self.answer_query(ask).await?,
         };
         Some(encode(&told))

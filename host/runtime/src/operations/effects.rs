@@ -42,13 +42,7 @@ impl Operations {
         if self.parts().format_level() < FormatLevel::EFFECTS {
             return Ok(Listing::default());
         }
-        let was_here = self.catalog().find(grain.id()).is_some();
-        let listing: Listing = self.calls.system(grain, SystemWork::List { after }).await?;
-        let is_unused = !was_here && listing.message_count == 0;
-        if let Some(driver) = self.catalog().find(grain.id()).filter(|_| is_unused) {
-            driver.evict();
-        }
-        Ok(listing)
+        self.calls.peek(grain, SystemWork::List { after }).await
     }
 
     /// Retries or drops one of a grain's dead letters, or all of them. Returns their count.
@@ -88,8 +82,13 @@ impl Operations {
         Ok(page)
     }
 
+    pub(super) fn answer_dead_letter_grains(&self, from: Option<&(String, String)>) -> ViewResponse {
+        let grains = self.dead_letter_grains_here(from.and_then(received_name).as_ref());
+        ViewResponse::Grains(grains.iter().map(sent_name).collect())
+    }
+
     /// The first grains from `from` on that have dead letters, according to this host's replicas.
-    pub(super) fn dead_letter_grains_here(&self, from: Option<&GrainName>) -> Vec<GrainName> {
+    fn dead_letter_grains_here(&self, from: Option<&GrainName>) -> Vec<GrainName> {
         let index = self.parts().storage.due().lock();
         let grains = index.dead_letters(from.map_or(Bound::Unbounded, Bound::Included));
         grains.take(PAGE).cloned().collect()
@@ -114,10 +113,7 @@ impl Operations {
         let mut answering = BTreeSet::from([me]);
         while let Some(Ok((host, told))) = asking.join_next().await {
             if let Some(ViewResponse::Grains(names)) = told {
-                let name = |(kind, key): &(String, String)| {
-                    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
-                };
-                grains.extend(names.iter().filter_map(name));
+                grains.extend(names.iter().filter_map(received_name));
                 answering.insert(host);
             }
         }
@@ -128,6 +124,10 @@ impl Operations {
     }
 }
 
-pub(super) fn sent_name(grain: &GrainName) -> (String, String) {
+fn sent_name(grain: &GrainName) -> (String, String) {
     (grain.kind.to_string(), grain.key.to_string())
+}
+
+fn received_name((kind, key): &(String, String)) -> Option<GrainName> {
+    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
 }

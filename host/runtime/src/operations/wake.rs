@@ -109,10 +109,7 @@ impl Operations {
         let awake: Result<Awake, CallFailure> = self.calls.system(&grain, SystemWork::Wake).await;
         let Awake { wait_ms, marks } = awake.unwrap_or_else(|failure| {
             tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
-            Awake {
-                wait_ms: Some(RETRY_MS),
-                marks: Vec::new(),
-            }
+            Awake::after(RETRY_MS)
         });
         if let Some(wait_ms) = wait_ms {
             let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
@@ -137,7 +134,7 @@ impl Operations {
                         generation,
                         number,
                     };
-                    (calls.system(&sender.grain, probe).await == Ok(false)).then_some((sender, number))
+                    (calls.peek(&sender.grain, probe).await == Ok(false)).then_some((sender, number))
                 });
             }
             if marks.is_empty() || probes.len() >= PROBES {

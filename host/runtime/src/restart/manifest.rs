@@ -125,7 +125,7 @@ pub(super) fn first_line() -> String {
 #[cfg(test)]
 mod tests {
     use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, Revision, Seq};
-    use granary_core::reply_table::{ReplyTable, TableTime};
+    use granary_core::reply_table::TableTime;
 
     use super::*;
 

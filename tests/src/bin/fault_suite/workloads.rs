@@ -1,5 +1,6 @@
 //! The interface of workloads. To add one, implement [`Workload`] and list it in [`all`]; it then runs under every fault.
 
+mod bank;
 mod counters;
 
 use granary_tests::linearizable::Verdict;
@@ -20,7 +21,7 @@ pub(crate) trait Workload: Sync {
 
 /// New instances of all workloads.
 pub(crate) fn all() -> Vec<Box<dyn Workload>> {
-    vec![Box::<counters::Counters>::default()]
+    vec![Box::<counters::Counters>::default(), Box::<bank::Bank>::default()]
 }
 
 /// The result of checking a workload.

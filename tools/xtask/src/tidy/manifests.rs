@@ -8,11 +8,14 @@ const ONLY: &[(&str, &[&str])] = &[
     (
         "granary-core",
         // foca decides without I/O as core does; bytes and rand_core are the traits that it asks for. stateright is for
-        // tests: it walks through small models of the protocols.
+        // tests: it walks through small models of the protocols. croner and jiff only compute: jiff's time zones are
+        // compiled in.
         &[
             "blake3",
             "bytes",
+            "croner",
             "foca",
+            "jiff",
             "rand_core",
             "serde",
             "stateright",
