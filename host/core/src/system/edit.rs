@@ -14,6 +14,9 @@ use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::fetches::{Fetch, FetchProgress};
 use crate::codec::{DecodeError, Reader, put_bytes};
 
+/// A section's tag and an encoded key.
+pub(super) type SectionKey = (u8, Box<[u8]>);
+
 /// Sets an entry, or removes it if the value is `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Edit {
@@ -34,7 +37,7 @@ pub enum Edit {
     /// The claim on a pending HTTP request, by its number.
     FetchProgress(u64, Option<FetchProgress>),
     /// An entry of a later release, by section and key.
-    Unknown((u8, Box<[u8]>), Option<Box<[u8]>>),
+    Unknown(SectionKey, Option<Box<[u8]>>),
 }
 
 /// Section tags, as stored.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::EffectsChange;
-use super::edit::Edit;
+use super::edit::{Edit, SectionKey};
 use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::fetches::{Fetch, FetchProgress};
@@ -71,7 +71,7 @@ pub struct Effects {
     pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
     pub(super) fetches: BTreeMap<u64, Arc<Fetch>>,
     pub(super) fetch_progress: BTreeMap<u64, FetchProgress>,
-    unknown: BTreeMap<(u8, Box<[u8]>), Box<[u8]>>,
+    unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
     /// The cost of messages, schedules and HTTP requests.

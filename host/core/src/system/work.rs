@@ -68,7 +68,7 @@ fields!(Batch: sender, clock, ticket, messages);
 /// A receiver's reply to a [`Batch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receipt {
-    /// Every message up to this number is durably processed. If the batch had more, the next one has failed.
+    /// Every message up to this number is durably processed. If that is none of the batch, its first one failed.
     Through(u64),
     /// The receiver has no mark for the sender, and ran nothing.
     Ticket(u64),
@@ -85,6 +85,16 @@ pub struct Awake {
     pub fetches: Vec<PendingFetch>,
 }
 fields!(Awake: wait_ms, marks, fetches);
+
+impl Awake {
+    /// Asks for another wake-up and nothing else.
+    pub fn after(wait_ms: u64) -> Awake {
+        Awake {
+            wait_ms: Some(wait_ms),
+            ..Awake::default()
+        }
+    }
+}
 
 /// A bounded view of a grain's effects, for operators. Arguments that did not fit are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -125,6 +135,14 @@ impl SystemWork {
             self,
             SystemWork::Deliver(_) | SystemWork::Wake | SystemWork::CompleteFetch(_)
         )
+    }
+
+    /// The number of a batch's last message.
+    pub(crate) fn last_number(&self) -> Option<u64> {
+        match self {
+            SystemWork::Deliver(batch) => batch.messages.last().map(|(number, _)| *number),
+            _ => None,
+        }
     }
 
     /// The newest revision that the request's messages were written for.

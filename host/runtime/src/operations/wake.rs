@@ -113,10 +113,7 @@ impl Operations {
             fetches,
         } = awake.unwrap_or_else(|failure| {
             tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
-            Awake {
-                wait_ms: Some(RETRY_MS),
-                ..Awake::default()
-            }
+            Awake::after(RETRY_MS)
         });
         self.start_fetches(&grain, fetches);
         if let Some(wait_ms) = wait_ms {
@@ -142,7 +139,7 @@ impl Operations {
                         generation,
                         number,
                     };
-                    (calls.system(&sender.grain, probe).await == Ok(false)).then_some((sender, number))
+                    (calls.peek(&sender.grain, probe).await == Ok(false)).then_some((sender, number))
                 });
             }
             if marks.is_empty() || probes.len() >= PROBES {
