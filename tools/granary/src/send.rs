@@ -16,7 +16,7 @@ pub(crate) struct Send {
     grain: Address,
     /// Method to call
     method: String,
-    /// `name=value` pairs (non-JSON values are strings), one JSON object or array, or `-` to read JSON from stdin
+    /// `name=value` pairs (text for a string parameter, otherwise JSON), one JSON object or array, or `-` to read JSON from stdin
     arguments: Vec<String>,
     /// Deliver the message after this time, for example 5s or 2h
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
@@ -30,12 +30,13 @@ pub(crate) struct Send {
 
 impl Send {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let body = call::body(&self.arguments).map_err(Failure::Usage)?;
+        let mut client = Client::new(&self.target);
+        let method = || call::described(&client, self.grain.parts().0, &self.method);
+        let body = call::body(&self.arguments, method).map_err(Failure::Usage)?;
         let mut path = format!("/v1/send/{}/{}", self.grain.segments(), segment(&self.method));
         if let Some(delay) = self.delay {
             path += &format!("?delay={}ms", delay.as_millis());
         }
-        let mut client = Client::new(&self.target);
         client.idempotency_key = self.idempotency_key;
         client.send(Method::POST, &path, body).map(drop)
     }
