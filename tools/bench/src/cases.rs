@@ -38,6 +38,15 @@ impl Effort {
     fn of(self, count: usize) -> usize {
         if self.is_quick { count / 10 } else { count }
     }
+
+    /// The number of grains in `GRANARY_BENCH_GRAINS`, or else this run's share of `default`.
+    pub(crate) fn grains(self, default: usize) -> Outcome<usize> {
+        let Ok(text) = std::env::var("GRANARY_BENCH_GRAINS") else {
+            return Ok(self.of(default));
+        };
+        let grains = text.parse().ok().filter(|grains| *grains > 0);
+        Ok(grains.ok_or_else(|| format!("invalid GRANARY_BENCH_GRAINS `{text}`: expected a positive number"))?)
+    }
 }
 
 /// The results of a case.

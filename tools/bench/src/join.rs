@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::Outcome;
+use crate::cases::Effort;
 use crate::cluster::{cluster, processor_us, total};
 use crate::connection::Connection;
 use crate::host::Server;
@@ -29,14 +30,7 @@ struct Calls {
 
 /// Prints one row, and fails if a call has failed.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
-    let grains = match std::env::var("GRANARY_BENCH_GRAINS") {
-        Ok(text) => {
-            let grains = text.parse().ok().filter(|grains| *grains > 0);
-            grains.ok_or_else(|| format!("invalid GRANARY_BENCH_GRAINS `{text}`: expected a positive number"))?
-        }
-        Err(_) if is_quick => GRAINS / 10,
-        Err(_) => GRAINS,
-    };
+    let grains = Effort { is_quick }.grains(GRAINS)?;
     let mut hosts = cluster(3)?;
     let to = hosts[0].address();
     load::touch(to, &Call::add("counter", "key-"), grains)?;

@@ -96,6 +96,9 @@ impl Run<'_> {
         for guest in guests.chain([&probes::GUEST]) {
             self.testbed.cluster.deploy(guest);
         }
+        for workload in workloads {
+            workload.prepare(&self.testbed.cluster.hosts[0]);
+        }
         probes::place(&self.testbed)
     }
 

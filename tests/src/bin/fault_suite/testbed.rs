@@ -3,8 +3,10 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use granary_tests::secrets::Key;
 use granary_tests::seed::Random;
 use granary_tests::{Client, Cluster, Host, Request};
 use serde_json::Value;
@@ -151,7 +153,15 @@ pub(crate) fn members(view: &Value) -> Vec<&Value> {
 
 fn configure(host: &mut Host, index: usize, extra: &[&str]) {
     let (http, peers) = (address(index).to_string(), format!("127.0.0.1:{}", cluster_port(index)));
-    host.set_flags(&[&["--listen", &http, "--cluster-listen", &peers], extra].concat());
+    static KEY: LazyLock<Key> = LazyLock::new(|| Key::of("a"));
+    host.set_flags(
+        &[
+            &["--listen", &http, "--cluster-listen", &peers],
+            &KEY.flags()[..],
+            extra,
+        ]
+        .concat(),
+    );
 }
 
 fn prepared(index: usize) -> Host {

@@ -1,16 +1,21 @@
 //! The interface of workloads. To add one, implement [`Workload`] and list it in [`all`]; it then runs under every fault.
 
 mod bank;
+mod checkout;
 mod counters;
 
+use granary_tests::Host;
 use granary_tests::linearizable::Verdict;
 
-use crate::clients::Session;
+use crate::clients::{Outcome, Session};
 
 /// Clients that record what they see, and the check of that record. Each scenario has a new instance.
 pub(crate) trait Workload: Sync {
     /// The guests to deploy before the clients start.
     fn guests(&self) -> &'static [&'static str];
+
+    /// Sets up what the clients need, after the deploys and before any fault.
+    fn prepare(&self, _host: &Host) {}
 
     /// Performs one operation, preferably through `host`. Several threads per host call this in a loop.
     fn step(&self, session: &mut Session<'_>, host: usize);
@@ -21,7 +26,11 @@ pub(crate) trait Workload: Sync {
 
 /// New instances of all workloads.
 pub(crate) fn all() -> Vec<Box<dyn Workload>> {
-    vec![Box::<counters::Counters>::default(), Box::<bank::Bank>::default()]
+    vec![
+        Box::<counters::Counters>::default(),
+        Box::<bank::Bank>::default(),
+        Box::<checkout::Checkout>::default(),
+    ]
 }
 
 /// The result of checking a workload.
@@ -41,4 +50,15 @@ pub(crate) struct Counts {
     pub(crate) done: usize,
     pub(crate) refused: usize,
     pub(crate) unknown: usize,
+}
+
+impl Counts {
+    fn add(&mut self, outcome: &Outcome) {
+        match outcome {
+            Outcome::Done(_) | Outcome::Committed => self.done += 1,
+            Outcome::Refused => self.refused += 1,
+            Outcome::Unknown => self.unknown += 1,
+            Outcome::Unsent => {}
+        }
+    }
 }

@@ -18,7 +18,7 @@ const BAR_BYTES: f64 = 200.0;
 const BAR_CPU_PERCENT: f64 = 1.0;
 const BAR_LATE_MS: f64 = 50.0;
 /// How long a wait for a metric may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn courier(method: &'static str, body: fn(usize, usize) -> std::borrow::Cow<'static, str>) -> Call {
     Call {
@@ -30,7 +30,7 @@ fn courier(method: &'static str, body: fn(usize, usize) -> std::borrow::Cow<'sta
 }
 
 fn until(server: &Server, metric: &str, is_reached: impl Fn(f64) -> bool) -> Outcome<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !is_reached(server.metric(metric)?) {
         if Instant::now() > deadline {
             return Err(format!("timed out waiting for {metric}").into());
@@ -87,10 +87,10 @@ pub(super) fn messages(effort: Effort) -> Outcome<Found> {
 }
 
 pub(super) fn schedules(effort: Effort) -> Outcome<Found> {
-    let count = effort.of(SLEEPERS);
-    let (plain, _) = at_rest(&courier("record", |_, _| "[1]".into()), count)?;
+    let count = effort.grains(SLEEPERS)?;
+    let (plain, _) = idle_usage(&courier("record", |_, _| "[1]".into()), count)?;
     let daily = courier("schedule", |_, _| r#"["daily",{"every":86400000},1]"#.into());
-    let (sleeping, cpu_percent) = at_rest(&daily, count)?;
+    let (sleeping, cpu_percent) = idle_usage(&daily, count)?;
     let (bytes, late_ms) = (sleeping.each(&plain, count) * 1024.0, lateness(effort)?);
     let row = |case: String, ours: f64, bar: f64, unit: &str| Row {
         case,
@@ -127,7 +127,7 @@ pub(super) fn schedules(effort: Effort) -> Outcome<Found> {
 }
 
 /// The memory and CPU share of a host that has restarted with this many stored grains.
-fn at_rest(call: &Call, count: usize) -> Outcome<(Usage, f64)> {
+fn idle_usage(call: &Call, count: usize) -> Outcome<(Usage, f64)> {
     const WINDOW: Duration = Duration::from_secs(10);
     let mut server = Server::granary_with(&["courier"], &["--max-resident", "5000"])?;
     load::touch(server.address(), call, count)?;

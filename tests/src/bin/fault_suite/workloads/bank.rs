@@ -1,11 +1,11 @@
 //! Clients that transfer money between accounts without idempotency keys or retries. A transfer is a message, so the
 //! total must be exact once all messages have been delivered.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use granary_tests::Request;
 use granary_tests::linearizable::Verdict;
+use granary_tests::{Host, Request};
 
 use super::{Counts, Findings, Workload};
 use crate::clients::{Outcome, Session};
@@ -19,7 +19,6 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Bank {
-    opened: OnceLock<()>,
     counts: Mutex<Counts>,
 }
 
@@ -31,8 +30,14 @@ impl Workload for Bank {
         &["bank"]
     }
 
+    fn prepare(&self, host: &Host) {
+        for account in 0..ACCOUNTS {
+            let path = format!("bank/a{account}/deposit");
+            host.client().call(&path, &format!("[{OPENING}]")).expect(200);
+        }
+    }
+
     fn step(&self, session: &mut Session<'_>, host: usize) {
-        self.opened.get_or_init(|| open(session));
         session.pause_up_to(MAX_PAUSE);
         let from = session.random.below(ACCOUNTS as u64);
         let to = (from + 1 + session.random.below(ACCOUNTS as u64 - 1)) % ACCOUNTS as u64;
@@ -40,13 +45,7 @@ impl Workload for Bank {
         let label = format!("bank/a{from} transfer {body}");
         let request = Request::new("POST", format!("/v1/grains/bank/a{from}/transfer")).body(body);
         let outcome = session.send(host, &label, &request);
-        let mut counts = self.counts.lock().unwrap();
-        match outcome {
-            Outcome::Done(_) | Outcome::Committed => counts.done += 1,
-            Outcome::Refused => counts.refused += 1,
-            Outcome::Unknown => counts.unknown += 1,
-            Outcome::Unsent => {}
-        }
+        self.counts.lock().unwrap().add(&outcome);
     }
 
     fn check(&self, session: &mut Session<'_>, hosts: &[usize]) -> Findings {
@@ -66,22 +65,6 @@ impl Workload for Bank {
             verdict: if is_legal { Verdict::Legal } else { Verdict::Illegal },
             rejects_tampering: accounts.is_some_and(is_tampering_rejected),
             problems: Vec::from_iter((!is_legal).then_some(problem)),
-        }
-    }
-}
-
-/// Funds the accounts. Only these deposits have keys, because the expected total must be known.
-fn open(session: &mut Session<'_>) {
-    for account in 0..ACCOUNTS {
-        let request = Request::new("POST", format!("/v1/grains/bank/a{account}/deposit"))
-            .header("idempotency-key", "opening")
-            .body(format!("[{OPENING}]"));
-        while !session.is_over() {
-            let host = session.any_host();
-            if matches!(session.send(host, "bank opening", &request), Outcome::Done(_)) {
-                break;
-            }
-            session.pause_up_to(MAX_PAUSE);
         }
     }
 }
