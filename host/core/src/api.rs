@@ -388,7 +388,9 @@ mod tests {
             let (_, list) = list.split_once('"').unwrap();
             let list = list.split([';', '}']).next().unwrap();
             let words: Vec<&str> = list.split(['"', ' ']).collect();
-            for code in Code::ALL.iter().filter(|code| **code != Code::GuestError) {
+            // Only clients are refused with `internal_method`, so it does not matter how a guest would read it.
+            let is_listed = |code: &&Code| ![Code::GuestError, Code::InternalMethod].contains(code);
+            for code in Code::ALL.iter().filter(is_listed) {
                 assert_eq!(
                     words.contains(&code.as_str()),
                     code.means_no_effect_to_guests(),

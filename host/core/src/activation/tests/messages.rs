@@ -3,6 +3,7 @@
 //! Grains send, schedule, trap and delete themselves. Requests are lost, duplicated and delayed without limit.
 //! Activations crash with commits that are not durable, or freeze and keep running after another one has taken over.
 //! Only the due index wakes a grain. The [`Oracle`] sees nothing but what guests did in durable commits.
+#![allow(clippy::print_stdout, reason = "shows how soon each broken rule is found")]
 
 mod oracle;
 mod world;
@@ -33,24 +34,31 @@ fn messages_take_effect_once_and_in_order_whatever_fails() {
     );
 }
 
-#[test]
-fn the_model_finds_each_broken_rule() {
-    let is_found = |confirms_ownership| (0..3000).any(|seed| run(seed, confirms_ownership).is_err());
-    assert!(
-        is_found(false),
-        "a sender does not confirm its ownership before using a ticket"
-    );
-    for rule in [
-        Rule::Gate,
-        Rule::SkipDuplicates,
-        Rule::DurableReplies,
-        Rule::RequireTicket,
-        Rule::ExpireTickets,
-        Rule::CompareMark,
-        Rule::NewGeneration,
-        Rule::KeepOnDeletion,
-    ] {
-        BROKEN.set(Some(rule));
-        assert!(is_found(true), "{rule:?}");
-    }
+/// Breaks a rule of the activation, or with `None` the driver's rule that a ticket needs confirmed ownership.
+fn assert_found(rule: Option<Rule>) {
+    BROKEN.set(rule);
+    let seed = (0..3000).find(|seed| run(*seed, rule.is_some()).is_err());
+    println!("found with seed {seed:?}");
+    assert!(seed.is_some());
+}
+
+macro_rules! mutations {
+    ($($name:ident: $rule:expr;)*) => {$(
+        #[test]
+        fn $name() {
+            assert_found($rule);
+        }
+    )*};
+}
+
+mutations! {
+    sending_before_the_commit_is_durable_is_found: Some(Rule::Gate);
+    running_a_duplicate_is_found: Some(Rule::SkipDuplicates);
+    replying_before_the_commit_is_durable_is_found: Some(Rule::DurableReplies);
+    running_without_a_mark_or_a_ticket_is_found: Some(Rule::RequireTicket);
+    a_ticket_that_outlives_a_mark_is_found: Some(Rule::ExpireTickets);
+    a_ticket_used_by_a_frozen_sender_is_found: None;
+    dropping_a_changed_mark_is_found: Some(Rule::CompareMark);
+    reusing_a_generation_is_found: Some(Rule::NewGeneration);
+    deleting_pending_messages_is_found: Some(Rule::KeepOnDeletion);
 }

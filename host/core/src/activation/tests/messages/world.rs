@@ -70,6 +70,8 @@ pub(super) struct World {
     network: Vec<Packet>,
     /// Copies of requests that may arrive at any later time.
     late: Vec<Packet>,
+    /// The packets of frozen activations.
+    frozen: BTreeMap<u64, Vec<Packet>>,
     /// Requests in mailboxes, with the activation that has them.
     waiting: BTreeMap<Token, (u64, Asker)>,
     due: DueIndex,
@@ -101,6 +103,7 @@ impl World {
             active: BTreeMap::new(),
             network: Vec::new(),
             late: Vec::new(),
+            frozen: BTreeMap::new(),
             waiting: BTreeMap::new(),
             due: DueIndex::default(),
             oracle: Oracle::default(),
@@ -128,7 +131,9 @@ impl World {
             (191..196, _) => self.network.extend(self.rng.choose(&self.late).cloned()),
             (196, Some(id)) => self.crash(id),
             // The owner freezes, and does not learn that it has lost the grain.
-            (197, _) => self.registers[grain].owner = None,
+            (197, _) => self
+                .frozen
+                .extend(self.registers[grain].owner.take().map(|id| (id, Vec::new()))),
             (198, Some(id)) if self.rng.below(2) == 0 => self.input(id, Input::Depart)?,
             (199, _) => {
                 let waiting: Vec<_> = self.waiting.iter().map(|(token, (id, _))| (*token, *id)).collect();
@@ -191,6 +196,12 @@ impl World {
     }
 
     fn receive(&mut self, packet: Packet) -> Result<(), String> {
+        if let Packet::Shipment(id, _) | Packet::Reply(Asker::Courier(id, _), _) = &packet
+            && let Some(held) = self.frozen.get_mut(id)
+        {
+            held.push(packet);
+            return Ok(());
+        }
         match packet {
             Packet::Shipment(id, shipment) => {
                 let Some(sender) = self.active.get(&id).map(|active| name(active.grain)) else {
@@ -208,7 +219,10 @@ impl World {
                     });
             }
             Packet::Request(grain, work, asker) => {
-                if matches!(work, Work::System(_)) && self.happens(30) {
+                if matches!(&work, Work::System(work) if matches!(**work, SystemWork::Forget(_))) {
+                    self.replay_to(grain);
+                }
+                if matches!(work, Work::System(_)) && self.happens(50) {
                     self.late.push(Packet::Request(grain, work.clone(), Asker::Nobody));
                 }
                 match self.happens(5) {
@@ -222,6 +236,16 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// The worst time for late copies and frozen senders is just after a mark is dropped.
+    fn replay_to(&mut self, grain: usize) {
+        if self.happens(60) {
+            let is_for_grain = |packet: &mut Packet| matches!(packet, Packet::Request(to, ..) if *to == grain);
+            self.network.extend(self.late.extract_if(.., is_for_grain));
+            self.network
+                .extend(std::mem::take(&mut self.frozen).into_values().flatten());
+        }
     }
 
     fn replied(&mut self, asker: Asker, reply: Option<Vec<u8>>) -> Result<(), String> {
