@@ -295,7 +295,10 @@ impl Activation {
         (failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
-        let is_misfit = matches!(failure.code, Code::UnknownMethod | Code::BadArguments);
+        let is_misfit = matches!(
+            failure.code,
+            Code::UnknownType | Code::UnknownMethod | Code::BadArguments
+        );
         // A grain that is still waiting for its upgrade may have the method afterwards.
         let is_up_to_date = self.revision == now.target || self.refusal.is_some();
         let counts = match is_misfit {

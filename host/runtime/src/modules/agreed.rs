@@ -13,7 +13,7 @@ use granary_storage::StorageError;
 use tokio::sync::MutexGuard;
 
 use super::table::{Consensus, Table};
-use super::{Deployment, Modules, Shared, TypeRevisions, agree};
+use super::{Deployment, Modules, Shared, TypeRevisions, agree, tombstone};
 use crate::description::Contract;
 
 /// How often a deploy is compared anew because another one came first.
@@ -52,11 +52,16 @@ impl Shared {
     ) -> Result<(Arc<Deployment>, bool), CallFailure> {
         let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
         let (code, contract) = self.prepare(module, bytes.clone(), Contract::read_new).await?;
-        // Older hosts cannot link the imports, and would let clients call internal methods.
-        let mut methods = contract.description.methods.iter();
-        if code.imports_effects() || methods.any(|method| !method.visibility.is_public()) {
-            let what = "a module that uses messages, schedules, outgoing HTTP, configuration or internal methods";
+        // Older hosts cannot link the imports, and would not honour the rest.
+        let description = &contract.description;
+        let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
+        if code.imports_effects() || has_internal || description.idempotency_window.is_some() {
+            let what =
+                "a module that uses effects, configuration, unique IDs, internal methods or an idempotency window";
             by.format_level().require_effects(Code::BadModule, what)?;
+        } else if module == *tombstone::HASH {
+            by.format_level()
+                .require_effects(Code::EffectNotAllowed, "deleting a type")?;
         }
         // Kept first: a current module that all hosts have lost is made good by deploying it again.
         let shared = self.clone();

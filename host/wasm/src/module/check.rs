@@ -239,7 +239,7 @@ fn check_memory(census: &Census<'_>, config: &WasmConfig) -> Result<(u64, Option
 
 /// Whether the functions of an imported interface return buffers, which the guest has to allocate.
 pub(super) fn returns_buffers(module: &str) -> bool {
-    ![WASI, LOG].contains(&module)
+    ![WASI, LOG, IDS].contains(&module)
 }
 
 /// Whether an imported interface is one that release 8bdc53f lacks.

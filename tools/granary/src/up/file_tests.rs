@@ -132,7 +132,9 @@ fn the_sample_has_every_setting_with_its_default() {
 
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, "x".repeat(32)).unwrap();
-    let text = text.replace("/etc/granary/cluster-secret", secret.path().to_str().unwrap());
+    let path = secret.path().to_str().unwrap();
+    let text = text.replace("/etc/granary/cluster-secret", path);
+    let text = text.replace("/etc/granary/secret-key", path);
     // A host enters its cluster by a token or by the secret.
     for left_out in [&["join ="][..], &["secret-file =", "size ="]] {
         let lines = text
