@@ -66,14 +66,6 @@ impl TypeConfigs {
         }
     }
 
-    /// Asks a few live hosts for changes that this one has missed, before it serves.
-    pub async fn catch_up(&self) {
-        if let Some(cluster) = self.active_cluster() {
-            let others = cluster.handle.others();
-            self.exchange(cluster, others.iter().take(3), None).await;
-        }
-    }
-
     /// Keeps asking for changes until the task is dropped.
     pub async fn follow(self: Arc<Self>) {
         let Some(cluster) = self.cluster.get() else { return };

@@ -42,7 +42,8 @@ impl Membership {
         self.member.serve(self.clone());
         if takes_part {
             self.member.ready().await;
-            self.operations.parts().configs.catch_up().await;
+            // From a quorum, because a restarted host is ready before it has seen any peer alive.
+            self.operations.parts().configs.refresh().await;
         }
         self.member.finish_startup().await;
         Ok(())
