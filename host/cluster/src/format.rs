@@ -5,6 +5,7 @@
 //! supports sends nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -188,7 +189,8 @@ pub(super) fn read(folder: &Path) -> Result<Option<(String, FormatLevel)>, Stora
     let path = folder.join(FILE);
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        // A file in place of a directory is reported by whatever opens that directory.
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
         Err(error) => return Err(std::io::Error::new(error.kind(), format!("{}: {error}", path.display())).into()),
     };
     let text = String::from_utf8_lossy(&bytes);

@@ -7,6 +7,7 @@ use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use granary_host::text_file;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 
@@ -96,9 +97,11 @@ fn read(file: Option<&Path>) -> Result<String, Failure> {
         None => io::stdin().take(READ_LIMIT).read_to_end(&mut bytes),
     };
     let source = file.map_or("standard input".to_owned(), |path| path.display().to_string());
-    read.map_err(|error| Failure::Usage(format!("cannot read the secret from {source}: {error}")))?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    let text = read
+        .map_err(|error| error.to_string())
+        .and_then(|_| text_file::decode(&bytes));
+    let text = text.map_err(|error| Failure::Usage(format!("cannot read the secret from {source}: {error}")))?;
+    Ok(text.trim().to_owned())
 }
 
 /// Reads a line from the terminal without showing it.
