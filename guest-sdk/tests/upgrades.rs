@@ -1,6 +1,7 @@
 //! What an upgrade may lose: dropped fields, and values that change in a round trip.
 
 #![cfg(not(target_arch = "wasm32"))]
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 #![allow(unreachable_pub, reason = "a grain's methods are `pub`")]
 
 use std::collections::{BTreeMap, HashMap};

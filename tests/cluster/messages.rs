@@ -125,7 +125,7 @@ fn a_cluster_with_an_older_host_refuses_effects() {
     client
         .send(&send("counter/a/add", json!([1])))
         .problem(409, "effect_not_allowed");
-    let delete_type = granary_tests::Request::new("DELETE", "/v1/modules/counter?confirm=counter");
+    let delete_type = Request::new("DELETE", "/v1/modules/counter?confirm=counter");
     cluster.hosts[0]
         .owner()
         .send(&delete_type)

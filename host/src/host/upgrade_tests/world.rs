@@ -199,14 +199,10 @@ impl World {
         tokio::spawn(release.run());
         catalog.parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));
         let calls = Calls::new(catalog.clone(), Settings::of_threads(1));
+        let executable = Executable::new(restarter().0, false);
         World {
             storage,
-            operations: Operations::new(
-                calls.clone(),
-                None,
-                Executable::new(restarter().0, false),
-                Background::start().unwrap(),
-            ),
+            operations: Operations::new(calls.clone(), None, executable, Background::start().unwrap()),
             calls,
             catalog,
             modules,

@@ -1,5 +1,7 @@
 //! Methods with many kinds of parameters and results. Each returns what it got, so that a test sees what arrived.
 
+#![allow(clippy::type_complexity, reason = "the signatures are what this guest is for")]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
