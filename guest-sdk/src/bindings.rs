@@ -43,7 +43,7 @@ pub(crate) struct Link;
 
 impl Link {
     pub(crate) fn id(&self, number: u32) -> u128 {
-        let (high, low) = generated::granary::grain::ids::get(number);
+        let (high, low) = granary::grain::ids::get(number);
         u128::from(high) << 64 | u128::from(low)
     }
 

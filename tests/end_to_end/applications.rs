@@ -94,4 +94,7 @@ fn uuids_decimals_and_times_work_as_arguments_and_results() {
     add("no uuid".to_owned(), json!("1")).problem(400, "bad_arguments");
     let lines = client.call("invoice/a/lines", "[]").value();
     assert_eq!(lines[id(1)], json!({ "price": "0.10", "ordered": ordered, "due": due }));
+    let long = "1234567890.123456789010";
+    let unquoted = format!(r#"["{}", {long}, "{ordered}", "{due}"]"#, id(3));
+    assert_eq!(client.call("invoice/b/add", &unquoted).value(), long);
 }

@@ -67,6 +67,7 @@ fn a_bad_message_is_refused_in_the_guest_and_nothing_is_recorded() {
         ),
         ("bad_arguments", json!(["courier", "b", "record", 1])),
         ("bad_schedule", json!(["courier", "b", "record", [1], u64::MAX])),
+        ("effect_not_allowed", json!(["courier", "b", "count", []])),
         ("effect_not_allowed", json!(["probe-stateless", "b", "count", []])),
     ] {
         assert_eq!(refusal(&host, "send", args.clone()), code, "{args}");

@@ -7,7 +7,7 @@ mod form;
 mod meaning;
 pub mod spelling;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code, Durability};
@@ -17,6 +17,8 @@ use granary_core::placement::Policy;
 use granary_core::reply_table::Window;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+pub(crate) use self::meaning::is_decimal;
 
 /// A grain type's description.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -153,6 +155,8 @@ pub struct Contract {
     sets: Vec<Vec<bool>>,
     /// For each method, whether a parameter has floats.
     floats: Vec<bool>,
+    /// The methods that have a decimal in a parameter.
+    decimals: BTreeSet<String>,
 }
 
 impl Contract {
@@ -199,12 +203,12 @@ impl Contract {
             }
         }
         let has_sets = |param: &Param| mentions(&param.schema, meaning::is_set);
-        let has_floats = |method: &Method| {
-            method
-                .params
-                .iter()
-                .any(|param| mentions(&param.schema, meaning::is_float))
-        };
+        let takes = |method: &Method, has| method.params.iter().any(|param| mentions(&param.schema, has));
+        let has_floats = |method: &Method| takes(method, meaning::is_float);
+        let with_decimals = description
+            .methods
+            .iter()
+            .filter(|method| takes(method, meaning::is_quotable));
         let methods = description.methods.iter();
         let sets = methods
             .map(|method| method.params.iter().map(has_sets).collect())
@@ -212,6 +216,7 @@ impl Contract {
         Ok(Contract {
             sets,
             floats: description.methods.iter().map(has_floats).collect(),
+            decimals: with_decimals.map(|method| method.name.clone()).collect(),
             window,
             description,
             durability,
@@ -231,6 +236,12 @@ impl Contract {
     pub fn fingerprint(&self, method: &str, args: &[u8]) -> [u8; 16] {
         let sets = self.by_name.get(method).map(|&index| &self.sets[index][..]);
         fingerprint(method, args, sets.unwrap_or_default())
+    }
+
+    /// The arguments as the guest must get them, if that is not as they came.
+    pub(crate) fn exact_args(&self, method: &str, args: &[u8]) -> Option<Vec<u8>> {
+        let (_, described) = self.method(self.decimals.get(method)?)?;
+        meaning::quote_decimals(&described.params, args)
     }
 
     /// A hash that is equal only for calls whose arguments mean the same; `None` if [`Contract::fingerprint`] is one

@@ -128,6 +128,9 @@ impl Report {
     fn lines(&self, kind: &str) -> Vec<String> {
         let Report { checked, failed, .. } = self;
         let mut lines = vec![format!("{kind}: checked {checked}, {failed} would fail to upgrade")];
+        if *checked == 0 {
+            lines[0] += " (no grain has a state on another module)";
+        }
         let shown = self.failures.iter().take(FAILURES_SHOWN);
         let more = failed.saturating_sub(shown.len() as u64);
         lines.extend(shown.map(

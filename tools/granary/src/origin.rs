@@ -13,7 +13,7 @@ pub(crate) enum Origin {
     Allow {
         #[command(flatten)]
         of: OfType,
-        /// Scheme, host and port, for example https://api.example.com
+        /// Scheme, host and port, for example `https://api.example.com`
         origin: String,
         /// Also allow the host to be or resolve to a private, loopback or link-local address
         #[arg(long)]

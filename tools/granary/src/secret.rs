@@ -26,7 +26,7 @@ pub(crate) enum Secret {
         of: OfType,
         /// Name that the guest refers to
         name: String,
-        /// The only origin that the secret is sent to, for example https://api.example.com
+        /// The only origin that the secret is sent to, for example `https://api.example.com`
         #[arg(long)]
         origin: String,
         /// Read the value from this file instead of standard input
@@ -68,7 +68,8 @@ impl Secret {
                 out!("set {name} for {origin}");
                 if config["origins"][origin].is_null() {
                     note!(
-                        "note: the origin is not allowed yet: run `granary origin allow {} {origin}`",
+                        "note: the origin is not allowed yet: run `granary origin allow {} {origin}`, with --private if \
+                         its address is private",
                         of.kind
                     );
                 }

@@ -19,7 +19,7 @@ impl Activation {
         };
         let result = match found.map(|stored| stored.outcome.clone()) {
             Err(Mismatch) => {
-                let detail = "this idempotency-key was used with a different method or arguments: use a new key";
+                let detail = "this idempotency-key was used with a different method, arguments or delay: use a new key";
                 Err(CallFailure::before(Code::IdempotencyMismatch, detail))
             }
             Ok(Some(outcome)) => outcome.into_result(),

@@ -67,9 +67,7 @@ impl Timing {
             },
         };
         if first_ms > TIME_LIMIT_MS {
-            return Err(bad(
-                "the time is after the year 9998: times are in milliseconds".to_owned()
-            ));
+            return Err(bad("the time is after the year 9998: check its unit".to_owned()));
         }
         Ok((first_ms, repeat))
     }

@@ -6,6 +6,8 @@
 //!
 //! A list is a set, or a number a float, only if every alternative of the schema that could accept it says so. In
 //! doubt, calls differ. An absent member of an object also differs from `null`: a patch gives them different meanings.
+//!
+//! The same walk turns numbers into strings where the schema says decimal, for the guest.
 
 mod alternatives;
 #[cfg(test)]
@@ -22,6 +24,14 @@ use super::Param;
 
 /// Stops deep arguments from exhausting the stack.
 const DEPTH_LIMIT: usize = 128;
+/// The patterns that schemars gives `rust_decimal::Decimal` and `bigdecimal::BigDecimal`: for results, for arguments,
+/// and in its earlier versions.
+const DECIMAL_PATTERNS: [&str; 4] = [
+    r"^-?\d+(\.\d+)?$",
+    r"^-?\d+(\.\d+)?([eE]\d+)?$",
+    r"^-?[0-9]+(\.[0-9]+)?$",
+    r"^-?[0-9]+(\.[0-9]+)?([eE][0-9]+)?$",
+];
 
 pub(super) fn is_set(schema: &Value) -> bool {
     schema["uniqueItems"] == true
@@ -32,18 +42,36 @@ pub(super) fn is_float(schema: &Value) -> bool {
     matches!(schema["format"].as_str(), Some("double" | "float"))
 }
 
+pub(crate) fn is_decimal(schema: &Value) -> bool {
+    schema["format"] == "decimal" || DECIMAL_PATTERNS.iter().any(|pattern| schema["pattern"] == *pattern)
+}
+
+/// A decimal that may be written as a string or as a number.
+pub(super) fn is_quotable(schema: &Value) -> bool {
+    is_decimal(schema)
+        && schema["type"]
+            .as_array()
+            .is_some_and(|types| types.contains(&"string".into()))
+}
+
+/// Returns `args` with decimal numbers as strings. A guest would read a number through a float, and lose digits.
+pub(super) fn quote_decimals(params: &[Param], args: &[u8]) -> Option<Vec<u8>> {
+    rewrite_all(params, &[], args, Purpose::Guest).map(String::into_bytes)
+}
+
 /// Returns the text to hash instead of `args`. `sets` says which parameters have a set.
 pub(super) fn rewrite(params: &[Param], sets: &[bool], args: &[u8]) -> Vec<u8> {
     // Text that is not an array is hashed byte for byte.
-    rewrite_all(params, sets, args).map_or_else(|| [&b"#"[..], args].concat(), String::into_bytes)
+    rewrite_all(params, sets, args, Purpose::Hash).map_or_else(|| [&b"#"[..], args].concat(), String::into_bytes)
 }
 
-fn rewrite_all(params: &[Param], sets: &[bool], args: &[u8]) -> Option<String> {
+fn rewrite_all(params: &[Param], sets: &[bool], args: &[u8], purpose: Purpose) -> Option<String> {
     let values: Vec<&RawValue> = serde_json::from_slice(args).ok()?;
     let mut writer = Writer {
         out: String::with_capacity(args.len() + 16),
         budget: Budget::for_bytes(args.len()),
         tags_lists: false,
+        purpose,
     };
     writer.out.push('[');
     for (index, value) in values.iter().enumerate() {
@@ -57,7 +85,14 @@ fn rewrite_all(params: &[Param], sets: &[bool], args: &[u8]) -> Option<String> {
     Some(writer.out)
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Hash,
+    Guest,
+}
+
 struct Writer {
+    purpose: Purpose,
     out: String,
     budget: Budget,
     /// Whether the fingerprint sorts the lists of the current argument.
@@ -71,6 +106,10 @@ impl Writer {
             b'[' | b'{' if depth >= DEPTH_LIMIT => return None,
             b'[' => self.list(json, schema, depth)?,
             b'{' => self.object(json, schema, depth)?,
+            b'-' | b'0'..=b'9' if self.purpose == Purpose::Guest => match schema.all_numbers_are(is_quotable) {
+                true => write!(self.out, "\"{json}\"").ok()?,
+                false => self.out.push_str(json),
+            },
             b'-' | b'0'..=b'9' if schema.all_numbers_are(is_float) => match json.parse::<f64>() {
                 Ok(float) if float.is_finite() => write!(self.out, "{float:?}").ok()?,
                 _ => self.out.push_str(json),

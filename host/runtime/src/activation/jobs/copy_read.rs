@@ -177,6 +177,7 @@ async fn run(
 ) -> Result<Reply, CallFailure> {
     let (deployment, seq, revision) = (copy.deployment.clone(), copy.seq, copy.revision);
     let args = args(parts, revisions, &read, &deployment).await?;
+    let exact = deployment.contract.exact_args(&read.target.method, &args);
     let durability = deployment.contract.durability;
     let host = Arc::new(LogOnly {
         grain: read.grain.clone(),
@@ -189,7 +190,9 @@ async fn run(
     let host = Arc::new(Watched(host, has_called));
     let host = Arc::new(WithSchedules(host, copy.effects.take()));
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
-    let answer = copy.instance.call(host, key, &id, &read.target.method, &args);
+    let answer = copy
+        .instance
+        .call(host, key, &id, &read.target.method, exact.as_deref().unwrap_or(&args));
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;
     Ok(Reply {
         result: result_alone(end, false),

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::translate::by_name;
 use crate::activation::grain::Grain;
+use crate::description::MethodKind;
 use crate::modules::Deployment;
 
 /// The effects of one running turn.
@@ -140,6 +141,10 @@ pub(crate) fn message_to(
         return Err(CallFailure::before(Code::EffectNotAllowed, detail));
     }
     let (method, described) = receiver.method_for(principal, method)?;
+    if described.kind == MethodKind::Read {
+        let detail = format!("`{method}` is a read method, and a message's result is discarded: call it instead");
+        return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+    }
     let args = by_name(args, described).map_err(|what| CallFailure::before(Code::BadArguments, what))?;
     Ok(Message {
         target,

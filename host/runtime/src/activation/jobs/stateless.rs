@@ -50,7 +50,7 @@ async fn run(grain: &Arc<Grain>, request: Request) -> Result<Reply, CallFailure>
     let _span = turn::begin_span(grain, &mut request);
     let calls = TurnCalls::new(grain, Seq(0), &request, None);
     parts.metrics.turns.inc();
-    let end = turn::call(grain, &calls, &mut instance, request).await;
+    let end = turn::call(grain, &calls, (&mut instance, &deployment.contract), request).await;
     Ok(Reply {
         result: result_alone(end, may_commit),
         seq: Seq(0),

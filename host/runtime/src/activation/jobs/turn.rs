@@ -21,6 +21,7 @@ use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
+use crate::description::Contract;
 
 /// A turn that is over.
 pub(in crate::activation) struct Turn {
@@ -50,7 +51,15 @@ pub(in crate::activation) async fn run(
         Err(failure) => Err(failure),
     };
     let mut end = match admitted {
-        Ok(request) => call(grain, &calls, &mut resident.instance, request).await,
+        Ok(request) => {
+            call(
+                grain,
+                &calls,
+                (&mut resident.instance, &resident.deployment.contract),
+                request,
+            )
+            .await
+        }
         Err(failure) => TurnEnd::Refused(failure),
     };
     drop(span);
@@ -87,11 +96,17 @@ pub(super) fn begin_span(grain: &Grain, request: &mut Request) -> Option<OpenSpa
 }
 
 /// Calls the request's method.
-pub(super) async fn call(grain: &Grain, calls: &Arc<TurnCalls>, instance: &mut Instance, request: Request) -> TurnEnd {
+pub(super) async fn call(
+    grain: &Grain,
+    calls: &Arc<TurnCalls>,
+    (instance, contract): (&mut Instance, &Contract),
+    request: Request,
+) -> TurnEnd {
     let Work::Call { method, args, .. } = &request.work else {
         unreachable!("the machine deletes without a turn");
     };
-    let id = request.id.to_string();
+    let exact = contract.exact_args(method, args);
+    let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
     let host = calls.clone();
     let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
     match turn_end(answer) {

@@ -5,14 +5,8 @@
 
 use serde_json::Value;
 
-/// The patterns that schemars gives `rust_decimal::Decimal` and `bigdecimal::BigDecimal`: for results, for arguments,
-/// and in its earlier versions.
-const DECIMAL_PATTERNS: [&str; 4] = [
-    r"^-?\d+(\.\d+)?$",
-    r"^-?\d+(\.\d+)?([eE]\d+)?$",
-    r"^-?[0-9]+(\.[0-9]+)?$",
-    r"^-?[0-9]+(\.[0-9]+)?([eE][0-9]+)?$",
-];
+use crate::description::is_decimal;
+
 /// Subschemas that are followed for one part. Ends cycles of `$ref`.
 const MAX_NODES: usize = 1_000;
 
@@ -66,9 +60,7 @@ impl<'a> Shape<'a> {
     }
 
     pub(super) fn is_decimal(&self) -> bool {
-        self.is_always("string", |node| {
-            node["format"] == "decimal" || DECIMAL_PATTERNS.iter().any(|pattern| node["pattern"] == *pattern)
-        })
+        self.is_always("string", is_decimal)
     }
 
     pub(super) fn is_timestamp(&self) -> bool {
