@@ -88,6 +88,14 @@ impl Deploy {
             })?;
             modules = vec![modules.swap_remove(at)];
         }
+        if self.dry_run.is_requested {
+            // A dry run changes nothing, so it reports on every type before it fails.
+            let results: Vec<_> = modules
+                .into_iter()
+                .map(|module| self.clone().deploy_file(module))
+                .collect();
+            return results.into_iter().collect();
+        }
         for (at, module) in modules.iter().enumerate() {
             self.clone().deploy_file(module.clone()).inspect_err(|_| {
                 let skipped: Vec<String> = modules[at + 1..].iter().map(|module| declared_type(module)).collect();
