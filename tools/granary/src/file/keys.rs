@@ -55,7 +55,7 @@ impl Keys {
         let advice = if let Some((_, name)) = meant.iter().find(|(other, _)| *other == section) {
             format!("did you mean `{name}`?")
         } else if meant.is_empty() {
-            format!("expected one of {}", known.join(", "))
+            format!("instead of `{key}`, expected one of `{}`", known.join("`, `"))
         } else {
             let places = meant.iter().map(|(section, name)| match *name == key {
                 true => place(section),

@@ -82,7 +82,7 @@ fn an_error_names_the_key_its_line_and_the_cause() {
         ("[cluster]\nseeds = []", "did you mean `seed`?"),
         (
             "[tracing]",
-            "unknown key `tracing` before the first section; expected one of data, ",
+            "unknown key `tracing` before the first section; instead of `tracing`, expected one of `data`, ",
         ),
     ] {
         let error = load(text).err().unwrap_or_default();
