@@ -44,6 +44,9 @@ pub struct Instance {
     spent: bool,
 }
 
+/// How often a start evicts other grains before it fails for lack of a slot.
+const EVICTION_ATTEMPTS: usize = 4;
+
 /// The result of a turn that ended well: the value, or the guest's own refusal.
 pub type Answer = Result<Vec<u8>, Fault>;
 
@@ -54,13 +57,15 @@ impl Instance {
             Some(last) => checked_len(engine, module, last.memory_len, last.globals.len())?,
             None => module.facts.memory_minimum as usize,
         };
-        let slot = engine.slab.take().or_else(|full| match engine.gate.get() {
-            Some(gate) => {
-                gate.free_slots();
-                engine.slab.take()
-            }
-            None => Err(full),
-        });
+        let mut slot = engine.slab.take();
+        // Other threads may choose the same grains to evict, and take their slots first.
+        for _ in 0..EVICTION_ATTEMPTS {
+            let Some(gate) = engine.gate.get().filter(|_| slot.is_err()) else {
+                break;
+            };
+            gate.free_slots();
+            slot = engine.slab.take();
+        }
         let slot = slot.map_err(|full| StartError::Overloaded { slots: full.slots })?;
         let mut instance = Instance::on(engine, module, slot, len)?;
         let written = module.facts.base.write_to(engine.memory_file(), instance.offset);
