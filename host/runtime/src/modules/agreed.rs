@@ -55,9 +55,8 @@ impl Shared {
         // Older hosts cannot link the imports, and would not honour the rest.
         let description = &contract.description;
         let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-        if code.imports_effects() || has_internal || description.idempotency_window.is_some() {
-            let what =
-                "a module that uses effects, configuration, unique IDs, internal methods or an idempotency window";
+        if code.imports_effects() || has_internal {
+            let what = "a module that uses effects, configuration, unique IDs or internal methods";
             by.format_level().require_effects(Code::BadModule, what)?;
         } else if module == *tombstone::HASH {
             by.format_level()
