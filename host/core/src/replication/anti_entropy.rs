@@ -57,7 +57,7 @@ pub enum Message {
         /// All slots on which the sender lags.
         lagging: SlotSet,
     },
-    /// The response to a summary that differs, or whose sender lags.
+    /// The response to a summary that differs.
     Digests {
         /// The sender's configuration.
         n: ConfigNumber,
@@ -264,25 +264,28 @@ impl AntiEntropy {
         let own = || peer.shared.iter().map(|slot| replicas.digest(*slot));
         let matches: Vec<(Slot, bool)> = match message {
             Message::Summary { n, digest, lagging } => {
-                let is_waiting = !lagging.is_empty() && peer.shared.iter().any(|slot| lagging.contains(*slot));
+                let is_waiting = !lagging.is_empty();
                 (peer.heard_at, peer.is_silent) = (Some(now), false);
                 peer.report = (lagging, now.plus_nanos(REPORT_NANOS));
                 if n != config.n {
                     return;
                 }
-                let is_equal = own().fold(0, u64::wrapping_add) == digest;
-                if is_waiting || (!is_equal && peer.digests_after <= now) {
-                    peer.digests_after = now.plus_nanos(DIGESTS_NANOS);
-                    let digests = own().collect();
-                    let message = Message::Digests { n, digests };
-                    out.push(Output::Send { to: from, message });
+                if own().fold(0, u64::wrapping_add) != digest {
+                    if is_waiting || peer.digests_after <= now {
+                        peer.digests_after = now.plus_nanos(DIGESTS_NANOS);
+                        let message = Message::Digests {
+                            n,
+                            digests: own().collect(),
+                        };
+                        out.push(Output::Send { to: from, message });
+                    }
+                    return;
                 }
-                // Only a response can end a slot's lag. A summary may have waited in the peer's send queue while this
-                // host was down, and so be older than the commits that it missed.
-                if is_equal {
-                    peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
+                peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
+                if self.lagging.is_empty() {
+                    return;
                 }
-                return;
+                peer.shared.iter().map(|slot| (*slot, true)).collect()
             }
             Message::Digests { n, digests } if n == config.n && digests.len() == peer.shared.len() => {
                 let matches = own().zip(digests).map(|(own, theirs)| own == theirs);
