@@ -138,6 +138,8 @@ pub struct Whole {
     is_lost: fn(&PeerMessage) -> bool,
     /// The rule that is broken on purpose.
     broken_rule: Option<Rule>,
+    /// Anti-entropy messages that wait in send queues for hosts that are down, by receiver and sender.
+    queued_for: BTreeMap<(usize, HostId), Vec<PeerMessage>>,
     grains: Grains,
     history: History,
     requests: ClientRequests,
@@ -177,6 +179,7 @@ impl Whole {
             loss_permille: 5,
             is_lost: |_| false,
             broken_rule,
+            queued_for: BTreeMap::new(),
             grains: Grains::new(),
             history: History::default(),
             requests: ClientRequests::default(),
@@ -227,6 +230,7 @@ impl Whole {
 
     fn happen(&mut self, event: Event) {
         match event {
+            Event::Deliver { to, from, message } if !self.hosts[to].is_up() => self.keep_queued(to, from, *message),
             Event::Deliver { to, from, message } => {
                 let message = *message;
                 self.step(to, Input::Received { from, message });
@@ -275,6 +279,7 @@ impl Whole {
         self.step(at, Input::Start { founds });
         let (life, pause) = (self.hosts[at].incarnation, self.dice.between(0, SECOND));
         self.push(pause, Event::Checkpoint { at, life });
+        self.deliver_queued(at);
     }
 
     fn index(&self, host: HostId) -> usize {

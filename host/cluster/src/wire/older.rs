@@ -104,11 +104,11 @@ mod tests {
 
     #[test]
     fn older_hosts_are_sent_no_anti_entropy() {
-        let (n, digests) = (Default::default(), vec![1]);
+        let (n, digests, asked_at) = (Default::default(), vec![1], 0);
         let mut messages = one_of_each_kind();
         messages.insert(
             1,
-            PeerMessage::AntiEntropy(anti_entropy::Message::Digests { n, digests }),
+            PeerMessage::AntiEntropy(anti_entropy::Message::Digests { n, digests, asked_at }),
         );
         assert_eq!(to_peer(WireVersion::V5, frame(&messages)), frame(&one_of_each_kind()));
     }

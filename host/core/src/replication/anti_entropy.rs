@@ -14,7 +14,7 @@
 //!
 //! **Not here:** the repair of one slot (`replica/repair.rs`), its rate limit (`transfers.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,8 @@ const DIFFERS_NANOS: u64 = 5_000 * MILLI;
 const LAGGING_NANOS: u64 = 1_500 * MILLI;
 /// A peer without a summary for this long is silent: this host may be missing its commits.
 const SILENCE_NANOS: u64 = 3_000 * MILLI;
+/// How long the response to a summary counts. Below [`SILENCE_NANOS`], so that none from before a silence does.
+const RESPONSE_NANOS: u64 = 2_000 * MILLI;
 /// How long a peer's report holds. A peer that was downgraded sends no more, and must not lag for ever.
 const REPORT_NANOS: u64 = 10_000 * MILLI;
 /// Blocked grains that are remembered; a later repair finds the others again.
@@ -56,13 +58,17 @@ pub enum Message {
         digest: u64,
         /// All slots on which the sender lags.
         lagging: SlotSet,
+        /// The sender's monotonic time, which a response repeats.
+        sent_at: u64,
     },
-    /// The response to a summary that differs.
+    /// The response to a summary that differs, or whose sender lags.
     Digests {
         /// The sender's configuration.
         n: ConfigNumber,
         /// The sender's digest of each slot that both hosts hold, in the order of the slots.
         digests: Vec<u64>,
+        /// The `sent_at` of the summary.
+        asked_at: u64,
     },
 }
 
@@ -124,6 +130,8 @@ pub struct AntiEntropy {
     /// The last [`Output::Lagging`].
     published: SlotSet,
     tick_at: Option<Time>,
+    /// When this process sent the summaries whose responses still count.
+    asked_at: VecDeque<Time>,
 }
 
 #[derive(Debug, Default)]
@@ -153,6 +161,7 @@ impl AntiEntropy {
             blocked: BTreeSet::new(),
             published: SlotSet::new(),
             tick_at: None,
+            asked_at: VecDeque::new(),
         }
     }
 
@@ -262,36 +271,42 @@ impl AntiEntropy {
             return;
         };
         let own = || peer.shared.iter().map(|slot| replicas.digest(*slot));
+        // A message may have waited in the peer's send queue while this host was down or paused, and so be older than
+        // the commits that it missed. Therefore only the response to a recent summary can end a slot's lag.
         let matches: Vec<(Slot, bool)> = match message {
-            Message::Summary { n, digest, lagging } => {
-                let is_waiting = !lagging.is_empty();
+            Message::Summary {
+                n,
+                digest,
+                lagging,
+                sent_at: asked_at,
+            } => {
+                let is_waiting = !lagging.is_empty() && peer.shared.iter().any(|slot| lagging.contains(*slot));
                 (peer.heard_at, peer.is_silent) = (Some(now), false);
                 peer.report = (lagging, now.plus_nanos(REPORT_NANOS));
                 if n != config.n {
                     return;
                 }
-                if own().fold(0, u64::wrapping_add) != digest {
-                    if is_waiting || peer.digests_after <= now {
-                        peer.digests_after = now.plus_nanos(DIGESTS_NANOS);
-                        let message = Message::Digests {
-                            n,
-                            digests: own().collect(),
-                        };
-                        out.push(Output::Send { to: from, message });
-                    }
-                    return;
+                let is_equal = own().fold(0, u64::wrapping_add) == digest;
+                if is_waiting || (!is_equal && peer.digests_after <= now) {
+                    peer.digests_after = now.plus_nanos(DIGESTS_NANOS);
+                    let digests = own().collect();
+                    let message = Message::Digests { n, digests, asked_at };
+                    out.push(Output::Send { to: from, message });
                 }
-                peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
-                if self.lagging.is_empty() {
-                    return;
+                if is_equal {
+                    peer.matched_until = now.plus_nanos(DIFFERS_NANOS);
                 }
-                peer.shared.iter().map(|slot| (*slot, true)).collect()
+                return;
             }
-            Message::Digests { n, digests } if n == config.n && digests.len() == peer.shared.len() => {
+            Message::Digests { n, digests, asked_at } => {
+                let asked_at = Time(asked_at);
+                let is_recent = self.asked_at.contains(&asked_at) && now.nanos_since(asked_at) <= RESPONSE_NANOS;
+                if !is_recent || n != config.n || digests.len() != peer.shared.len() {
+                    return;
+                }
                 let matches = own().zip(digests).map(|(own, theirs)| own == theirs);
                 peer.shared.iter().copied().zip(matches).collect()
             }
-            Message::Digests { .. } => return,
         };
         for (slot, is_match) in matches {
             let is_lagging = self.lagging.contains(slot);
@@ -338,6 +353,8 @@ impl AntiEntropy {
         if !blocked.is_empty() {
             out.push(Output::Blocked(blocked));
         }
+        self.asked_at.retain(|at| now.nanos_since(*at) <= RESPONSE_NANOS);
+        self.asked_at.push_back(now);
         let Some(config) = &self.config else { return };
         for (to, peer) in &self.peers {
             let digests = peer.shared.iter().map(|slot| replicas.digest(*slot));
@@ -345,6 +362,7 @@ impl AntiEntropy {
                 n: config.n,
                 digest: digests.fold(0, u64::wrapping_add),
                 lagging: lagging.clone(),
+                sent_at: now.0,
             };
             out.push(Output::Send { to: *to, message });
         }

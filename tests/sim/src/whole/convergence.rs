@@ -1,6 +1,7 @@
 //! **Replicas catch up:** a host that was away gets every commit that it missed, without any further commit, and the
 //! cluster reports lagging slots until it has.
 
+use granary_core::cluster::PeerMessage;
 use granary_core::commit::NOTHING;
 use granary_core::id::{GrainId, HostId};
 use granary_core::replication::messages::Accepted;
@@ -8,10 +9,11 @@ use granary_core::slot::Slot;
 
 use super::grains::Kind;
 use super::requests::Op;
-use super::{MILLI, SECOND, Whole};
+use super::{Event, MILLI, SECOND, Whole};
 
 /// Long enough for a host that was removed meanwhile to join again.
 const CATCHING_UP_MOST: u64 = 40 * SECOND;
+const QUEUED_MOST: usize = 2;
 
 /// A replica that lacks an acknowledged state, and what it has instead.
 #[derive(Debug, PartialEq)]
@@ -67,6 +69,24 @@ impl Whole {
                 return self.hold(|_| Err(format!("replicas catch up: slots still lag; {missing:?}")));
             }
             self.run_until(self.now.plus_nanos(250 * MILLI));
+        }
+    }
+
+    /// Keeps the oldest digests for a host that is down, as the transport's send queue does.
+    pub(super) fn keep_queued(&mut self, to: usize, from: HostId, message: PeerMessage) {
+        let queue = self.queued_for.entry((to, from)).or_default();
+        if matches!(message, PeerMessage::AntiEntropy(_)) && queue.len() < QUEUED_MOST {
+            queue.push(message);
+        }
+    }
+
+    /// Delivers them to a host that has started: they describe replicas from before the commits that it missed.
+    pub(super) fn deliver_queued(&mut self, to: usize) {
+        let queues: Vec<_> = self.queued_for.extract_if(.., |(at, _), _| *at == to).collect();
+        for ((_, from), messages) in queues {
+            for message in messages.into_iter().map(Box::new) {
+                self.push(MILLI, Event::Deliver { to, from, message });
+            }
         }
     }
 
