@@ -28,7 +28,10 @@ fn a_message_is_sent_if_and_only_if_its_turn_commits() {
     until_drained(&host, "courier/a");
     assert_eq!(read(&host, "b", "received"), json!([1, 3, 4, 5]));
     assert_eq!(read(&host, "a", "received"), json!(["to itself"]));
-    assert_eq!(host.metric("granary_messages_delivered_total"), Some(5.0));
+    // The idle sender commits the last acknowledgements when it is woken.
+    wait::until_equal("all are counted", Some(5.0), || {
+        host.metric("granary_messages_delivered_total")
+    });
 }
 
 #[test]
@@ -198,6 +201,11 @@ fn a_client_sends_with_a_delay_and_an_idempotency_key() {
     }
     until_drained(&host, "courier/a");
     assert_eq!(read(&host, "a", "received"), json!([1, 3]));
+    for _ in 0..2 {
+        let words = ["call", "courier/c", "record", "value=5", "--idempotency-key", "cli"];
+        granary(&host, &words).ok();
+    }
+    assert_eq!(read(&host, "c", "received"), json!([5]));
     granary(&host, &["send", "courier/a", "record", "value=4", "--delay", "2h"]).ok();
     let shown = granary(&host, &["inspect", "courier/a", "--effects"]);
     assert!(

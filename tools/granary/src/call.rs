@@ -24,6 +24,9 @@ pub(crate) struct Call {
     method: String,
     /// `name=value` pairs (text for a string parameter, otherwise JSON), one JSON object or array, or `-` to read JSON from stdin
     arguments: Vec<String>,
+    /// Repeating the command with the same key runs the method only once, and prints the same result
+    #[arg(long, value_name = "KEY")]
+    idempotency_key: Option<String>,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -32,9 +35,10 @@ pub(crate) struct Call {
 
 impl Call {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let client = Client::new(&self.target);
+        let mut client = Client::new(&self.target);
         let method = || described(&client, self.grain.parts().0, &self.method);
         let body = body(&self.arguments, method).map_err(Failure::Usage)?;
+        client.idempotency_key = self.idempotency_key;
         let answer = client.answer(Method::POST, &self.grain.method_path(&self.method), body)?;
         // A value is JSON anyway. Whoever reads it by a program wants an error in the same form.
         if answer.status.is_success() || self.format.is_json() {

@@ -107,7 +107,7 @@ impl Activation {
         let is_wanted = self
             .effects
             .as_ref()
-            .is_some_and(|active| active.ledger.wants_commit(is_busy));
+            .is_some_and(|active| active.ledger.wants_commit(is_busy, self.exists));
         if is_wanted {
             self.record(now, Running::of(None), Vec::new(), out);
         }
@@ -173,6 +173,7 @@ impl Activation {
             }
             SystemWork::Wake => {
                 ledger.promote();
+                ledger.remove_acknowledged();
                 if ledger.has_edits() {
                     self.active().unfinished = Some(request);
                     Ok(Vec::new())

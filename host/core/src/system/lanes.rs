@@ -15,6 +15,10 @@ const WINDOW: usize = 128;
 const BATCH_MESSAGES: usize = 256;
 /// Bytes after which a batch takes no more messages, well below a mailbox's limit.
 const BATCH_BYTES: usize = 256 << 10;
+/// Acknowledged messages, and their bytes, that an idle grain leaves in its outbox until its next turn or wake-up.
+/// Removing each at once would cost a third commit per message.
+const LAZY_MESSAGES: usize = 16;
+const LAZY_BYTES: usize = 16 << 10;
 const BACKOFF_FIRST_MS: u64 = 200;
 /// Bounds how long messages keep waiting after their receiver has recovered.
 const BACKOFF_MOST_MS: u64 = 10_000;
@@ -60,6 +64,7 @@ pub struct Lanes {
     in_flight: usize,
     /// Acknowledged messages that are still in the outbox.
     acknowledged: Vec<u64>,
+    acknowledged_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -124,8 +129,9 @@ impl Lanes {
             Some(Receipt::Ticket(ticket)) => lane.ticket = Some(ticket),
             Some(Receipt::Through(through)) => {
                 lane.failures = lane.failures.saturating_add(1);
-                while let Some((number, _)) = lane.queue.pop_front_if(|(number, _)| *number <= through) {
+                while let Some((number, message)) = lane.queue.pop_front_if(|(number, _)| *number <= through) {
                     self.acknowledged.push(number);
+                    self.acknowledged_bytes += message.cost();
                     lane.failures = 0;
                 }
             }
@@ -141,12 +147,20 @@ impl Lanes {
     }
 
     /// Whether acknowledgements are worth a commit of their own. If the grain `is_busy`, its next turn carries them.
-    pub(super) fn wants_commit(&self, is_busy: bool) -> bool {
+    /// If it does not exist, they may be all that keeps it in storage.
+    pub(super) fn wants_commit(&self, is_busy: bool, exists: bool) -> bool {
         let is_quiet = self.in_flight == 0 && self.ready.is_empty() && !is_busy;
-        self.acknowledged.len() >= BATCH_MESSAGES || (is_quiet && !self.acknowledged.is_empty())
+        let count = self.acknowledged.len();
+        let can_wait = count == 0 || (exists && count <= LAZY_MESSAGES && self.acknowledged_bytes <= LAZY_BYTES);
+        count >= BATCH_MESSAGES || (is_quiet && !can_wait)
+    }
+
+    pub(super) fn acknowledged(&self) -> &[u64] {
+        &self.acknowledged
     }
 
     pub(super) fn take_acknowledged(&mut self) -> Vec<u64> {
+        self.acknowledged_bytes = 0;
         std::mem::take(&mut self.acknowledged)
     }
 }

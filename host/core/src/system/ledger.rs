@@ -130,8 +130,8 @@ impl Ledger {
         self.lanes.delivered(target, receipt);
     }
 
-    pub(crate) fn wants_commit(&self, is_busy: bool) -> bool {
-        self.lanes.wants_commit(is_busy)
+    pub(crate) fn wants_commit(&self, is_busy: bool, exists: bool) -> bool {
+        self.lanes.wants_commit(is_busy, exists)
     }
 
     /// Whether a mark for messages to `target` is still needed.
@@ -170,12 +170,13 @@ impl Ledger {
         })
     }
 
-    /// The reply to a wake-up, unless something is due.
+    /// The reply to a wake-up, unless something is due or acknowledgements wait for a commit.
     pub(crate) fn asleep(&mut self) -> Option<Awake> {
         // New HTTP requests do not wait for schedules, which may never catch up.
         let is_urgent = self.has_unlisted_fetches();
         let awake = self.awake(Vec::new());
-        (awake.wait_ms != Some(0) || is_urgent).then_some(awake)
+        let has_work = awake.wait_ms == Some(0) || !self.lanes.acknowledged().is_empty();
+        (!has_work || is_urgent).then_some(awake)
     }
 
     fn awake(&mut self, marks: Vec<(Sender, u64)>) -> Awake {
@@ -406,7 +407,7 @@ impl Ledger {
         had_edits
     }
 
-    fn remove_acknowledged(&mut self) {
+    pub(crate) fn remove_acknowledged(&mut self) {
         for number in self.lanes.take_acknowledged() {
             self.edit(Edit::Outbox(number, None));
         }

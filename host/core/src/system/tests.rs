@@ -208,3 +208,24 @@ fn a_clock_that_jumps_back_does_not_delay_a_resend() {
     index.set(&grain("a"), sending, 5_000_000);
     assert_eq!(index.wait_ms(1000), Some(2000));
 }
+
+#[test]
+fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
+    for (count, bytes, can_wait) in [(1, 2, true), (16, 2, true), (17, 2, false), (1, 20_000, false)] {
+        let mut ledger = Ledger::new(None, Lsn(0), 7);
+        let mut turn = ledger.begin_turn(None);
+        (0..count).for_each(|_| turn.send(Arc::new(message(bytes)), 0, 0).unwrap());
+        ledger.accept(turn);
+        ledger.take_change(false);
+        ledger.appended(Lsn(1));
+        let target = ledger.next_shipment(Lsn(1)).unwrap().target;
+        assert!(ledger.asleep().is_some());
+
+        ledger.delivered(target, Some(Receipt::Through(count)));
+        assert_eq!(ledger.wants_commit(false, true), !can_wait, "{count} of {bytes} bytes");
+        assert!(ledger.wants_commit(false, false), "a deleted sender does not wait");
+        assert!(ledger.asleep().is_none(), "a wake-up must commit them");
+        assert_eq!(ledger.listing(0).message_count, 0);
+        assert!(!ledger.take_change(false).unwrap().header.agenda.is_sending);
+    }
+}

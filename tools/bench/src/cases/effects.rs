@@ -12,6 +12,8 @@ use crate::host::Server;
 use crate::load::{self, Call};
 use crate::table::{Row, median, thousands};
 
+const TURNS: &str = "granary_turns_total";
+const SENT: &str = "granary_messages_sent_total";
 const SENDERS: usize = 1000;
 const SLEEPERS: usize = 100_000;
 const BAR_BYTES: f64 = 200.0;
@@ -40,19 +42,23 @@ fn until(server: &Server, metric: &str, is_reached: impl Fn(f64) -> bool) -> Out
     Ok(())
 }
 
-/// Each request makes one grain reach another. A message counts only once it is acknowledged.
+/// Each request makes one grain reach another. A message counts only once its receiver has run it.
 pub(super) fn messages(effort: Effort) -> Outcome<Found> {
     let server = Server::granary(&["courier"])?;
     let body = |key, _| format!(r#"["to-{key}",1]"#).into();
     let (send, call) = (courier("forward", body), courier("call_then_record", body));
     load::touch(server.address(), &send, SENDERS)?;
     let rate = |call| -> Outcome<f64> {
+        let before = (server.metric(TURNS)?, server.metric(SENT)?);
         let measured = load::run(&timed(effort, &server, call, 64, SENDERS))?;
-        let (ended, sent) = (Instant::now(), server.metric("granary_messages_sent_total")?);
+        let (ended, sent) = (Instant::now(), server.metric(SENT)?);
+        until(&server, TURNS, |turns| turns - before.0 >= 2.0 * (sent - before.1))?;
+        let rate = measured.rate() * measured.seconds / (measured.seconds + ended.elapsed().as_secs_f64());
+        // Idle senders commit their last acknowledgements later, which must not slow the next run.
         until(&server, "granary_messages_delivered_total", |delivered| {
             delivered >= sent
         })?;
-        Ok(measured.rate() * measured.seconds / (measured.seconds + ended.elapsed().as_secs_f64()))
+        Ok(rate)
     };
     let (mut sends, mut calls) = (Vec::new(), Vec::new());
     for _ in 0..effort.rounds() {
@@ -129,7 +135,10 @@ pub(super) fn schedules(effort: Effort) -> Outcome<Found> {
 /// The memory and CPU share of a host that has restarted with this many stored grains.
 fn idle_usage(call: &Call, count: usize) -> Outcome<(Usage, f64)> {
     const WINDOW: Duration = Duration::from_secs(10);
-    let mut server = Server::granary_with(&["courier"], &["--max-resident", "5000"])?;
+    // The snapshot store's cache is an eighth of the budget. It must be full in both hosts that are compared, or the
+    // difference would include cached copies of the schedules, which are bounded and evictable.
+    let flags = ["--max-resident", "500", "--memory-budget", "128MiB"];
+    let mut server = Server::granary_with(&["courier"], &flags)?;
     load::touch(server.address(), call, count)?;
     server.kill()?;
     server.start_again()?;

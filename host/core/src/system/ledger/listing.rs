@@ -30,8 +30,9 @@ impl Ledger {
                 ..**message
             }),
         };
+        let acknowledged = self.lanes.acknowledged();
         let mut listing = Listing {
-            message_count: state.pending_messages() as u64,
+            message_count: state.pending_messages().saturating_sub(acknowledged.len()) as u64,
             dead_letter_count: state.dead_letters.len() as u64,
             ..Listing::default()
         };
@@ -46,7 +47,8 @@ impl Ledger {
             schedule.message = shown(&schedule.message);
             listing.schedules.push((name.clone(), schedule));
         }
-        let sendable = state.outbox.values().map(|message| (None, message));
+        let pending = state.outbox.iter().filter(|(number, _)| !acknowledged.contains(number));
+        let sendable = pending.map(|(_, message)| (None, message));
         let delayed = state
             .delayed
             .iter()

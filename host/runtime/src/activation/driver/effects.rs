@@ -66,6 +66,7 @@ pub(super) fn report(grain: &Grain, change: &EffectsChange) {
             Edit::DeadLetter(id, Some(dead)) => {
                 metrics.dead_letters.inc();
                 let (method, code, detail) = (&dead.message.method, &dead.code, &dead.detail);
+                tracing::warn!(grain = %grain.name, %method, id, %code, "dead letter; see `granary dead-letters`");
                 grain.note(
                     LogLevel::Warn,
                     format!("`{method}` became dead letter {id}: {code}: {detail}"),
