@@ -396,10 +396,8 @@ impl Routing {
                     }
                 }
                 directory::Output::Moved { grain, old, new } => {
-                    self.cache.clear(grain, old);
-                    if let Some(ballot) = new.filter(|ballot| ballot.host != self.me) {
-                        self.cache.put(now, grain, ballot);
-                    }
+                    let new = new.filter(|ballot| ballot.host != self.me);
+                    self.cache.correct(now, grain, old, new);
                 }
                 other => out.push(Output::Directory(other)),
             }

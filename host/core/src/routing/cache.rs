@@ -99,6 +99,15 @@ impl Cache {
         }
     }
 
+    /// Takes `old`'s word that the grain is not there, and its guess where it is.
+    pub(super) fn correct(&mut self, now: Time, grain: GrainId, old: HostId, new: Option<Ballot>) {
+        // In this order, a guess that is older than the entry is dropped with it, and the directory is asked instead.
+        if let Some(ballot) = new {
+            self.put(now, grain, ballot);
+        }
+        self.clear(grain, old);
+    }
+
     /// Forgets everything on `host`.
     pub(super) fn clear_host(&mut self, host: HostId) {
         self.deaths.insert(host, self.uses);
@@ -211,6 +220,16 @@ mod tests {
         assert!(cache.find(Time(0), grain(1)).is_some(), "it's on another host");
         cache.clear(grain(1), HostId([1; 16]));
         assert!(cache.find(Time(0), grain(1)).is_none());
+    }
+
+    #[test]
+    fn a_correction_never_leads_back_to_an_earlier_activation() {
+        for (guess, expected) in [(at(2, 4), None), (at(2, 6), Some(at(2, 6)))] {
+            let mut cache = Cache::new(8, 100);
+            cache.put(Time(0), grain(1), at(1, 5));
+            cache.correct(Time(0), grain(1), HostId([1; 16]), Some(guess));
+            assert_eq!(cache.find(Time(0), grain(1)), expected);
+        }
     }
 
     #[test]
