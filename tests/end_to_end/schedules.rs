@@ -149,7 +149,9 @@ fn a_planned_restart_keeps_the_memory_and_the_schedules_of_a_grain() {
 fn a_deleted_receiver_leaves_storage_once_its_senders_are_done() {
     let host = with_clock();
     call(&host, "a", "forward", json!(["b", 1])).expect(200);
-    courier::until_drained(&host, "courier/a");
+    wait::until_equal("the sender has removed the message", Some(1.0), || {
+        host.metric("granary_messages_delivered_total")
+    });
     courier::delete(&host, "b");
     assert_eq!(host.metric("granary_due_grains"), Some(1.0), "the mark is still stored");
     set_clock(&host, 120);
