@@ -1,4 +1,4 @@
-//! What a grain does on its own: one-way messages, schedules and outgoing HTTP.
+//! What a grain does on its own: one-way messages, schedules, outgoing HTTP and events.
 //!
 //! **An effect is part of its turn's commit**, so it happens if and only if the turn's state change does. A panic
 //! discards the turn's effects. Returning `Err` keeps them, as it keeps the state.
@@ -41,10 +41,11 @@
 //! }
 //! ```
 //!
-//! The entry points are methods of [`Context`](crate::Context): `send`, `schedule`, `fetch` and those next to them.
+//! The entry points are methods of [`Context`](crate::Context): `send`, `schedule`, `fetch`, `publish` and those next to them.
 //! Effects are refused in a `#[read]` method and in volatile and stateless types.
 
 mod error;
+mod events;
 mod fetch;
 mod message;
 mod request;

@@ -374,6 +374,7 @@ fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()>
     let mut tasks = JoinSet::new();
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
+    tasks.spawn(threads::task("streams", operations.streams().clone().maintain()));
     tasks.spawn(threads::task("vacancies", operations.clone().end_vacancies()));
     tasks.spawn(threads::task("deleted types", operations.clone().sweep_deleted_types()));
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
@@ -478,6 +479,7 @@ async fn open_parts(
         draining: AtomicBool::new(false),
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),
+        hub: activation::Hub::default(),
         spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),

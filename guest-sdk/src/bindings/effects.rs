@@ -1,11 +1,11 @@
-//! The imports `effects`, `http` and `config`. Each has its own function, so the linker drops those that go unused.
+//! The imports `effects`, `http`, `config` and `events`. Each has its own function, so the linker drops unused ones.
 
 use crate::RawCall;
 use crate::effects::{EffectError, Request, Schedule, Timing};
 
 use super::Link;
 use super::generated::granary::grain::effects::{self, TimingKind};
-use super::generated::granary::grain::{config, http};
+use super::generated::granary::grain::{config, events, http};
 
 impl Link {
     pub(crate) fn send(&self, call: RawCall, delay_ms: u64) -> Result<(), EffectError> {
@@ -35,6 +35,18 @@ impl Link {
 
     pub(crate) fn cancel_fetch(&self, id: u64) -> Result<bool, EffectError> {
         Ok(http::cancel(id)?)
+    }
+
+    pub(crate) fn publish(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
+        Ok(events::publish(topic, json)?)
+    }
+
+    pub(crate) fn publish_ephemeral(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
+        Ok(events::publish_ephemeral(topic, json)?)
+    }
+
+    pub(crate) fn cursor(&self, topic: &str) -> String {
+        events::cursor(topic)
     }
 
     pub(crate) fn config(&self, name: &str) -> Option<String> {

@@ -33,6 +33,9 @@ pub struct Request {
     /// Whether the host must never repeat the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub at_most_once: bool,
+    /// The topic that gets the response's chunks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stream_to: Option<String>,
     /// Why [`Request::json`] failed. Reported by `fetch`, so that the builder needs no `?`.
     #[serde(skip)]
     json_error: Option<String>,
@@ -61,6 +64,7 @@ impl Request {
             body: Vec::new(),
             timeout_ms: None,
             at_most_once: false,
+            stream_to: None,
             json_error: None,
         }
     }
@@ -135,6 +139,16 @@ impl Request {
     /// the request, the callback gets the error `unknown`.
     pub fn at_most_once(mut self) -> Self {
         self.at_most_once = true;
+        self
+    }
+
+    /// Publishes a successful response to a topic of this grain while it arrives, as ephemeral events. The callback still
+    /// gets the whole body.
+    ///
+    /// Each event is an object with `request` (the [`RequestId`](super::RequestId)), `attempt` and `index`. It has `text`,
+    /// or `data` and perhaps `event` if the response is a `text/event-stream`. A new `attempt` starts the response again.
+    pub fn stream_to(mut self, topic: impl Into<String>) -> Self {
+        self.stream_to = Some(topic.into());
         self
     }
 

@@ -7,6 +7,7 @@ mod agenda;
 mod arguments;
 mod buffer;
 mod delivery;
+mod events;
 mod timing;
 
 use std::cell::RefCell;
@@ -14,6 +15,7 @@ use std::cell::RefCell;
 use crate::RawCall;
 use crate::effects::{EffectError, Request, Schedule, Timing};
 
+use self::events::Event;
 use super::Link;
 use super::caller::Caller;
 
@@ -93,6 +95,19 @@ impl Link {
         self.write(|buffer| Ok(buffer.cancel_fetch(id)))
     }
 
+    pub(crate) fn publish(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
+        self.write(|buffer| Event::new(topic, json, false).map(|event| buffer.events.push(event)))
+    }
+
+    pub(crate) fn publish_ephemeral(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
+        let event = Event::new(topic, json, true)?;
+        self.turn_buffer()?.borrow_mut().publish_ephemeral(event)
+    }
+
+    pub(crate) fn cursor(&self, topic: &str) -> String {
+        self.buffer().map_or_else(|| "start".to_owned(), |buffer| buffer.borrow().cursor(topic))
+    }
+
     pub(crate) fn config(&self, name: &str) -> Option<String> {
         self.buffer()?.borrow().config(name)
     }
@@ -105,11 +120,12 @@ impl Link {
     }
 
     fn write<T>(&self, record: impl FnOnce(&mut Buffer) -> Result<T, EffectError>) -> Result<T, EffectError> {
-        let Some(buffer) = self.buffer() else {
-            let why = "this context belongs to no turn: call the method through `host.grain(key)`";
-            return Err(EffectError::new("effect_not_allowed", why));
-        };
-        buffer.borrow_mut().write(record)
+        self.turn_buffer()?.borrow_mut().write(record)
+    }
+
+    fn turn_buffer(&self) -> Result<&RefCell<Buffer>, EffectError> {
+        let why = "this context belongs to no turn: call the method through `host.grain(key)`";
+        self.buffer().ok_or_else(|| EffectError::new("effect_not_allowed", why))
     }
 }
 

@@ -84,6 +84,22 @@ metrics! {
     outgoing_active: IntGauge = "granary_outgoing_active";
     /// Guests' HTTP requests that this host is sending, waiting to send, or watching another host send.
     outgoing_pending: IntGauge = "granary_outgoing_pending";
+    /// Live reads that clients of this host have open.
+    watches: IntGauge = "granary_watches";
+    /// Subscriptions to topics that clients of this host have open.
+    subscriptions: IntGauge = "granary_subscriptions";
+    /// Times that this host ran a read method for its live reads.
+    watch_evaluations: IntCounter = "granary_watch_evaluations_total";
+    /// Times that this host read a topic's history for its subscriptions.
+    topic_reads: IntCounter = "granary_topic_reads_total";
+    /// Events and values that this host handed to its clients' connections.
+    stream_deliveries: IntCounter = "granary_stream_deliveries_total";
+    /// Gaps and resets that this host reported to subscribers.
+    stream_gaps: IntCounter = "granary_stream_gaps_total";
+    /// Bytes of events and values that this host holds for its clients.
+    stream_bytes: IntGauge = "granary_stream_bytes";
+    /// Connections that this host closed because they did not keep up with their streams.
+    slow_stream_clients: IntCounter = "granary_stream_slow_clients_total";
     /// Calls that would have closed a circle of waits.
     deadlocks: IntCounter = "granary_deadlocks_total";
     /// Calls that reached their grain on this host in a cluster, by how often they were passed on.

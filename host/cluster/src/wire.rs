@@ -46,8 +46,10 @@ pub enum Topic {
     Format = 5,
     /// The types' configuration, secrets and allowed origins.
     TypeConfig = 6,
-    /// The outgoing HTTP requests that a host is sending.
+    /// The outgoing HTTP requests that a host is sending, and its leases on presence.
     Claims = 7,
+    /// The sessions of hosts that follow grains. Sent only at format level 2.
+    Streams = 8,
 }
 
 /// Encodes a question on a topic.
@@ -65,6 +67,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         5 => Topic::Format,
         6 => Topic::TypeConfig,
         7 => Topic::Claims,
+        8 => Topic::Streams,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

@@ -43,6 +43,7 @@ mod mailbox;
 mod ousting;
 mod pipeline;
 mod precondition;
+mod publishing;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -186,6 +187,7 @@ impl Activation {
             Input::Evict => self.evict(now, out),
             Input::Wake => {}
         }
+        self.publish(now, out);
         if self.departing {
             return self.evict(now, out);
         }

@@ -102,6 +102,10 @@ codes! {
     BadKey = "bad_key", 400, retry false;
     /// A schedule's name, time, interval, cron expression or time zone is invalid.
     BadSchedule = "bad_schedule", 400, retry false;
+    /// A topic's name is invalid, or the grain has as many topics as it may.
+    BadTopic = "bad_topic", 400, retry false;
+    /// The text is not a cursor of an event stream.
+    BadCursor = "bad_cursor", 400, retry false;
     /// The request carries no token where one is needed.
     Unauthenticated = "unauthenticated", 401, retry false;
     /// The token, the origin or the host name isn't allowed.

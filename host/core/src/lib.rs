@@ -16,6 +16,7 @@
 //! - which hosts seem to be there ([`membership`]), and which hold copies ([`configuration`], [`assignment`]);
 //! - which activation may commit ([`replication`]), where an activation is ([`directory`], [`routing`]) and where it
 //!   goes ([`placement`]), and which grains migrate when a host has too much work ([`balance`]);
+//! - how hosts follow grains for live reads and subscriptions ([`stream`]);
 //! - who reads what when all grains of a type are asked ([`query`]);
 //! - one machine of them all ([`cluster`]).
 //!
@@ -58,6 +59,7 @@ pub mod rng;
 pub mod routing;
 pub mod slot;
 pub mod stopping;
+pub mod stream;
 pub mod system;
 pub mod time;
 pub mod waits;

@@ -1,4 +1,4 @@
-//! The part of a grain's state that the host owns: cached replies, messages, schedules and dead letters.
+//! The part of a grain's state that the host owns: cached replies, messages, schedules, dead letters and events.
 //!
 //! It is committed together with the grain's memory, but does not depend on the module, so it survives upgrades and
 //! rollbacks. [`SystemState::apply`] is pure: activations, log replay and replicas all reach the same state.
@@ -24,9 +24,11 @@ mod edit;
 mod effects;
 mod encoding;
 mod entries;
+mod events;
 mod fetches;
 mod lanes;
 mod ledger;
+mod presence;
 pub(crate) mod rules;
 mod staged;
 #[cfg(test)]
@@ -44,11 +46,13 @@ pub use self::effects::{
 };
 pub use self::encoding::Encoding;
 pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+pub use self::events::{Cursor, EVENT_LIMIT, HISTORY_LIMIT, Publication, Run, check_topic};
 pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
 };
 pub use self::lanes::{Lanes, Shipment};
 pub(crate) use self::ledger::{Ledger, Origin, Task};
+pub use self::presence::{Declaration, Hook};
 pub use self::staged::TurnEffects;
 pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
 pub use self::work::{Awake, Batch, Listing, Receipt, SystemWork};

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::pools::{Pools, not_allowed};
 use crate::address;
+use crate::chunks::{Chunk, Splitter, mask};
 use crate::failure::{Failure, FailureCode};
 use crate::origin::Origin;
 use crate::request::{BODY_LIMIT, Request};
@@ -131,13 +132,15 @@ impl Client {
 
 impl Slot<'_> {
     /// Sends `request`, and repeats it after transient failures while its timeout leaves time. Asks `is_wanted` before
-    /// each repeat, and returns `None` if it says no.
+    /// each repeat, and returns `None` if it says no. If the request is streamed, `on_chunk` gets the chunks of each
+    /// successful response with the number of the attempt.
     pub async fn send<F: Future<Output = bool>>(
         &mut self,
         request: &Request,
         grant: &Grant,
         labels: &Labels,
         is_wanted: impl Fn() -> F,
+        mut on_chunk: impl FnMut(u32, Chunk),
     ) -> Option<Result<Response, Failure>> {
         let headers = match check_literal(request, grant).and_then(|()| headers(request, grant, labels)) {
             Ok(headers) => headers,
@@ -152,7 +155,7 @@ impl Slot<'_> {
             *attempt.headers_mut() = headers.clone();
             let exchange = async {
                 match pool.request(attempt).await {
-                    Ok(response) => self.read(request, response).await,
+                    Ok(response) => self.read((request, grant), response, &mut on_chunk).await,
                     Err(error) if error.is_connect() => Err(not_connected(request, &error)),
                     Err(error) => Err(interrupted(request, &error)),
                 }
@@ -189,10 +192,19 @@ impl Slot<'_> {
 
     async fn read(
         &mut self,
-        request: &Request,
+        (request, grant): (&Request, &Grant),
         response: hyper::Response<Incoming>,
+        on_chunk: &mut impl FnMut(u32, Chunk),
     ) -> Result<Response, (Ending, Failure)> {
         let (head, mut frames) = response.into_parts();
+        let is_streamed = request.stream_to().is_some() && head.status.is_success();
+        let mut splitter = is_streamed.then(|| Splitter::new(is_event_stream(&head.headers), grant.masked().cloned().collect()));
+        let attempt = self.attempts;
+        let mut split = |bytes: Option<&[u8]>| {
+            if let Some(splitter) = &mut splitter {
+                splitter.push(bytes, &mut |chunk| on_chunk(attempt, chunk));
+            }
+        };
         let mut body = Vec::new();
         let mut chunk = Bytes::new();
         loop {
@@ -212,12 +224,14 @@ impl Slot<'_> {
                 self.large_response = Some(acquire(&self.client.large_responses).await);
             }
             body.extend_from_slice(&chunk);
+            split(Some(&chunk));
             chunk = match frames.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                 Some(Err(error)) => return Err(interrupted(request, &error)),
                 None => break,
             };
         }
+        split(None);
         let text = |(name, value): (&header::HeaderName, &HeaderValue)| {
             (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
         };
@@ -227,6 +241,18 @@ impl Slot<'_> {
             body,
         })
     }
+}
+
+impl Grant {
+    /// The secrets that are masked in responses.
+    fn masked(&self) -> impl Iterator<Item = &String> {
+        self.secrets.values().filter(|secret| secret.len() >= MASKED_FROM)
+    }
+}
+
+fn is_event_stream(headers: &HeaderMap) -> bool {
+    let media_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("text/event-stream"))
 }
 
 async fn acquire(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
@@ -325,15 +351,12 @@ fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'sta
 
 /// Overwrites secrets that the server has echoed, as error messages often do. An encoded copy is not found.
 fn masked(mut response: Response, grant: &Grant) -> Response {
-    for secret in grant.secrets.values().filter(|secret| secret.len() >= MASKED_FROM) {
-        let mask = "*".repeat(secret.len());
+    for secret in grant.masked() {
+        let stars = "*".repeat(secret.len());
         for (_, value) in &mut response.headers {
-            *value = value.replace(secret, &mask);
+            *value = value.replace(secret, &stars);
         }
-        let found: Vec<usize> = memchr::memmem::find_iter(&response.body, secret).collect();
-        for at in found {
-            response.body[at..at + secret.len()].fill(b'*');
-        }
+        mask(&mut response.body, secret);
     }
     response
 }

@@ -7,12 +7,14 @@
 //! **Not here:** which origins a type may reach, and making requests and responses durable (`granary_runtime`).
 
 mod address;
+mod chunks;
 mod client;
 mod failure;
 mod origin;
 mod request;
 mod retry;
 
+pub use chunks::Chunk;
 pub use client::{Client, ClientConfig, Grant, Labels, Response, Slot};
 pub use failure::{Failure, FailureCode};
 pub use origin::Origin;

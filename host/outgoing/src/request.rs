@@ -42,6 +42,7 @@ pub struct Request {
     pub(crate) body: Bytes,
     pub(crate) timeout: Duration,
     at_most_once: bool,
+    stream_to: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -61,6 +62,7 @@ struct Head {
     headers: Vec<HeaderText>,
     timeout_ms: Option<u64>,
     at_most_once: Option<bool>,
+    stream_to: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -109,6 +111,7 @@ impl Request {
             body,
             timeout: Duration::from_millis(timeout_ms),
             at_most_once: head.at_most_once.unwrap_or(false),
+            stream_to: head.stream_to,
         })
     }
 
@@ -123,6 +126,11 @@ impl Request {
     /// The names of the secrets that the headers need.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
         self.headers.iter().filter_map(|header| header.secret.as_deref())
+    }
+
+    /// The topic that gets the response's chunks while they arrive.
+    pub fn stream_to(&self) -> Option<&str> {
+        self.stream_to.as_deref()
     }
 
     /// Whether the request must never be sent again once it may have reached the server.

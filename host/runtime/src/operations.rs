@@ -66,6 +66,8 @@ pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
 use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;
+use crate::claims::Claims;
+use crate::streams::Streams;
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
 use granary_base::threads::Background;
 pub use granary_cluster::{ClusterView, HostView};
@@ -79,6 +81,8 @@ pub struct Operations {
     bulk_upgrades: BulkUpgrades,
     balancing: Balancing,
     fetches: Fetches,
+    claims: Arc<Claims>,
+    streams: Arc<Streams>,
     /// For all queries' reads on this host.
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
@@ -95,7 +99,10 @@ impl Operations {
         background: Background,
     ) -> Arc<Operations> {
         let me = calls.catalog.parts.storage.host();
+        let claims = Arc::<Claims>::default();
         Arc::new(Operations {
+            streams: Streams::new(calls.clone(), claims.clone()),
+            claims,
             calls,
             member,
             bulk_upgrades: BulkUpgrades::default(),
@@ -133,6 +140,11 @@ impl Operations {
     /// Returns the part that takes calls.
     pub fn calls(&self) -> &Arc<Calls> {
         &self.calls
+    }
+
+    /// Returns the part that serves live reads and subscriptions.
+    pub fn streams(&self) -> &Arc<Streams> {
+        &self.streams
     }
 
     /// Returns the grains that are in memory here.

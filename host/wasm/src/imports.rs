@@ -6,6 +6,7 @@
 mod arguments;
 mod calls;
 mod effects;
+mod events;
 mod http;
 mod ids;
 mod last_words;
@@ -23,12 +24,14 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
+use granary_core::system::Cursor;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
 pub use self::effects::{EffectOutcome, GuestEffect};
+pub use self::events::GuestEvent;
 pub use self::http::GuestFetch;
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
@@ -75,6 +78,17 @@ pub trait TurnHost: Send + Sync {
     /// Cancels an HTTP request and returns whether it was pending.
     fn cancel_fetch(&self, _id: u64) -> Result<bool, Refusal> {
         Err(http::not_allowed())
+    }
+
+    /// Records an event for the grain's subscribers.
+    fn publish(&self, _event: GuestEvent<'_>) -> Result<(), CallFailure> {
+        let detail = "events can only be published by a grain's own turns, not by upgrade hooks or reads of a stored copy";
+        Err(CallFailure::before(Code::EffectNotAllowed, detail))
+    }
+
+    /// The position after a topic's last durable event.
+    fn cursor(&self, _topic: &str) -> Cursor {
+        Cursor::START
     }
 
     /// A configuration value of the grain's type.
@@ -314,6 +328,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     calls::add_to_linker(linker)?;
     ids::add_to_linker(linker)?;
     effects::add_to_linker(linker)?;
+    events::add_to_linker(linker)?;
     http::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;

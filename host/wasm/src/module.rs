@@ -18,7 +18,7 @@ use wasmtime::{InstancePre, ModuleExport};
 
 pub(super) use self::cache::{Cache, Kept, loaded, machine_code};
 use self::census::Census;
-pub(super) use self::check::{CONFIG, EFFECTS, HTTP};
+pub(super) use self::check::{CONFIG, EFFECTS, EVENTS, HTTP};
 pub use self::debug::{debug_bytes, debug_remedy};
 pub use self::error::ModuleError;
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};

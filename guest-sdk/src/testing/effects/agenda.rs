@@ -12,6 +12,7 @@ use crate::testing::catalog::{Catalog, Known};
 use crate::testing::name::GrainName;
 
 use super::arguments::StoredCall;
+use super::events::Published;
 use super::timing;
 
 /// A message, scheduled run or callback that its grain could not process.
@@ -43,6 +44,7 @@ pub(in crate::testing) struct Agenda {
     /// How many items have been completed.
     pub(super) completed: u64,
     pub(super) dead_letters: Vec<DeadLetter>,
+    pub(super) published: Published,
     /// Values by type and name.
     pub(super) config: BTreeMap<(String, String), String>,
     /// The idempotency keys of the test's own messages.

@@ -11,6 +11,7 @@ use crate::{Durability, RawCall};
 
 use super::agenda::{Due, Message, Owned, Pending, Timer};
 use super::arguments::{self, StoredCall};
+use super::events::Event;
 use super::{Source, timing};
 
 // The limits of a real host.
@@ -33,6 +34,7 @@ pub(in crate::testing) struct Buffer {
     owned: Owned,
     messages: Vec<Message>,
     message_bytes: usize,
+    pub(super) events: Vec<Event>,
     pub(in crate::testing) deletes: bool,
     /// Whether the turn has recorded an effect.
     pub(in crate::testing) is_written: bool,
@@ -59,6 +61,7 @@ impl Buffer {
             owned,
             messages: Vec::new(),
             message_bytes: 0,
+            events: Vec::new(),
             deletes: false,
             is_written: false,
         }
@@ -73,6 +76,7 @@ impl Buffer {
             completes: self.completes.take(),
             owned: mem::take(&mut self.owned),
             messages: mem::take(&mut self.messages),
+            events: mem::take(&mut self.events),
             ..*self
         }
     }
@@ -84,6 +88,7 @@ impl Buffer {
         if let Some(due) = &self.completes {
             agenda.complete(due, now_ms);
         }
+        agenda.published.commit(&self.grain, self.events, self.deletes);
         for message in self.messages {
             agenda.enqueue(Some(&self.grain), message);
         }
@@ -186,6 +191,18 @@ impl Buffer {
 
     pub(super) fn cancel_fetch(&mut self, id: u64) -> bool {
         self.owned.requests.remove(&id).is_some()
+    }
+
+    pub(super) fn publish_ephemeral(&mut self, event: Event) -> Result<(), EffectError> {
+        if self.catalog.description(&self.grain)?.stateless {
+            return Err(EffectError::new("effect_not_allowed", "a stateless type has no topics"));
+        }
+        self.events.push(event);
+        Ok(())
+    }
+
+    pub(super) fn cursor(&self, topic: &str) -> String {
+        self.catalog.known().agenda.published.cursor(&self.grain, topic, &self.events)
     }
 
     pub(super) fn config(&self, name: &str) -> Option<String> {

@@ -3,6 +3,7 @@
 //! A batch of messages or a wake-up is one request in the mailbox that may run many turns. After each turn's commit
 //! it returns to the mailbox, and looks at the committed state again to find its next task.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::departing::departing;
@@ -13,7 +14,7 @@ use crate::id::{GrainName, Lsn, RequestId};
 use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
-use crate::system::{Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Receipt, SystemWork, Task, TurnEffects};
+use crate::system::{Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, SystemWork, Task, TurnEffects};
 use crate::time::Time;
 
 /// How long one request may keep running turns before the requests behind it get theirs.
@@ -26,7 +27,9 @@ const TURN_NANOS: u64 = 30_000_000_000;
 /// Allocated when a grain first meets an effect, so that other grains pay only for a null check.
 #[derive(Debug)]
 pub(super) struct ActiveEffects {
-    ledger: Ledger,
+    pub(super) ledger: Ledger,
+    /// Publications, each with the position that must be durable first.
+    pub(super) publications: VecDeque<(Lsn, Arc<Publication>)>,
     /// The running turn's effects.
     staged: Option<TurnEffects>,
     /// The running turn's task, and the request that it came from.
@@ -45,7 +48,9 @@ impl Activation {
     /// The effects that the turn of [`Output::Run`] starts with.
     pub fn begin_turn(&self) -> TurnEffects {
         let begin = |active: &ActiveEffects| active.ledger.begin_turn(active.task.as_ref().map(|(task, _)| task));
-        self.effects.as_deref().map_or_else(TurnEffects::default, begin)
+        let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
+        turn.salt = self.seed ^ self.seq.0;
+        turn
     }
 
     /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
@@ -150,7 +155,10 @@ impl Activation {
                 Some(_) => return false,
                 None => true.to_bytes(),
             },
-            SystemWork::Forget(_) | SystemWork::Post { .. } | SystemWork::Resolve { .. } => return false,
+            SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
+            SystemWork::Forget(_) | SystemWork::Post { .. } | SystemWork::Resolve { .. } | SystemWork::Declare(_) => {
+                return false;
+            }
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
         true
@@ -162,7 +170,7 @@ impl Activation {
         let (Work::System(work), running) = (&request.work, Running::of(Some(&request))) else {
             return false;
         };
-        let (work, ledger) = (work.clone(), self.ledger(now));
+        let (work, exists, ledger) = (work.clone(), self.exists, self.ledger(now));
         let result = match &*work {
             SystemWork::Deliver(batch) => {
                 ledger.witness(batch.clock);
@@ -200,7 +208,10 @@ impl Activation {
                     .expect("otherwise the request has been answered");
                 return self.run_task(now, task, request, out);
             }
-            SystemWork::Probe { .. } | SystemWork::List { .. } => unreachable!("these are always answered at once"),
+            SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
+            SystemWork::Probe { .. } | SystemWork::List { .. } | SystemWork::ReadTopic(..) => {
+                unreachable!("these are always answered at once")
+            }
         };
         let commits = self.ledger(now).has_edits();
         match result {
@@ -273,6 +284,10 @@ impl Activation {
                 }
                 let reply = active.after(now, &task, request);
                 return Some((running, TurnEnd::Done(Outcome::Value(reply))));
+            }
+            TurnEnd::Done(outcome) => {
+                staged.into_iter().for_each(|staged| ledger.accept_read(staged));
+                return Some((running, TurnEnd::Done(outcome)));
             }
             TurnEnd::Refused(failure) if task.is_some() => (failure, false),
             TurnEnd::Undone(failure) | TurnEnd::Failed(failure) if task.is_some() => (failure, true),
@@ -363,6 +378,7 @@ impl Activation {
 
     /// Notes the position of a commit. If it has effects, the activation stays until it is durable.
     pub(super) fn effects_appended(&mut self, now: Now, lsn: Lsn) {
+        self.queue_publication(now, Some(lsn));
         if self.effects.as_mut().is_some_and(|active| active.ledger.appended(lsn)) && lsn > now.durable {
             self.pipeline.push(Pending {
                 place: lsn,
@@ -408,6 +424,7 @@ impl ActiveEffects {
     fn new(ledger: Ledger) -> Box<ActiveEffects> {
         Box::new(ActiveEffects {
             ledger,
+            publications: VecDeque::new(),
             staged: None,
             task: None,
             unfinished: None,

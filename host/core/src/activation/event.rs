@@ -1,10 +1,12 @@
 //! Inputs and outputs of an activation: its only contact with the world.
 
+use std::sync::Arc;
+
 use crate::api::{CallFailure, Durability};
 use crate::id::{GrainName, Lsn, Revision, Seq};
 use crate::message::{Reply, Request, Token};
 use crate::reply_table::{Outcome, TableTime, Window};
-use crate::system::{Receipt, Shipment, SystemChange, SystemState};
+use crate::system::{Publication, Receipt, Shipment, SystemChange, SystemState};
 use crate::time::Time;
 
 /// How much an activation takes in and lets run ahead.
@@ -180,6 +182,8 @@ pub enum Output {
     Keep,
     /// Deliver messages whose commits are durable; answer with [`Input::Delivered`].
     Send(Shipment),
+    /// Pass a turn's events to the grain's subscribers. All that they depend on is durable.
+    Publish(Arc<Publication>),
     /// Let the caller go on.
     Answer {
         /// The waiting caller.

@@ -93,7 +93,7 @@ impl World {
                 self.log.push(format!("answer {} {word}", token.0));
             }
             Output::Upgrade => self.log.push("upgrade".into()),
-            Output::Send(_) => unreachable!("these grains send no messages"),
+            Output::Send(_) | Output::Publish(_) => unreachable!("these grains have no effects"),
             Output::Keep => self.log.push("keep".into()),
             Output::Drop => self.log.push("drop".into()),
             Output::Return(request) => self.log.push(format!("return {}", request.token.0)),

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
-use super::fetches::{Fetch, FetchProgress};
+use super::events::Cursor;
+use super::fetches::{Claim, Fetch, FetchProgress};
 use crate::codec::{DecodeError, Reader, put_bytes};
 
 /// A section's tag and an encoded key.
@@ -36,6 +37,14 @@ pub enum Edit {
     Fetch(u64, Option<Arc<Fetch>>),
     /// The claim on a pending HTTP request, by its number.
     FetchProgress(u64, Option<FetchProgress>),
+    /// A topic's head, by name.
+    Topic(Arc<str>, Option<Cursor>),
+    /// A durable event, by topic and offset.
+    Event((Arc<str>, u64), Option<Arc<str>>),
+    /// The version of a host's declaration of users, by its claim.
+    Lease(Claim, Option<u64>),
+    /// A user that is present under a claim. The value is always `true`.
+    Present((Claim, Arc<str>), Option<bool>),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),
 }
@@ -50,6 +59,10 @@ mod section {
     pub(super) const DEAD_LETTERS: u8 = 5;
     pub(super) const FETCHES: u8 = 6;
     pub(super) const FETCH_PROGRESS: u8 = 7;
+    pub(super) const TOPICS: u8 = 8;
+    pub(super) const EVENTS: u8 = 9;
+    pub(super) const LEASES: u8 = 10;
+    pub(super) const PRESENT: u8 = 11;
 }
 
 impl Encoding for Edit {
@@ -63,6 +76,10 @@ impl Encoding for Edit {
             Edit::DeadLetter(key, value) => put_typed(out, section::DEAD_LETTERS, key, value.as_ref()),
             Edit::Fetch(key, value) => put_typed(out, section::FETCHES, key, value.as_ref()),
             Edit::FetchProgress(key, value) => put_typed(out, section::FETCH_PROGRESS, key, value.as_ref()),
+            Edit::Topic(key, value) => put_typed(out, section::TOPICS, key, value.as_ref()),
+            Edit::Event(key, value) => put_typed(out, section::EVENTS, key, value.as_ref()),
+            Edit::Lease(key, value) => put_typed(out, section::LEASES, key, value.as_ref()),
+            Edit::Present(key, value) => put_typed(out, section::PRESENT, key, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -79,6 +96,10 @@ impl Encoding for Edit {
             section::DEAD_LETTERS => typed(key, value, Edit::DeadLetter),
             section::FETCHES => typed(key, value, Edit::Fetch),
             section::FETCH_PROGRESS => typed(key, value, Edit::FetchProgress),
+            section::TOPICS => typed(key, value, Edit::Topic),
+            section::EVENTS => typed(key, value, Edit::Event),
+            section::LEASES => typed(key, value, Edit::Lease),
+            section::PRESENT => typed(key, value, Edit::Present),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }

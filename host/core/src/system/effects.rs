@@ -7,7 +7,8 @@ use super::EffectsChange;
 use super::edit::{Edit, SectionKey};
 use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
-use super::fetches::{Fetch, FetchProgress};
+use super::events::Topics;
+use super::fetches::{Claim, Fetch, FetchProgress};
 use crate::codec::{DecodeError, Reader};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
@@ -71,6 +72,9 @@ pub struct Effects {
     pub(super) dead_letters: BTreeMap<u64, Arc<DeadLetter>>,
     pub(super) fetches: BTreeMap<u64, Arc<Fetch>>,
     pub(super) fetch_progress: BTreeMap<u64, FetchProgress>,
+    pub(super) topics: Topics,
+    pub(super) leases: BTreeMap<Claim, u64>,
+    pub(super) present: BTreeMap<(Claim, Arc<str>), bool>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
@@ -92,6 +96,8 @@ impl Effects {
             && self.schedules.is_empty()
             && self.dead_letters.is_empty()
             && self.fetches.is_empty()
+            && self.topics.rings.is_empty()
+            && self.leases.is_empty()
             && self.unknown.is_empty()
     }
 
@@ -115,6 +121,10 @@ impl Effects {
             }
             Edit::Fetch(key, value) => set(&mut self.fetches, key, value, &mut self.bytes, |fetch| fetch.cost()),
             Edit::FetchProgress(key, value) => set(&mut self.fetch_progress, key, value, &mut 0, |_| 0),
+            Edit::Topic(key, value) => self.topics.set_head(key, value),
+            Edit::Event(key, value) => self.topics.set_event(key, value),
+            Edit::Lease(key, value) => set(&mut self.leases, key, value, &mut 0, |_| 0),
+            Edit::Present(key, value) => set(&mut self.present, key, value, &mut 0, |_| 0),
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -132,6 +142,11 @@ impl Effects {
 
     /// The change that builds these effects from nothing.
     pub(super) fn to_change(&self) -> EffectsChange {
+        let topics = self.topics.rings.iter().flat_map(|(topic, ring)| {
+            let events = ring.events.iter();
+            let events = events.map(|(offset, event)| Edit::Event((topic.clone(), *offset), Some(event.clone())));
+            events.chain([Edit::Topic(topic.clone(), ring.head)])
+        });
         let edits = [Edit::Counters(self.counters)]
             .into_iter()
             .chain(edits(&self.outbox, Edit::Outbox))
@@ -141,6 +156,9 @@ impl Effects {
             .chain(edits(&self.dead_letters, Edit::DeadLetter))
             .chain(edits(&self.fetches, Edit::Fetch))
             .chain(edits(&self.fetch_progress, Edit::FetchProgress))
+            .chain(topics)
+            .chain(edits(&self.leases, Edit::Lease))
+            .chain(edits(&self.present, Edit::Present))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

@@ -54,8 +54,8 @@ pub struct FetchId {
 }
 fields!(FetchId: generation, number);
 
-/// A host's declaration that it is sending a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A host's declaration that it is sending a request, or that users are connected to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     /// The holder.
     pub host: HostId,

@@ -2,8 +2,12 @@
 //!
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
+mod events;
 mod fetches;
 mod listing;
+mod presence;
+#[cfg(test)]
+mod stream_tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,6 +17,7 @@ use super::edit::Edit;
 use super::effects::{DEAD_LETTER_LIMIT, Effects, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
 use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::events::Publication;
 use super::lanes::{Lanes, Shipment, backoff_ms};
 use super::rules::Rule;
 use super::staged::TurnEffects;
@@ -68,6 +73,8 @@ pub(crate) struct Ledger {
     pub(crate) lsn: Lsn,
     /// Whether the commit that is being appended has edits.
     is_appending: bool,
+    /// What the turn or request that is ending has for subscribers.
+    publication: Option<Publication>,
     ticket: u64,
     rng: Rng,
     pub(crate) wall_ms: u64,
@@ -86,6 +93,7 @@ impl Ledger {
             listed: 0,
             lsn,
             is_appending: false,
+            publication: None,
             ticket: rng.draw(),
             rng,
             wall_ms: 0,
@@ -189,6 +197,7 @@ impl Ledger {
             wait_ms,
             marks,
             fetches,
+            leases: self.leases(),
         }
     }
 
@@ -209,6 +218,9 @@ impl Ledger {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
         self.accept_fetches(turn.fetches);
+        if let Some(events) = turn.events {
+            self.accept_events(*events);
+        }
         for (name, mut schedule) in turn.schedules {
             if let Some(new) = schedule.as_mut().filter(|schedule| schedule.number == 0) {
                 Arc::make_mut(new).number = self.next_number();
@@ -354,9 +366,11 @@ impl Ledger {
         Ok(ids.len() as u64)
     }
 
-    /// Prepares the grain's deletion, which cancels its schedules and HTTP requests.
+    /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
     pub(crate) fn vacate(&mut self) {
         self.remove_fetches();
+        self.remove_topics();
+        self.remove_presence();
         self.remove_acknowledged();
         let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
         for name in names.collect::<Vec<_>>() {
@@ -367,6 +381,7 @@ impl Ledger {
     /// Forgets everything, for a commit that leaves nothing of the grain.
     pub(crate) fn clear(&mut self) {
         *self = Ledger {
+            publication: self.publication.take(),
             wall_ms: self.wall_ms,
             ..Ledger::new(None, self.lsn, self.rng.draw())
         };

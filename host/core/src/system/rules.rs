@@ -1,9 +1,9 @@
-//! Rules of message delivery that the model in `activation/tests/messages.rs` breaks, to show that it notices.
+//! Rules that the models in `activation/tests/messages.rs` and `stream/model.rs` break, to show that they notice.
 
 /// A rule that a test can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// A message leaves only when its commit is durable.
+    /// A message or an event leaves only when its commit is durable.
     Gate,
     /// A receiver skips messages up to its mark.
     SkipDuplicates,
@@ -19,6 +19,10 @@ pub(crate) enum Rule {
     NewGeneration,
     /// Deletion keeps pending messages and marks.
     KeepOnDeletion,
+    /// A follower that doubts during a read reads again.
+    ReadAgain,
+    /// A follower reports the events that the history no longer has.
+    AnnounceGaps,
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! The effects of a running turn. They are checked against the limits as the guest asks for them, and reach the
 //! grain's state only if the turn commits.
 
+mod events;
 mod fetches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(super) use self::events::StagedEvents;
 pub(super) use self::fetches::StagedFetches;
 use super::effects::{ARGUMENT_LIMIT, Effects, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT};
 use super::entries::{Message, Schedule};
@@ -22,6 +24,9 @@ pub struct TurnEffects {
     /// Schedules that were set or cancelled.
     pub(super) schedules: BTreeMap<Arc<str>, Option<Arc<Schedule>>>,
     pub(super) fetches: StagedFetches,
+    pub(super) events: Option<Box<StagedEvents>>,
+    /// Differs between the turns that commit. The epochs of new topics derive from it.
+    pub(crate) salt: u64,
     pub(super) deletes: bool,
     /// The size of the outbox and the number of schedules, including this turn's changes.
     bytes: usize,
@@ -41,7 +46,11 @@ impl TurnEffects {
 
     /// Whether the turn has changed nothing.
     pub fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.schedules.is_empty() && self.fetches.is_empty() && !self.deletes
+        self.messages.is_empty()
+            && self.schedules.is_empty()
+            && self.fetches.is_empty()
+            && self.events.is_none()
+            && !self.deletes
     }
 
     /// Sends a message `delay_ms` after `now_ms`.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::encoding::{Encoding, fields};
 use super::entries::{DeadLetter, Message, Schedule, Sender};
-use super::fetches::{ClaimFetch, CompleteFetch, PendingFetch};
+use super::events::Cursor;
+use super::fetches::{Claim, ClaimFetch, CompleteFetch, PendingFetch};
+use super::presence::Declaration;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -49,6 +51,10 @@ pub enum SystemWork {
     ClaimFetch(ClaimFetch),
     /// Run an HTTP request's callback. Replies with a `bool`.
     CompleteFetch(CompleteFetch),
+    /// Replies with the [`Run`](super::Run) of a topic's events after a cursor, or with an empty one at its head.
+    ReadTopic(Arc<str>, Option<Cursor>),
+    /// Record which users are connected to a host. Replies with a `bool`.
+    Declare(Declaration),
 }
 
 /// Consecutive messages from one sender to one target, starting at the oldest unacknowledged one.
@@ -83,8 +89,10 @@ pub struct Awake {
     pub marks: Vec<(Sender, u64)>,
     /// HTTP requests, which the waking host has to send or watch. `wait_ms` does not account for them.
     pub fetches: Vec<PendingFetch>,
+    /// The claims of hosts with present users, which the waking host has to watch.
+    pub leases: Vec<Claim>,
 }
-fields!(Awake: wait_ms, marks, fetches);
+fields!(Awake: wait_ms, marks, fetches, leases);
 
 impl Awake {
     /// Asks for another wake-up and nothing else.
@@ -120,6 +128,7 @@ impl SystemWork {
             SystemWork::Post { message, .. } => message.cost(),
             SystemWork::CompleteFetch(complete) => complete.cost(),
             SystemWork::Forget(marks) => size_of_val(&marks[..]),
+            SystemWork::Declare(declared) => size_of_val(&declared.users[..]),
             _ => 0,
         }
     }
@@ -149,6 +158,10 @@ impl SystemWork {
     pub fn revision(&self) -> Option<Revision> {
         match self {
             SystemWork::Deliver(batch) => batch.messages.iter().map(|(_, message)| message.revision).max(),
+            SystemWork::Declare(declared) => {
+                let hook = declared.on_join.as_ref().or(declared.on_leave.as_ref());
+                hook.map(|hook| hook.revision)
+            }
             _ => None,
         }
     }
@@ -170,6 +183,8 @@ impl Encoding for SystemWork {
             SystemWork::Resolve { id, retries } => tagged(out, 6, &(*id, *retries)),
             SystemWork::ClaimFetch(claim) => tagged(out, 7, claim),
             SystemWork::CompleteFetch(complete) => tagged(out, 8, complete),
+            SystemWork::ReadTopic(topic, cursor) => tagged(out, 9, &(topic.clone(), *cursor)),
+            SystemWork::Declare(declared) => tagged(out, 10, declared),
         }
     }
 
@@ -188,7 +203,9 @@ impl Encoding for SystemWork {
             6 => Encoding::take(reader).map(|(id, retries)| SystemWork::Resolve { id, retries }),
             7 => Encoding::take(reader).map(SystemWork::ClaimFetch),
             8 => Encoding::take(reader).map(SystemWork::CompleteFetch),
-            _ => Err(reader.error("a system request from 0 to 8")),
+            9 => Encoding::take(reader).map(|(topic, cursor)| SystemWork::ReadTopic(topic, cursor)),
+            10 => Encoding::take(reader).map(SystemWork::Declare),
+            _ => Err(reader.error("a system request from 0 to 10")),
         }
     }
 }

@@ -18,6 +18,7 @@ use granary_core::api::{Code, Durability};
 use granary_core::balance::GrainWork;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision, Seq};
 use granary_core::message::{Caller, Reply, Request, Token};
+use granary_core::stream::Notice;
 use granary_core::system::Shipment;
 use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
@@ -344,7 +345,8 @@ impl Driver {
                 state.machine.handle(self.now(), appended, out);
             }
             Output::Send(shipment) => after.shipments.push(shipment),
-            Output::Keep => state.keep_changes(),
+            Output::Publish(publication) => self.grain.notify(&Notice::Published(publication)),
+            Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
                 if let Err(failure) = &reply.result
                     && failure.code.status() == 500
@@ -454,7 +456,7 @@ impl Driver {
                     commit_context,
                 } = restored;
                 state.put_back(Box::new(resident));
-                state.commit_context = Some(commit_context);
+                state.start_from(&self.grain, commit_context, loaded.seq);
                 self.step(state, Input::Loaded(loaded));
             }
             Err(failure) => {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_core::stream::Notice;
 use granary_wasm::LogLevel;
 
 use super::Parts;
@@ -35,6 +36,11 @@ impl Grain {
     /// Tells those who look at the grain what happened to it, apart from any request.
     pub(crate) fn note(&self, level: LogLevel, message: String) {
         self.parts.records.note(&self.name, RequestId([0; 16]), level, message);
+    }
+
+    /// Tells the hosts that follow the grain.
+    pub(super) fn notify(&self, notice: &Notice) {
+        self.parts.hub.notify(self.id, notice);
     }
 
     /// What a call of a type without state has instead of a grain: `id` is that call's own.

@@ -21,7 +21,7 @@ use granary_wasm::snapshot::Tracking;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, WriteStall};
+use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Hub, Records, WriteStall};
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
 
@@ -66,6 +66,8 @@ pub struct Parts {
     pub handed_over: Arc<HandedOver>,
     /// The last log records of guests.
     pub records: Arc<Records>,
+    /// The hosts that follow grains for their clients' streams.
+    pub hub: Hub,
     /// What traced requests have led to here.
     pub spans: Arc<Spans>,
     pub metrics: Arc<Metrics>,

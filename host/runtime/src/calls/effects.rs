@@ -76,6 +76,7 @@ impl Calls {
     /// continue on another host or after the restart.
     pub fn stop_effects(&self) {
         self.deliveries.is_stopped.store(true, Ordering::Relaxed);
+        self.parts().hub.hurry();
     }
 
     pub(crate) fn has_stopped_effects(&self) -> bool {

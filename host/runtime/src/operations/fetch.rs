@@ -3,9 +3,7 @@
 //! Each request that a wake-up lists gets one task on the waking host, until the request is gone. If another host is
 //! sending it, the task watches that host instead of the grain, which can therefore stay out of memory.
 //!
-//! **Not here:** HTTP itself (`granary_outgoing`), and whether another host still holds a claim (`claims`).
-
-mod claims;
+//! **Not here:** HTTP itself (`granary_outgoing`), and whether another host still holds a claim (`crate::claims`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,14 +16,14 @@ use granary_base::clock::wall_millis;
 use granary_base::spans::SpanKind;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainId, GrainName};
+use granary_core::stream::Notice;
 use granary_core::system::{
-    Agenda, ClaimFetch, Claimed, CompleteFetch, Fetch, FetchId, Message, PendingFetch, SystemWork,
+    Agenda, ClaimFetch, Claimed, CompleteFetch, Fetch, FetchId, Message, PendingFetch, Publication, SystemWork,
 };
-use granary_outgoing::{Failure, FailureCode, Grant, Labels, Origin, Request, Response, Slot};
+use granary_outgoing::{Chunk, Failure, FailureCode, Grant, Labels, Origin, Request, Response, Slot};
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
-use self::claims::Claims;
 use super::Operations;
 
 /// Requests that this host is waiting to send, sending or watching. Further ones stay in their grains until later.
@@ -37,7 +35,6 @@ const LONGEST_RETRY: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     tasks: Mutex<BTreeSet<(GrainId, FetchId)>>,
-    claims: Claims,
 }
 
 type Outcome = Result<Response, Failure>;
@@ -67,7 +64,7 @@ impl Operations {
 
     /// Tells another host which claims this one holds.
     pub fn held_claims(&self) -> Bytes {
-        self.fetches.claims.encoded()
+        self.claims.encoded()
     }
 
     /// Ends when the request is gone or the host stops.
@@ -79,12 +76,12 @@ impl Operations {
         let (mut replaces, mut own) = (pending.claim, None);
         while !self.calls.has_stopped_effects() {
             if let Some(claim) = replaces {
-                self.fetches.claims.until_released(self.parts(), claim).await;
+                self.claims.until_released(self.parts(), claim).await;
             }
             let mut slot = self.parts().outgoing.slot(&origin).await;
             // The same claim in every try, because one whose reply was lost may have been granted.
             let claim = own
-                .get_or_insert_with(|| self.fetches.claims.hold(self.parts().storage.host()))
+                .get_or_insert_with(|| self.claims.hold(self.parts().storage.host()))
                 .claim;
             let id = pending.id;
             let request = ClaimFetch { id, claim, replaces };
@@ -136,7 +133,17 @@ impl Operations {
             !is_lost && !self.calls.has_stopped_effects()
         };
         parts.metrics.outgoing_active.inc();
-        let outcome = slot.send(&request, &grant, &labels, is_wanted).await;
+        // The hosts that follow a grain do so at all its replicas, of which this host is one.
+        let (mut position, topic) = ((0, 0), Arc::<str>::from(request.stream_to().unwrap_or_default()));
+        let on_chunk = |attempt, chunk| {
+            position = if position.0 == attempt { (attempt, position.1 + 1) } else { (attempt, 0) };
+            let publication = Publication {
+                ephemeral: vec![(topic.clone(), chunk_event(claim, position, chunk))],
+                ..Publication::default()
+            };
+            parts.hub.notify(grain.id(), &Notice::Published(Arc::new(publication)));
+        };
+        let outcome = slot.send(&request, &grant, &labels, is_wanted, on_chunk).await;
         parts.metrics.outgoing_active.dec();
         parts.metrics.outgoing_attempts.inc_by(slot.attempts().into());
         if let Some((span, outcome)) = span.as_mut().zip(outcome.as_ref()) {
@@ -209,6 +216,18 @@ impl Operations {
     fn fetch_tasks(&self) -> MutexGuard<'_, BTreeSet<(GrainId, FetchId)>> {
         self.fetches.tasks.lock().expect("no panic under this lock")
     }
+}
+
+/// A chunk as subscribers get it. `attempt` includes the claim, because each host counts its attempts from one.
+fn chunk_event(claim: ClaimFetch, (attempt, index): (u32, u64), chunk: Chunk) -> Arc<str> {
+    let attempt = format!("{:08x}-{attempt}", claim.claim.nonce as u32);
+    let mut event = json!({ "request": claim.id.number, "attempt": attempt, "index": index });
+    match chunk {
+        Chunk::Text(text) => event["text"] = text.into(),
+        Chunk::Event { name: None, data } => event["data"] = data.into(),
+        Chunk::Event { name, data } => (event["event"], event["data"]) = (name.into(), data.into()),
+    }
+    event.to_string().into()
 }
 
 /// The same on every host and in every release, because a request may be sent again by another one.

@@ -111,11 +111,13 @@ impl Operations {
             wait_ms,
             marks,
             fetches,
+            leases,
         } = awake.unwrap_or_else(|failure| {
             tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
             Awake::after(RETRY_MS)
         });
         self.start_fetches(&grain, fetches);
+        self.streams.watch_leases(&grain, leases);
         if let Some(wait_ms) = wait_ms {
             let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
             self.parts().storage.due().hint(&grain, agenda);

@@ -22,6 +22,7 @@ const IDS: &str = "granary:grain/ids@0.1.0";
 const LOG: &str = "granary:grain/log@0.1.0";
 pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
 pub(crate) const HTTP: &str = "granary:grain/http@0.1.0";
+pub(crate) const EVENTS: &str = "granary:grain/events@0.1.0";
 pub(crate) const CONFIG: &str = "granary:grain/config@0.1.0";
 
 /// The imports of the world and their parameters, `i` for i32 and `L` for i64; none returns anything in the canonical
@@ -39,6 +40,9 @@ const IMPORTS: &[(&str, &str, &str)] = &[
     (HTTP, "fetch", "iiiiiiiii"),
     (HTTP, "cancel", "Li"),
     (CONFIG, "get", "iii"),
+    (EVENTS, "publish", "iiiii"),
+    (EVENTS, "publish-ephemeral", "iiiii"),
+    (EVENTS, "cursor", "iii"),
 ];
 /// WASI preview 1.
 const WASI: &str = "wasi_snapshot_preview1";

@@ -6,8 +6,9 @@ use granary_core::activation::{Activation, CommitOrder, Input, Limits, Makes};
 use granary_core::api::Durability;
 use granary_core::balance::WorkWindow;
 use granary_core::commit::{Commit, CommitChange, Delta};
-use granary_core::id::{Ballot, Lsn};
+use granary_core::id::{Ballot, Lsn, Seq};
 use granary_core::query::plan::Head;
+use granary_core::stream::Notice;
 use granary_core::time::Time;
 
 use super::{Job, effects};
@@ -98,6 +99,14 @@ impl DriverState {
         Some((context.deployment.clone(), self.unsaved_changes.as_ref()?.delta()))
     }
 
+    /// Notes that the grain has been loaded at the commit `seq`.
+    pub(super) fn start_from(&mut self, grain: &Grain, context: CommitContext, seq: Seq) {
+        // A standalone host has announced all commits itself.
+        if self.commit_context.replace(context).is_none() && grain.commits.replicas().is_some() {
+            grain.notify(&Notice::Activated(seq.0));
+        }
+    }
+
     /// Takes the instance back from the task.
     pub(super) fn put_back(&mut self, resident: Box<ResidentInstance>) {
         self.memory_bytes = resident.memory_bytes();
@@ -113,7 +122,8 @@ impl DriverState {
     }
 
     /// Lays the last turn's changes over those that wait for a later commit.
-    pub(super) fn keep_changes(&mut self) {
+    pub(super) fn keep_changes(&mut self, grain: &Grain) {
+        grain.notify(&Notice::Changed);
         if let Some(delta) = self.changes.take() {
             self.unsaved_changes.get_or_insert_default().add(delta);
         }
@@ -152,6 +162,7 @@ impl DriverState {
         };
         let appended = grain.commits.append(&grain.parts, &commit);
         context.prev_hash = appended.hash;
+        grain.notify(&Notice::Changed);
         if order.makes == Makes::Changes {
             self.history.committed(order.seq, appended.bytes as u64);
         }
@@ -168,6 +179,9 @@ impl DriverState {
             let is_vacant = !self.machine.exists();
             let mut absent = grain.parts.absent.lock().expect("no panic under this lock");
             absent.leave(&grain.name, context.prev_hash, clock, is_vacant, now);
+        }
+        if self.machine.is_displaced() && self.commit_context.is_some() {
+            grain.notify(&Notice::Displaced);
         }
         let may_be_in_flight = self.machine.durability() != Durability::Committed && grain.commits.replicas().is_some();
         if let Some(LastCommit { ballot, seq, hash }) = self.last_commit()

@@ -2,6 +2,7 @@
 //!
 //! **Not here:** limits and time rules (`granary_core::system`), delivery (the driver).
 
+mod events;
 mod fetch;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,7 +12,7 @@ use granary_base::clock::wall_millis;
 use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, SpanId};
 use granary_core::message::{Principal, Request};
-use granary_core::system::{Effects, Message, Repeat, Schedule, TurnEffects};
+use granary_core::system::{Cursor, Effects, Message, Repeat, Schedule, TurnEffects};
 use granary_wasm::{GuestCall, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
 use serde_json::{Value, json};
 
@@ -100,7 +101,7 @@ impl Recorder {
     }
 }
 
-/// The host of a read on a stored copy, which can list the copy's schedules.
+/// The host of a read on a stored copy, which can see the copy's schedules and cursors.
 pub(super) struct WithSchedules(pub(super) Arc<dyn TurnHost>, pub(super) Option<Arc<Effects>>);
 
 impl TurnHost for WithSchedules {
@@ -110,6 +111,10 @@ impl TurnHost for WithSchedules {
 
     fn schedules(&self) -> Vec<u8> {
         schedules(&TurnEffects::new(self.1.clone()))
+    }
+
+    fn cursor(&self, topic: &str) -> Cursor {
+        TurnEffects::new(self.1.clone()).cursor(topic)
     }
 
     fn config(&self, name: &str) -> Option<String> {
@@ -158,7 +163,7 @@ pub(crate) fn message_to(
 
 pub(super) fn not_allowed(place: &str) -> CallFailure {
     let detail = format!(
-        "messages, schedules, HTTP requests and self-deletion are not available in {place}, which does not commit"
+        "messages, schedules, HTTP requests, durable events and self-deletion are not available in {place}, which does not commit"
     );
     CallFailure::before(Code::EffectNotAllowed, detail)
 }

@@ -10,10 +10,10 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request};
-use granary_core::system::TurnEffects;
+use granary_core::system::{Cursor, TurnEffects};
 use granary_core::time::Time;
 use granary_wasm::{
-    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
 };
 
 use super::callee_statuses::CalleeStatuses;
@@ -221,6 +221,14 @@ impl TurnHost for TurnCalls {
 
     fn cancel_fetch(&self, id: u64) -> Result<bool, Refusal> {
         self.recorder()?.cancel_fetch(id)
+    }
+
+    fn publish(&self, event: GuestEvent<'_>) -> Result<(), CallFailure> {
+        self.recorder()?.publish(event)
+    }
+
+    fn cursor(&self, topic: &str) -> Cursor {
+        self.effects.as_ref().map_or(Cursor::START, |recorder| recorder.cursor(topic))
     }
 
     fn config(&self, name: &str) -> Option<String> {

@@ -449,6 +449,7 @@ impl World {
                 active.pending.push_back((order, events));
                 return Some(Input::Appended { lsn, bytes: 100 });
             }
+            Output::Publish(_) => unreachable!("these grains publish nothing"),
             Output::Send(shipment) => self.network.push(Packet::Shipment(id, shipment)),
             Output::Answer { token, reply, .. } => {
                 let Reply { result, rests_on, .. } = reply;

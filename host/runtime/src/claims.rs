@@ -1,4 +1,5 @@
-//! The claims that this host holds, and whether other hosts still hold theirs.
+//! The claims that this host holds on HTTP requests and on its users' presence, and whether other hosts still hold
+//! theirs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -18,7 +19,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 const DOWN_POLLS: u32 = 3;
 
 #[derive(Debug, Default)]
-pub(super) struct Claims {
+pub(crate) struct Claims {
     /// The nonces of this host's claims.
     own: Mutex<BTreeSet<u64>>,
     /// Each host's latest answer, which all watchers of its claims share.
@@ -33,28 +34,33 @@ struct Answer {
 }
 
 /// A claim that this host reports as held until it is dropped.
-pub(super) struct Held<'a> {
-    pub(super) claim: Claim,
-    claims: &'a Claims,
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) claim: Claim,
+    claims: Arc<Claims>,
 }
 
 impl Claims {
-    pub(super) fn hold(&self, host: HostId) -> Held<'_> {
+    pub(crate) fn hold(self: &Arc<Self>, host: HostId) -> Held {
         let nonce = getrandom::u64().expect("the kernel's random numbers are there once the system has started");
         self.own().insert(nonce);
         Held {
             claim: Claim { host, nonce },
-            claims: self,
+            claims: self.clone(),
         }
     }
 
-    pub(super) fn encoded(&self) -> Bytes {
+    pub(crate) fn encoded(&self) -> Bytes {
         encode(&*self.own())
     }
 
+    pub(crate) fn is_own(&self, claim: Claim) -> bool {
+        self.own().contains(&claim.nonce)
+    }
+
     /// Waits until the holder of `claim` has finished, restarted or gone down.
-    pub(super) async fn until_released(&self, parts: &Parts, claim: Claim) {
-        // This host has one task per request, so a claim in its own name is from before a restart.
+    pub(crate) async fn until_released(&self, parts: &Parts, claim: Claim) {
+        // No caller waits for a claim that this host still holds, so one in its own name has ended.
         let Some(cluster) = parts.cluster().filter(|_| claim.host != parts.storage.host()) else {
             return;
         };
@@ -96,7 +102,7 @@ impl Claims {
     }
 }
 
-impl Drop for Held<'_> {
+impl Drop for Held {
     fn drop(&mut self) {
         self.claims.own().remove(&self.claim.nonce);
     }

@@ -1,0 +1,91 @@
+//! Published events on the test host.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+
+use crate::Grain;
+use crate::effects::EffectError;
+use crate::testing::Host;
+use crate::testing::name::GrainName;
+
+// The limits of a real host.
+const EVENT_BYTES: usize = 256 << 10;
+const TOPIC_BYTES: usize = 256;
+
+#[derive(Debug, Clone)]
+pub(super) struct Event {
+    topic: String,
+    json: Vec<u8>,
+    is_ephemeral: bool,
+}
+
+/// The events of committed turns.
+#[derive(Debug, Default)]
+pub(super) struct Published {
+    /// Those that the test has not taken yet.
+    events: BTreeMap<GrainName, Vec<Event>>,
+    /// How many durable events each topic has had.
+    offsets: BTreeMap<GrainName, BTreeMap<String, usize>>,
+}
+
+impl Event {
+    pub(super) fn new(topic: &str, json: &[u8], is_ephemeral: bool) -> Result<Self, EffectError> {
+        if !(1..=TOPIC_BYTES).contains(&topic.len()) || topic.contains(char::is_control) {
+            let why = format!("a topic's name must have 1 to {TOPIC_BYTES} bytes and no control characters");
+            return Err(EffectError::new("bad_topic", why));
+        }
+        if json.len() > EVENT_BYTES {
+            return Err(EffectError::new("too_large", "the event exceeds 256 KiB"));
+        }
+        Ok(Self {
+            topic: topic.to_owned(),
+            json: json.to_vec(),
+            is_ephemeral,
+        })
+    }
+}
+
+impl Published {
+    pub(super) fn commit(&mut self, grain: &GrainName, events: Vec<Event>, deletes: bool) {
+        for event in events {
+            if !event.is_ephemeral {
+                let offsets = self.offsets.entry(grain.clone()).or_default();
+                *offsets.entry(event.topic.clone()).or_default() += 1;
+            }
+            self.events.entry(grain.clone()).or_default().push(event);
+        }
+        if deletes {
+            self.offsets.remove(grain);
+        }
+    }
+
+    pub(super) fn cursor(&self, grain: &GrainName, topic: &str, staged: &[Event]) -> String {
+        let committed = self.offsets.get(grain).and_then(|offsets| offsets.get(topic));
+        let staged = staged.iter().filter(|event| !event.is_ephemeral && event.topic == topic);
+        match committed.unwrap_or(&0) + staged.count() {
+            0 => "start".to_owned(),
+            offset => format!("0000000000000001-{offset}"),
+        }
+    }
+}
+
+impl Host {
+    /// Takes the events that a grain has published to a topic since the last call, as a subscriber would have got them:
+    /// durable and ephemeral ones, in order, and none of a turn that panicked.
+    ///
+    /// # Panics
+    /// When an event is not a `T`.
+    pub fn take_events<G: Grain, T: DeserializeOwned>(&self, key: &str, topic: &str) -> Vec<T> {
+        let grain = GrainName::new::<G>(key);
+        let taken: Vec<Event> = {
+            let mut known = self.place().catalog.known();
+            let events = known.agenda.published.events.entry(grain).or_default();
+            events.extract_if(.., |event| event.topic == topic).collect()
+        };
+        let parse = |event: Event| {
+            serde_json::from_slice(&event.json).unwrap_or_else(|error| panic!("an event of `{topic}`: {error}"))
+        };
+        taken.into_iter().map(parse).collect()
+    }
+}

@@ -1,0 +1,187 @@
+//! A grain's topics: the bounded history of their durable events, and the cursors that name positions in it.
+//!
+//! **Not here:** how subscribers get events ([`stream`](crate::stream)).
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use super::encoding::fields;
+use crate::api::{CallFailure, Code};
+
+/// Bytes of one event's JSON.
+pub const EVENT_LIMIT: usize = 256 << 10;
+/// Events that a topic keeps.
+pub const HISTORY_LIMIT: usize = 1024;
+/// Bytes of events that all topics of a grain keep together. Every image and full copy of the grain carries them.
+pub const HISTORY_BYTE_LIMIT: usize = 1 << 20;
+/// Topics with durable events per grain. Each keeps its position until the grain is deleted.
+pub const TOPIC_LIMIT: usize = 1024;
+/// Bytes of a topic's name.
+pub const TOPIC_NAME_LIMIT: usize = 256;
+/// What an event counts for in byte limits, besides its JSON.
+const EVENT_COST: usize = 32;
+
+/// The position after an event. Clients see it as opaque text.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cursor {
+    /// Random, and new when a topic starts again after its grain was deleted. Zero before the first event.
+    pub epoch: u64,
+    /// How many events the topic has had in this epoch.
+    pub offset: u64,
+}
+fields!(Cursor: epoch, offset);
+
+/// Consecutive events of one topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Run {
+    /// The position before the first of them.
+    pub after: Cursor,
+    /// Their JSON, each on one line.
+    pub events: Vec<Arc<str>>,
+}
+fields!(Run: after, events);
+
+/// What one turn has for subscribers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Publication {
+    /// Durable events, by topic.
+    pub runs: Vec<(Arc<str>, Arc<Run>)>,
+    /// Ephemeral events with their topics, in order.
+    pub ephemeral: Vec<(Arc<str>, Arc<str>)>,
+    /// Whether the commit then removed topics or a host's users, so that subscribers must check theirs.
+    pub has_removed: bool,
+}
+fields!(Publication: runs, ephemeral, has_removed);
+
+/// The durable events of a grain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Topics {
+    pub(super) rings: BTreeMap<Arc<str>, Ring>,
+    pub(super) bytes: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Ring {
+    pub(super) head: Option<Cursor>,
+    /// The newest events, by offset.
+    pub(super) events: BTreeMap<u64, Arc<str>>,
+    pub(super) bytes: usize,
+}
+
+impl Cursor {
+    /// The position before the first event of any topic.
+    pub const START: Cursor = Cursor { epoch: 0, offset: 0 };
+
+    /// The position `count` events later.
+    pub fn plus(self, count: u64) -> Cursor {
+        let offset = self.offset.saturating_add(count);
+        Cursor { offset, ..self }
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Cursor::START => f.write_str("start"),
+            Cursor { epoch, offset } => write!(f, "{epoch:016x}-{offset}"),
+        }
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = CallFailure;
+
+    fn from_str(text: &str) -> Result<Cursor, CallFailure> {
+        let parse = |(epoch, offset): (&str, &str)| {
+            let epoch = u64::from_str_radix(epoch, 16).ok().filter(|epoch| *epoch != 0)?;
+            let offset = offset.parse().ok()?;
+            Some(Cursor { epoch, offset })
+        };
+        let cursor = text.split_once('-').map_or(Some(Cursor::START), parse);
+        // Comparing with the text rejects signs, leading zeros and a truncated epoch.
+        cursor.filter(|cursor| cursor.to_string() == text).ok_or_else(|| {
+            let text: String = text.chars().take(64).collect();
+            let detail = format!("{text:?} is not a cursor: expected `start`, or a cursor exactly as it was received");
+            CallFailure::before(Code::BadCursor, detail)
+        })
+    }
+}
+
+impl Run {
+    /// Bytes that the events count for in limits.
+    pub fn cost(&self) -> usize {
+        self.events.iter().map(|event| event_cost(event)).sum()
+    }
+}
+
+impl Publication {
+    /// Bytes that the publication counts for in queues.
+    pub fn cost(&self) -> usize {
+        let durable = self.runs.iter().map(|(topic, run)| topic.len() + run.cost());
+        let ephemeral = self.ephemeral.iter();
+        let ephemeral = ephemeral.map(|(topic, event)| topic.len() + event_cost(event));
+        durable.chain(ephemeral).sum()
+    }
+}
+
+/// Refuses a name that cannot be a topic's.
+pub fn check_topic(name: &str) -> Result<(), CallFailure> {
+    if (1..=TOPIC_NAME_LIMIT).contains(&name.len()) && !name.contains(char::is_control) {
+        return Ok(());
+    }
+    let detail = format!("a topic's name must have 1 to {TOPIC_NAME_LIMIT} bytes and no control characters");
+    Err(CallFailure::before(Code::BadTopic, detail))
+}
+
+pub(super) fn event_cost(event: &str) -> usize {
+    EVENT_COST + event.len()
+}
+
+impl Topics {
+    pub(super) fn head(&self, topic: &str) -> Option<Cursor> {
+        self.rings.get(topic)?.head
+    }
+
+    /// The events after `cursor`, or all that are kept if it is not in the history. Without a cursor, only the head.
+    pub(super) fn read(&self, topic: &str, cursor: Option<Cursor>) -> Run {
+        let Some((ring, head)) = self.rings.get(topic).zip(self.head(topic)) else {
+            return Run::default();
+        };
+        let wanted = match cursor.unwrap_or(head) {
+            cursor if cursor.epoch == head.epoch && cursor.offset <= head.offset => cursor.offset,
+            _ => 0,
+        };
+        let newer = ring.events.range(wanted.saturating_add(1)..);
+        let events: Vec<_> = newer.map(|(_, event)| event.clone()).collect();
+        let offset = head.offset.saturating_sub(events.len() as u64);
+        let after = Cursor { offset, ..head };
+        Run { after, events }
+    }
+
+    pub(super) fn set_head(&mut self, topic: Arc<str>, head: Option<Cursor>) {
+        self.change(topic, |ring| ring.head = head);
+    }
+
+    pub(super) fn set_event(&mut self, (topic, offset): (Arc<str>, u64), event: Option<Arc<str>>) {
+        self.change(topic, |ring| {
+            ring.bytes += event.as_deref().map_or(0, event_cost);
+            let old = match event {
+                Some(event) => ring.events.insert(offset, event),
+                None => ring.events.remove(&offset),
+            };
+            ring.bytes -= old.as_deref().map_or(0, event_cost);
+        });
+    }
+
+    fn change(&mut self, topic: Arc<str>, change: impl FnOnce(&mut Ring)) {
+        let ring = self.rings.entry(topic.clone()).or_default();
+        self.bytes -= ring.bytes;
+        change(ring);
+        self.bytes += ring.bytes;
+        if ring.head.is_none() && ring.events.is_empty() {
+            self.rings.remove(&topic);
+        }
+    }
+}

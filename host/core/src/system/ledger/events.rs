@@ -1,0 +1,75 @@
+//! The ledger's rules for topics: appending a turn's events, and trimming their history.
+
+use std::sync::Arc;
+
+use super::Ledger;
+use crate::system::edit::Edit;
+use crate::system::events::{Cursor, HISTORY_BYTE_LIMIT, HISTORY_LIMIT, Publication, Run, Topics};
+use crate::system::staged::{StagedEvents, TurnEffects};
+
+impl Ledger {
+    /// See [`Topics::read`].
+    pub(crate) fn read_topic(&self, topic: &str, cursor: Option<Cursor>) -> Run {
+        let read = self.state.as_ref().map(|state| state.topics.read(topic, cursor));
+        read.unwrap_or_default()
+    }
+
+    /// Takes over the ephemeral events of a read.
+    pub(crate) fn accept_read(&mut self, turn: TurnEffects) {
+        if let Some(staged) = turn.events {
+            self.publication().ephemeral.extend(staged.ephemeral);
+        }
+    }
+
+    /// What has been published since the last call.
+    pub(crate) fn take_publication(&mut self) -> Option<Publication> {
+        self.publication.take()
+    }
+
+    pub(super) fn accept_events(&mut self, staged: StagedEvents) {
+        for (topic, run) in staged.runs {
+            for (offset, event) in (run.after.offset + 1..).zip(&run.events) {
+                self.edit(Edit::Event((topic.clone(), offset), Some(event.clone())));
+            }
+            let head = run.after.plus(run.events.len() as u64);
+            self.edit(Edit::Topic(topic.clone(), Some(head)));
+            while let Some(oldest) = surplus(&self.state_mut().topics, &topic) {
+                self.edit(Edit::Event(oldest, None));
+            }
+            self.publication().runs.push((topic, Arc::new(run)));
+        }
+        self.publication().ephemeral.extend(staged.ephemeral);
+    }
+
+    pub(super) fn remove_topics(&mut self) {
+        let mut edits = Vec::new();
+        for (topic, ring) in self.state.iter().flat_map(|state| &state.topics.rings) {
+            let offsets = ring.events.keys();
+            edits.extend(offsets.map(|offset| Edit::Event((topic.clone(), *offset), None)));
+            edits.push(Edit::Topic(topic.clone(), None));
+        }
+        self.remove(edits);
+    }
+
+    /// Makes edits that subscribers have to find out about.
+    pub(super) fn remove(&mut self, edits: Vec<Edit>) {
+        if !edits.is_empty() {
+            self.publication().has_removed = true;
+        }
+        edits.into_iter().for_each(|edit| self.edit(edit));
+    }
+
+    fn publication(&mut self) -> &mut Publication {
+        self.publication.get_or_insert_default()
+    }
+}
+
+/// The next event to drop after `topic` has grown. The largest topic pays, so a busy one cannot flush a quiet one.
+fn surplus(topics: &Topics, topic: &str) -> Option<(Arc<str>, u64)> {
+    let (topic, ring) = match topics.rings.get_key_value(topic)? {
+        (topic, ring) if ring.events.len() > HISTORY_LIMIT => (topic, ring),
+        _ if topics.bytes > HISTORY_BYTE_LIMIT => topics.rings.iter().max_by_key(|(_, ring)| ring.bytes)?,
+        _ => return None,
+    };
+    Some((topic.clone(), *ring.events.keys().next()?))
+}

@@ -1,0 +1,96 @@
+//! Where this host's activations leave notices for the hosts that follow their grains, including this one.
+//!
+//! It outlives activations, so a follower needs no grain in memory. **Not here:** the rules (`granary_core::stream`).
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use granary_base::clock::Clock;
+use granary_core::id::GrainId;
+use granary_core::stream::{Notice, SessionId, SessionRequest, Sessions};
+use granary_core::time::Time;
+use serde_json::value::RawValue;
+use tokio::sync::Notify;
+
+/// How long a poll waits for a notice.
+const POLL_WAIT: Duration = Duration::from_secs(1);
+/// The same on a host that is stopping, which waits for open polls.
+const STOPPING_POLL_WAIT: Duration = Duration::from_millis(20);
+
+/// The sessions of the hosts that follow grains through this one.
+#[derive(Debug, Default)]
+pub struct Hub {
+    /// Lets commits skip the lock while nobody follows anything.
+    has_interests: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    sessions: Sessions,
+    polls: HashMap<SessionId, Arc<Notify>>,
+    is_stopping: bool,
+}
+
+impl Hub {
+    /// Passes a notice to the grain's followers. Never blocks, and may be called under a driver's lock.
+    pub(crate) fn notify(&self, grain: GrainId, notice: &Notice) {
+        if self.has_interests.load(Ordering::Acquire) {
+            let State { sessions, polls, .. } = &mut *self.lock();
+            sessions.notify(grain, notice, |id| polls.get(&id).iter().for_each(|poll| poll.notify_one()));
+        }
+    }
+
+    /// Answers a following host.
+    pub(crate) async fn serve(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
+        let (poll, wait) = {
+            let mut state = self.lock();
+            let notices = state.sessions.handle(clock.time(), request)?;
+            self.note_interests(&state);
+            if !notices.is_empty() || !matches!(request, SessionRequest::Poll(_)) {
+                return Some(notices);
+            }
+            let wait = if state.is_stopping { STOPPING_POLL_WAIT } else { POLL_WAIT };
+            (state.polls.entry(request.session()).or_default().clone(), wait)
+        };
+        let _ = tokio::time::timeout(wait, poll.notified()).await;
+        self.lock().sessions.handle(clock.time(), request)
+    }
+
+    /// Ends the sessions whose leases have run out.
+    pub(crate) fn expire(&self, now: Time) {
+        let state = &mut *self.lock();
+        state.sessions.expire(now);
+        state.polls.retain(|id, _| state.sessions.has(*id));
+        self.note_interests(state);
+    }
+
+    /// Keeps polls from delaying the host's stop. Sessions go on until then, since grains still commit.
+    pub(crate) fn hurry(&self) {
+        let mut state = self.lock();
+        state.is_stopping = true;
+        state.polls.values().for_each(|poll| poll.notify_one());
+    }
+
+    fn note_interests(&self, state: &State) {
+        let has_interests = state.sessions.has_interests();
+        self.has_interests.store(has_interests, Ordering::Release);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic under this lock")
+    }
+}
+
+/// A guest's JSON, checked and on one line, so that it cannot break out of the frame that carries it.
+pub fn json_line(json: &[u8]) -> Result<Cow<'_, str>, serde_json::Error> {
+    let text = serde_json::from_slice::<&RawValue>(json)?.get();
+    // Within strings these are escaped, so here they are whitespace.
+    Ok(match text.contains(['\n', '\r']) {
+        true => text.replace(['\n', '\r'], " ").into(),
+        false => text.into(),
+    })
+}
