@@ -479,7 +479,7 @@ async fn open_parts(
         draining: AtomicBool::new(false),
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),
-        hub: activation::Hub::default(),
+        hub: Default::default(),
         spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),

@@ -29,6 +29,7 @@ pub mod releases;
 pub mod secrets;
 pub mod seed;
 pub mod soak;
+pub mod streams;
 pub mod tool;
 pub mod trace;
 pub mod wait;

@@ -11,6 +11,7 @@ mod overload;
 pub(crate) mod presence;
 mod resident;
 mod state;
+mod streams;
 mod three_hosts;
 mod throughput;
 mod turn;
@@ -74,6 +75,9 @@ pub(crate) const ALL: &[Case] = &[
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),
+    ("streams", streams::idle),
+    ("room", streams::room),
+    ("pipelined", streams::pipelined),
     ("three", three_hosts::measure),
     ("overload", overload::measure),
     ("growth", growth::measure),

@@ -25,6 +25,7 @@ mod query;
 mod reference;
 mod restart;
 mod snapshot;
+mod sockets;
 mod table;
 
 use std::process::ExitCode;
@@ -61,6 +62,10 @@ fn main() -> ExitCode {
         ["gate-write", folder, grains] => Some(gate::write(folder.as_ref(), grains.parse().unwrap_or(0))),
         ["gate-open", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), false)),
         ["gate-read", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), true)),
+        ["room", url, subscribers, seconds] => Some(sockets::room_command(url, subscribers, seconds, None)),
+        ["room", url, subscribers, seconds, subscribe, publish] => {
+            Some(sockets::room_command(url, subscribers, seconds, Some((subscribe, publish))))
+        }
         _ => None,
     };
     let result = own_child.unwrap_or_else(|| match Wanted::read(&args) {
@@ -79,7 +84,7 @@ fn main() -> ExitCode {
 fn usage() -> String {
     let names = |names: Vec<&str>| names.join(", ");
     format!(
-        "usage: bench [--quick] [--only NAME]...\n\n  \
+        "usage: bench [--quick] [--only NAME]...\n       bench room URL SUBSCRIBERS SECONDS [SUBSCRIBE PUBLISH]\n\n  \
          cases of the table: {}\n  \
          details, tables of their own: {}\n  \
          --quick        a tenth of the time and of the grains, to see that it works\n  \

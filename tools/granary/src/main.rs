@@ -53,6 +53,7 @@ mod serving;
 mod signals;
 mod sources;
 mod status;
+mod streams;
 mod supervisor;
 mod token;
 mod toml_error;
@@ -110,6 +111,10 @@ enum Verb {
     Call(call::Call),
     /// Send a durable message to a grain without waiting for it to run
     Send(send::Send),
+    /// Print the value of a read method, and again whenever it changes
+    Watch(streams::Watch),
+    /// Print the events that a grain publishes to a topic
+    Subscribe(streams::Subscribe),
     /// List, retry or drop messages that kept failing
     DeadLetters(dead_letters::DeadLetters),
     /// Measure the throughput and latency of a method
@@ -237,6 +242,8 @@ fn main() -> ExitCode {
         Verb::Origin(origin) => origin.run(),
         Verb::Call(call) => call.run(),
         Verb::Send(send) => send.run(),
+        Verb::Watch(watch) => watch.run(),
+        Verb::Subscribe(subscribe) => subscribe.run(),
         Verb::DeadLetters(dead_letters) => dead_letters.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),

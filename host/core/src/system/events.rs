@@ -15,11 +15,11 @@ pub const EVENT_LIMIT: usize = 256 << 10;
 /// Events that a topic keeps.
 pub const HISTORY_LIMIT: usize = 1024;
 /// Bytes of events that all topics of a grain keep together. Every image and full copy of the grain carries them.
-pub const HISTORY_BYTE_LIMIT: usize = 1 << 20;
+pub(super) const HISTORY_BYTE_LIMIT: usize = 1 << 20;
 /// Topics with durable events per grain. Each keeps its position until the grain is deleted.
-pub const TOPIC_LIMIT: usize = 1024;
+pub(super) const TOPIC_LIMIT: usize = 1024;
 /// Bytes of a topic's name.
-pub const TOPIC_NAME_LIMIT: usize = 256;
+const TOPIC_NAME_LIMIT: usize = 256;
 /// What an event counts for in byte limits, besides its JSON.
 const EVENT_COST: usize = 32;
 

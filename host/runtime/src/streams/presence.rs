@@ -33,6 +33,8 @@ pub(super) struct Users {
     lease: Option<Held>,
     /// The grain did not exist at the last declaration.
     is_unrecorded: bool,
+    /// The grain has changed since the last declaration began.
+    has_changed: bool,
     is_outdated: bool,
     is_running: bool,
 }
@@ -93,6 +95,7 @@ impl Streams {
 
     /// A change may have created the grain again.
     pub(super) fn declare_if_unrecorded(self: &Arc<Self>, feed: &mut Feed) {
+        feed.users.has_changed = true;
         if feed.users.is_unrecorded {
             self.declare(feed);
         }
@@ -118,7 +121,9 @@ impl Streams {
             {
                 let mut state = self.lock();
                 let users = &mut state.feeds.get_mut(&grain)?.users;
-                users.is_unrecorded = reply.result != Ok(true.to_bytes());
+                users.is_unrecorded = reply.result == Ok(false.to_bytes());
+                // The grain may have been created just after it answered.
+                users.is_outdated |= users.is_unrecorded && users.has_changed;
                 users.joined.take_if(|joined| *joined <= version);
                 users.lease.take_if(|_| declared.users.is_empty());
             }
@@ -136,8 +141,7 @@ impl Streams {
             state.remove_if_unused(grain);
             return None;
         }
-        // A change during the request may create the grain just after it has answered that it does not exist.
-        users.is_unrecorded |= users.joined.is_none() && !users.streams.is_empty();
+        users.has_changed = false;
         let lease = users.lease.get_or_insert_with(|| self.claims.hold(self.parts().storage.host()));
         let mut declared = revocation(&feed.grain, lease.claim, &current);
         if has_hooks(&current) && !users.streams.is_empty() {

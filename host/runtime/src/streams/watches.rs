@@ -12,6 +12,7 @@ use super::inbox::{Inbox, Shared, Subscriber, Subscribers, Update};
 use super::{Feed, REQUEST_TIMEOUT, Streams};
 use crate::activation::json_line;
 use crate::calls::{Freshness, Invocation};
+use crate::modules::TypeRevisions;
 
 /// The shortest pause between evaluations. Changes coalesce meanwhile, so watchers cannot crowd out a busy grain's calls.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -49,7 +50,8 @@ impl Streams {
         inbox: &Arc<Inbox>,
     ) -> Arc<WatchKey> {
         self.parts().metrics.watches.inc();
-        let identity = match feed.revisions.may_see_callers() {
+        let is_personal = feed.revisions.current().code().imports_caller();
+        let identity = match is_personal {
             true => call.identity.clone(),
             false => Identity::default(),
         };
@@ -118,11 +120,27 @@ impl Streams {
             let reply = self.request(grain, || self.calls.invoke(Invocation::clone(&call))).await?;
             self.parts().metrics.watch_evaluations.inc();
             is_current()?;
-            let update = reply.result.and_then(|json| value(&json)).unwrap_or_else(Update::Failed);
+            let result = match reply.revision {
+                ran if ran == key.revision || ran == Revision(0) => reply.result,
+                // This host is about to learn of the deploy.
+                ran if ran > key.revision => return None,
+                ran => self.check_older(&revisions, ran).await.and(reply.result),
+            };
+            let update = result.and_then(|json| value(&json)).unwrap_or_else(Update::Failed);
             self.with_watch((grain, &key, id), |watch| self.finish(watch, update))?;
             // A slow read gets at most half of its grain's time, but a fail-over must not delay the next one much.
             tokio::time::sleep(began.elapsed().clamp(PAUSE, 25 * PAUSE)).await;
         }
+    }
+
+    /// Refuses the result of a grain that is stuck on an older revision, if that result could be another caller's.
+    async fn check_older(&self, revisions: &TypeRevisions, ran: Revision) -> Result<(), CallFailure> {
+        let older = Box::pin(self.parts().modules.numbered(revisions, ran)).await?;
+        if older.code().imports_caller() && !revisions.current().code().imports_caller() {
+            let detail = format!("the grain could not be upgraded from revision {}, whose values differ by caller", ran.0);
+            return Err(CallFailure::before(Code::UpgradeFailed, detail));
+        }
+        Ok(())
     }
 
     fn finish(&self, watch: &mut Watch, update: Update) {

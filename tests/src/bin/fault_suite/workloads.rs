@@ -3,6 +3,7 @@
 mod bank;
 mod checkout;
 mod counters;
+mod streams;
 
 use granary_tests::Host;
 use granary_tests::linearizable::Verdict;
@@ -30,6 +31,7 @@ pub(crate) fn all() -> Vec<Box<dyn Workload>> {
         Box::<counters::Counters>::default(),
         Box::<bank::Bank>::default(),
         Box::<checkout::Checkout>::default(),
+        Box::<streams::Streams>::default(),
     ]
 }
 
