@@ -1,0 +1,131 @@
+//! Limits the connections that stay open for streams, apart from the others, and tells them when to end.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use granary_core::api::Code;
+use prometheus::IntGauge;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use crate::access::Principal;
+use crate::config::HttpConfig;
+use crate::connection::per_ip::{PerIpLimit, Seat};
+use crate::error::HttpError;
+
+/// The longest silence on a stream, for its client and for proxies.
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(15);
+/// Live reads and subscriptions per place, on average. A WebSocket may carry many.
+const SUBSCRIPTIONS_PER_PLACE: usize = 10;
+/// How long a host that stops or restarts waits for its WebSockets to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A listener's room for streams.
+#[derive(Debug)]
+pub(crate) struct Places {
+    limit: usize,
+    all: Arc<Semaphore>,
+    per_ip: PerIpLimit,
+    subscriptions: Arc<Semaphore>,
+    /// The HTTP/1.1 connections that carry an event stream. They do not count towards the limits on connections.
+    pub(crate) http1: PerIpLimit,
+    /// Each WebSocket holds a receiver. After its upgrade, the listener no longer knows it.
+    sockets: watch::Sender<()>,
+    /// Rings when service tokens have changed.
+    pub(crate) tokens_changed: watch::Sender<()>,
+    open: IntGauge,
+}
+
+/// What carries a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Carrier {
+    Http1,
+    Http2,
+    Socket,
+}
+
+/// The place of one event stream or WebSocket, given back when dropped.
+#[derive(Debug)]
+pub(super) struct Place {
+    _held: (OwnedSemaphorePermit, Seat, Option<Seat>, Option<watch::Receiver<()>>),
+    open: IntGauge,
+}
+
+impl Places {
+    pub(crate) fn new(config: &HttpConfig, open: IntGauge) -> Places {
+        let limit = config.stream_limit.min(Semaphore::MAX_PERMITS / SUBSCRIPTIONS_PER_PLACE);
+        Places {
+            limit,
+            all: Arc::new(Semaphore::new(limit)),
+            per_ip: PerIpLimit::new(config.peer_stream_limit),
+            subscriptions: Arc::new(Semaphore::new(limit * SUBSCRIPTIONS_PER_PLACE)),
+            http1: PerIpLimit::new(usize::MAX),
+            sockets: watch::Sender::new(()),
+            tokens_changed: watch::Sender::new(()),
+            open,
+        }
+    }
+
+    /// The number of open WebSockets.
+    pub(crate) fn sockets(&self) -> usize {
+        self.sockets.receiver_count()
+    }
+
+    /// Waits briefly until all WebSockets have closed, which they begin to do when the host drains.
+    pub(crate) async fn sockets_closed(&self) {
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.sockets.closed()).await;
+    }
+
+    pub(super) fn take(&self, address: IpAddr, carrier: Carrier) -> Result<Place, HttpError> {
+        let refusal = |detail: String| HttpError::new(Code::Overloaded, detail);
+        let permit = self.all.clone().try_acquire_owned();
+        let full = |_| refusal(format!("the host has reached its limit of {} streams; retry later", self.limit));
+        let (permit, seat) = (permit.map_err(full)?, self.per_ip.seat(address));
+        let seat = seat.ok_or_else(|| refusal("your address has reached its limit of streams; retry later".into()))?;
+        let http1 = (carrier == Carrier::Http1).then(|| self.http1.seat(address)).flatten();
+        let socket = (carrier == Carrier::Socket).then(|| self.sockets.subscribe());
+        self.open.inc();
+        Ok(Place {
+            _held: (permit, seat, http1, socket),
+            open: self.open.clone(),
+        })
+    }
+
+    pub(super) fn subscription(&self) -> Result<OwnedSemaphorePermit, HttpError> {
+        let detail = "the host has reached its limit of live reads and subscriptions; retry later";
+        let permit = self.subscriptions.clone().try_acquire_owned();
+        permit.map_err(|_| HttpError::new(Code::Overloaded, detail))
+    }
+
+    /// Completes with the reason why a connection of `by` must end.
+    pub(super) fn interruption(&self, draining: &watch::Sender<bool>, by: &Principal) -> BoxFuture<'static, HttpError> {
+        let (mut draining, mut tokens) = (draining.subscribe(), self.tokens_changed.subscribe());
+        let (expires_in, has_service_token) = (by.expires_in(), matches!(by, Principal::Token(_)));
+        let expiry = tokio::time::sleep(expires_in.unwrap_or_default());
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = draining.wait_for(|is_draining| *is_draining) => restarting(),
+                () = expiry, if expires_in.is_some() => {
+                    HttpError::new(Code::Unauthenticated, "the token has expired: reconnect with a new one")
+                }
+                // Only a new request can show whether this client's token is still valid.
+                _ = tokens.changed(), if has_service_token => {
+                    HttpError::new(Code::Moved, "the host's tokens have changed: reconnect and resume")
+                }
+            }
+        })
+    }
+}
+
+/// The reason that streams get when the host stops or restarts.
+pub(super) fn restarting() -> HttpError {
+    HttpError::new(Code::Moved, "the host is stopping or restarting: reconnect and resume")
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.open.dec();
+    }
+}

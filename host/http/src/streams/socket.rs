@@ -1,0 +1,67 @@
+//! `GET /v1/socket`: the WebSocket handshake. The connection then belongs to a `session`.
+
+mod calls;
+mod output;
+mod session;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Extension, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::Response;
+use granary_core::api::Code;
+use hyper::upgrade::OnUpgrade;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+
+use super::places::{Carrier, restarting};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::query;
+use crate::backend::Backend;
+use crate::error::HttpError;
+
+/// The route. Its host name and origin have been checked as for any request.
+pub(crate) async fn get<H: Backend>(
+    State(api): State<Arc<Api<H>>>,
+    Extension(caller): Extension<Caller>,
+    request: Parts,
+) -> Response {
+    upgrade(api, &caller, request).unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+fn upgrade<H: Backend>(api: Arc<Api<H>>, caller: &Caller, mut request: Parts) -> Result<Response, HttpError> {
+    query::none(&request.uri)?;
+    let lists = |name: HeaderName, word: &str| {
+        let values = request.headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
+        values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(word))
+    };
+    let is_handshake = request.method == Method::GET
+        && lists(header::CONNECTION, "upgrade")
+        && lists(header::UPGRADE, "websocket")
+        && lists(header::SEC_WEBSOCKET_VERSION, "13");
+    let key = request.headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_handshake);
+    let Some((key, upgraded)) = key.zip(request.extensions.remove::<OnUpgrade>()) else {
+        let detail = "this path takes only a WebSocket handshake (version 13, over HTTP/1.1); a proxy must pass on the \
+                      `upgrade` and `connection` headers";
+        return Err(HttpError::new(Code::BadArguments, detail));
+    };
+    if *api.draining.borrow() {
+        return Err(restarting());
+    }
+    let (place, caller) = (api.streams.take(caller.client.address, Carrier::Socket)?, caller.clone());
+    tokio::spawn(async move {
+        if let Ok(upgraded) = upgraded.await {
+            session::run(api, caller, upgraded).await;
+        }
+        drop(place);
+    });
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let accept = HeaderValue::try_from(derive_accept_key(key.as_bytes())).expect("base64 is a header value");
+    let headers = response.headers_mut();
+    headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
+    headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept);
+    Ok(response)
+}

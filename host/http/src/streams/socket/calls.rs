@@ -1,0 +1,150 @@
+//! The calls in flight on one WebSocket. Each goes through the code of an HTTP call, so the rules are the same.
+//!
+//! A call starts once the one before it to the same grain is in that grain's mailbox. In a cluster, a call may be sent
+//! again from there, so the next one waits for its reply.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use axum::http::request::Parts;
+use axum::http::{self, HeaderValue, Method, Uri};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::id::GrainName;
+use granary_runtime::calls::Queued;
+use http_body_util::{BodyExt, Full};
+use serde_json::value::RawValue;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::output::Output;
+use crate::access::request_id;
+use crate::api::{Api, Caller};
+use crate::arguments::path;
+use crate::backend::Backend;
+use crate::error::HttpError;
+use crate::streams::protocol::{CallOptions, Target};
+use crate::{exchange, headers};
+
+/// Calls in flight, and bytes of their arguments, at which the socket's next message waits unread.
+const CALL_LIMIT: usize = 1024;
+const BYTE_LIMIT: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Calls {
+    running: FuturesUnordered<BoxFuture<'static, (u64, GrainName, usize, Output)>>,
+    ids: HashSet<u64>,
+    bytes: usize,
+    /// Each grain's latest call. Its channel closes when the next one may start.
+    latest: HashMap<GrainName, (u64, oneshot::Receiver<()>)>,
+}
+
+impl Calls {
+    pub(super) fn is_full(&self) -> bool {
+        self.ids.len() >= CALL_LIMIT || self.bytes >= BYTE_LIMIT
+    }
+
+    pub(super) fn has(&self, id: u64) -> bool {
+        self.ids.contains(&id)
+    }
+
+    pub(super) fn start<H: Backend>(&mut self, api: &Arc<Api<H>>, caller: &Caller, id: u64, call: (Target, CallOptions)) {
+        let (target, options) = call;
+        let (grain, bytes, (queued, next)) = (target.grain.clone(), target.args.len() + target.method.len(), Queued::new());
+        let before = self.latest.insert(grain.clone(), (id, next)).map(|(_, before)| before);
+        let (api, mut caller) = (api.clone(), caller.clone());
+        (caller.id, caller.span) = (request_id::fresh(), None);
+        self.ids.insert(id);
+        self.bytes += bytes;
+        self.running.push(Box::pin(async move {
+            let arrived = Instant::now();
+            // Also a call that is refused waits, or the next one would overtake the earlier ones.
+            if let Some(before) = before {
+                let _ = before.await;
+            }
+            let answered = match request(options, queued) {
+                Ok(mut request) => {
+                    let answered = answer(&api, &caller, (&mut request, arrived), target).await;
+                    answered.map_err(|error| error.for_request(&request))
+                }
+                Err(error) => Err(error),
+            };
+            let code = answered.as_ref().err().map(HttpError::code);
+            api.metrics.answered(code, arrived.elapsed());
+            let mut output = answered.unwrap_or_else(|error| Output::error(id, error, caller.id));
+            output.id = Some(id);
+            (id, grain, bytes, output)
+        }));
+    }
+
+    /// The next reply; `None` if no call is in flight.
+    pub(super) fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<Option<Output>> {
+        Poll::Ready(ready!(self.running.poll_next_unpin(cx)).map(|(id, grain, bytes, output)| {
+            self.ids.remove(&id);
+            self.bytes -= bytes;
+            if self.latest.get(&grain).is_some_and(|(latest, _)| *latest == id) {
+                self.latest.remove(&grain);
+            }
+            output
+        }))
+    }
+
+    /// Gives back the room that a burst took.
+    pub(super) fn shrink(&mut self) {
+        self.ids.shrink_to_fit();
+        self.latest.shrink_to_fit();
+    }
+}
+
+/// The head of the HTTP request that stands for a call.
+fn request(options: CallOptions, queued: Queued) -> Result<Parts, HttpError> {
+    let (mut request, ()) = http::Request::new(()).into_parts();
+    (request.method, request.uri) = (Method::POST, Uri::from_static(path::PREFIX));
+    request.extensions.insert(queued);
+    for (name, value) in [headers::IDEMPOTENCY_KEY, headers::TIMEOUT, headers::READ].into_iter().zip(options) {
+        let invalid = |_| HttpError::new(Code::BadArguments, format!("the value for {name} has a control character"));
+        if let Some(value) = value.map(HeaderValue::try_from).transpose().map_err(invalid)? {
+            request.headers.insert(name, value);
+        }
+    }
+    Ok(request)
+}
+
+async fn answer<H: Backend>(
+    api: &Arc<Api<H>>,
+    caller: &Caller,
+    (request, arrived): (&mut Parts, Instant),
+    target: Target,
+) -> Result<Output, HttpError> {
+    api.limit_rate(&caller.by)?;
+    let waited = arrived.elapsed();
+    if waited >= Duration::from_millis(1) {
+        let left_ms = headers::timeout(&request.headers, &api.config)?.saturating_sub(waited).as_millis();
+        if left_ms == 0 {
+            return Err(CallFailure::deadline(Committed::No).into());
+        }
+        let left = HeaderValue::try_from(format!("{left_ms}ms")).expect("digits are a header value");
+        request.headers.insert(headers::TIMEOUT, left);
+    }
+    let mut body = Some(Full::new(Bytes::from(target.args)));
+    let response = exchange::call(api, caller, request, (target.grain, &target.method), &mut body).await?;
+    let (head, body) = response.into_parts();
+    let value = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    // A guest could otherwise forge the fields of the message.
+    if serde_json::from_slice::<&RawValue>(&value).is_err() {
+        let failure = CallFailure::before(Code::BadReply, "the method ran, but its value is not JSON");
+        return Err(failure.in_doubt().into());
+    }
+    let number = |name| head.headers.get(name).map_or(&b"0"[..], HeaderValue::as_bytes);
+    let (seq, revision) = (number(headers::SEQ), number(headers::REVISION));
+    let fields = [br#""op":"result","seq":"#, seq, br#","revision":"#, revision, br#","value":"#];
+    Ok(Output {
+        value,
+        ..Output::new(None, fields.concat())
+    })
+}
