@@ -21,6 +21,7 @@ use crate::call::Failure;
 use crate::instance::Instance;
 use crate::{Fault, FaultKind, Grain, RawCall};
 
+mod caller;
 mod effects;
 #[rustfmt::skip]
 #[allow(

@@ -33,6 +33,34 @@ pub struct Description {
     pub version: u32,
     /// The methods in the order of the source.
     pub methods: Vec<Method>,
+    /// The topics that grains publish to.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<Topic>,
+}
+
+/// A named stream of a grain's events: `#[topic("messages")]`.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Topic {
+    /// The topic's name.
+    pub name: &'static str,
+    /// The schema of an event.
+    pub event: Schema,
+    /// Which end users may subscribe.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserRule>,
+}
+
+/// The conditions of `#[users(...)]`. Without any, every signed-in user is admitted.
+#[derive(Debug, Clone, Copy, Serialize)]
+#[non_exhaustive]
+pub struct UserRule {
+    /// The claim that the grain's key must equal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<&'static str>,
+    /// The read method that must return `true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hook: Option<&'static str>,
 }
 
 /// Whether a method may change the state.
@@ -60,6 +88,9 @@ pub struct Method {
     /// `Some("internal")` if only grains, schedules and callbacks may call the method.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub visibility: Option<&'static str>,
+    /// Which end users may call the method: `#[users]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserRule>,
     /// The method's parameters by position.
     pub params: Vec<Param>,
     /// The schema of the method's value.
@@ -94,6 +125,7 @@ impl Description {
             skip_save_check: G::SKIP_SAVE_CHECK,
             version: G::VERSION,
             methods: Vec::new(),
+            topics: Vec::new(),
         }
     }
 
@@ -115,6 +147,7 @@ impl Method {
             kind,
             stale_ms: None,
             visibility: None,
+            users: None,
             params: Vec::new(),
             result,
             error: None,
@@ -139,6 +172,11 @@ impl Method {
         self
     }
 
+    pub fn users(mut self, key: Option<&'static str>, hook: Option<&'static str>) -> Self {
+        self.users = Some(UserRule { key, hook });
+        self
+    }
+
     pub fn param(mut self, name: &'static str, schema: Schema, required: bool) -> Self {
         self.params.push(Param { name, schema, required });
         self
@@ -146,6 +184,27 @@ impl Method {
 
     pub fn error<E: CalleeError>(mut self) -> Self {
         self.error = E::schema();
+        self
+    }
+}
+
+#[doc(hidden)]
+impl Topic {
+    pub fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            event: true.into(),
+            users: None,
+        }
+    }
+
+    pub fn event(mut self, schema: Schema) -> Self {
+        self.event = schema;
+        self
+    }
+
+    pub fn users(mut self, key: Option<&'static str>, hook: Option<&'static str>) -> Self {
+        self.users = Some(UserRule { key, hook });
         self
     }
 }

@@ -43,6 +43,7 @@
 //! 3. [`Grain`], which `#[grain]` implements, finds the method; `args` reads its arguments, `reply` writes its value.
 //! 4. [`Context`] and [`Call`] call other grains; [`CallError`], [`GrainError`] say what went wrong.
 //!    [`effects`] sends messages, sets schedules and makes HTTP requests.
+//!    [`access`] tells who calls, and opens methods to end users.
 //! 5. `saving` writes a state for another revision, in `form`. [`SavedState`] is a state that another revision saved,
 //!    and `instance` loads it.
 //! 6. [`describe`](mod@describe) tells a host at upload what there is to call.
@@ -52,6 +53,7 @@
 // The macros name this crate by its own name, also in its own tests.
 extern crate self as granary_sdk;
 
+pub mod access;
 mod args;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]

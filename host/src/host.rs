@@ -114,6 +114,7 @@ pub enum Ended {
 /// A running host.
 pub struct Host {
     address: SocketAddr,
+    url: String,
     /// The configured address for other hosts.
     cluster_listen: Option<SocketAddr>,
     sockets: Sockets,
@@ -166,6 +167,7 @@ impl Host {
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
         let facts = Arc::new(facts(&parts, address));
         let (reloader, reloads) = http::reloader();
+        let url = config.http.url(address).to_string();
         let http = HttpParts {
             calls,
             operations: operations.clone(),
@@ -181,6 +183,7 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
+            url,
             cluster_listen: config.cluster.map(|cluster| cluster.listen),
             sockets: Sockets {
                 port,
@@ -207,7 +210,7 @@ impl Host {
 
     /// Returns the host's URL.
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.url.clone()
     }
 
     /// Returns the host's id in hex digits.

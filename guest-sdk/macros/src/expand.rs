@@ -196,6 +196,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
         let stale_ms = method.read.as_ref().and_then(|read| read.stale_ms);
         let stale_ms = stale_ms.map(|ms| quote!(.stale_ms(#ms)));
         let internal = (method.access != Access::Public).then(|| quote!(.internal()));
+        let users = &method.users;
         let params = method.params.iter().map(|param| {
             let name = param.name();
             let typed = typed(&param.ty);
@@ -209,9 +210,10 @@ fn describe(grain: &GrainBlock) -> TokenStream {
             ::granary_sdk::__private::Method::#kind(#name, #doc, #typed.schema_written()));
         quote! {
             #(#cfgs)*
-            description.methods.push(#made #stale_ms #internal #(#params)* #(#error)*);
+            description.methods.push(#made #stale_ms #internal #users #(#params)* #(#error)*);
         }
     });
+    let topics = &grain.topics;
     // Without a method nothing is pushed.
     let mutable = (!grain.methods.is_empty()).then(|| quote!(mut));
     quote! {
@@ -221,6 +223,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
             let #mutable description =
                 ::granary_sdk::__private::Description::new::<Self>(#doc, Self::GRANARY_DOC);
             #(#methods)*
+            #(#topics)*
             description
         }
     }

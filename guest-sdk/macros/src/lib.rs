@@ -21,6 +21,7 @@ mod signature;
 mod tests;
 mod types;
 mod upgrade;
+mod users;
 
 use proc_macro::TokenStream;
 
@@ -48,6 +49,8 @@ use proc_macro::TokenStream;
 /// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
 /// `#[internal]` hides a method from HTTP clients: only grains and schedules can call it. `#[callback]` marks an internal
 /// method whose last parameter is the result of a `ctx.fetch`.
+/// `#[users]` opens a method to end users, and `#[topic("name")]` below `#[grain]` declares a topic: see
+/// `granary_sdk::access`.
 /// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {

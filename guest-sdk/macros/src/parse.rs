@@ -10,6 +10,7 @@ use crate::effects::restrict;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
 use crate::types::bare;
+use crate::users::{self, Topic};
 
 /// A parsed `#[grain]` block.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub(crate) struct GrainBlock {
     pub(crate) ident: Ident,
     pub(crate) doc: String,
     pub(crate) methods: Vec<Method>,
+    pub(crate) topics: Vec<Topic>,
     pub(crate) activate: Option<Activate>,
     pub(crate) check: Option<Ident>,
     /// The block as it was written, without this macro's own attributes.
@@ -89,6 +91,7 @@ impl GrainBlock {
                     let read = marks.read.as_ref().map(ReadOptions::parse).transpose();
                     let method = read.and_then(|read| parse_method(function, read, &ident));
                     let method = method.and_then(|method| restrict(method, marks.internal, marks.callback));
+                    let method = method.and_then(|method| users::open(method, marks.users));
                     let method = mistakes.keep(method);
                     let is_second = method.as_ref().is_some_and(|method| has_namesake(method, &methods));
                     mistakes.plain |= is_second;
@@ -111,6 +114,7 @@ impl GrainBlock {
             ));
         }
         Ok(Self {
+            topics: topics(&mut block, &methods, mistakes),
             name,
             options,
             ident,
@@ -121,6 +125,23 @@ impl GrainBlock {
             block,
         })
     }
+}
+
+/// Takes the `#[topic]` attributes off the block, and checks the hooks of all rules.
+fn topics(block: &mut ItemImpl, methods: &[Method], mistakes: &mut Mistakes) -> Vec<Topic> {
+    let mut topics = Vec::new();
+    for attribute in block.attrs.extract_if(.., |attr| is_mark(attr.path(), "topic")) {
+        let topic = mistakes.keep(Topic::parse(&attribute, &topics));
+        topics.extend(topic);
+    }
+    // A hook that has a mistake of its own is not among the methods.
+    if !mistakes.any() {
+        let of_topics = topics.iter().map(|topic| &topic.users);
+        for rule in of_topics.chain(methods.iter().map(|method| &method.users)).flatten() {
+            mistakes.keep(rule.check_hook(methods));
+        }
+    }
+    topics
 }
 
 /// Whether a method before this one has its name. Under conditions both may, since one of them stays.
@@ -135,6 +156,7 @@ pub(crate) struct Marks {
     check: Option<Attribute>,
     internal: Option<Attribute>,
     callback: Option<Attribute>,
+    users: Option<Attribute>,
     /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
 }
@@ -151,6 +173,7 @@ impl Marks {
             check: take(|attr| is_mark(attr.path(), "check")),
             internal: take(|attr| is_mark(attr.path(), "internal")),
             callback: take(|attr| is_mark(attr.path(), "callback")),
+            users: take(|attr| is_mark(attr.path(), "users")),
             conditional: take(is_conditional_mark),
         }
     }
@@ -162,6 +185,14 @@ impl Marks {
                 "`#[read]`, `#[check]`, `#[internal]` and `#[callback]` cannot be conditional: write the method twice, \
                  each with its own `#[cfg]`",
             ));
+        }
+        if let Some(mark) = self
+            .users
+            .as_ref()
+            .filter(|_| !matches!(role(function, self), Role::Method))
+        {
+            let why = "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`";
+            return Err(Error::new_spanned(mark, why));
         }
         match self.internal.as_ref().or(self.callback.as_ref()) {
             Some(mark) if !matches!(role(function, self), Role::Method) => Err(Error::new_spanned(

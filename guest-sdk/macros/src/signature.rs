@@ -8,6 +8,7 @@ use crate::docs;
 use crate::effects::Access;
 use crate::options::ReadOptions;
 use crate::types::{self, bare, is_context, is_named, owned, result_parts, speaks_of_context};
+use crate::users::UserRule;
 
 /// serde writes tuples of up to sixteen parts, and a client writes its arguments as a tuple.
 const MAX_PARAMS: usize = 16;
@@ -22,6 +23,8 @@ pub(crate) struct Method {
     /// Set for a `#[read]` method.
     pub(crate) read: Option<ReadOptions>,
     pub(crate) access: Access,
+    /// Set for a `#[users]` method.
+    pub(crate) users: Option<UserRule>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -88,6 +91,7 @@ pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, gra
         cfgs: named(&["cfg"]),
         read,
         access: Access::Public,
+        users: None,
         takes_context,
         params,
         value,

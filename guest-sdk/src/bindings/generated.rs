@@ -1257,6 +1257,61 @@ pub mod granary {
                 }
             }
         }
+        /// Who has made the call or sent the message that the turn runs.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod caller {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            #[allow(unused_unsafe, clippy::all)]
+            /// A UTF-8 JSON object, one of:
+            ///
+            /// - `{"kind": "user", "subject": "...", "claims": {...}}`: an end user, with the claims of the verified token;
+            /// - `{"kind": "service", "name": "..."}`: a client with service rights; `name` is that of its token, or null;
+            /// - `{"kind": "grain", "type": "...", "key": "..."}`: a grain, by a call or a message;
+            /// - `{"kind": "schedule", "name": "..."}`: one of the grain's own schedules;
+            /// - `{"kind": "callback"}`: the result of one of the grain's own HTTP requests.
+            ///
+            /// Later releases may add kinds and fields.
+            #[allow(async_fn_in_trait)]
+            pub fn get() -> _rt::Vec<u8> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 2 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 2
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/caller@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "get"]
+                        fn wit_import1(_: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import1(ptr0);
+                    let l2 = *ptr0.add(0).cast::<*mut u8>();
+                    let l3 = *ptr0
+                        .add(::core::mem::size_of::<*const u8>())
+                        .cast::<usize>();
+                    let len4 = l3;
+                    let result5 = <_ as From<
+                        _rt::Vec<_>,
+                    >>::from(_rt::Vec::from_raw_parts(l2.cast(), len4, len4));
+                    result5
+                }
+            }
+        }
         /// Log records of a grain; the host adds type, key and request id. What a grain writes to stdout (info) and stderr
         /// (warn) through WASI becomes records, too, a line each.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
@@ -2735,10 +2790,10 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1554] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1604] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x8f\x0b\x01A\x02\x01\
-A\x16\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc1\x0b\x01A\x02\x01\
+A\x18\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -2755,25 +2810,26 @@ ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01
 body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
 \x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
 \x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
-ary:grain/config@0.1.0\x05\x05\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04wa\
-rn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\
-\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x06\x01B\x03\x01o\x02ww\x01\
-@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x07\
-\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\x0db\
-ad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0afault-kind\
-\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\
-\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types\
-@0.1.0\x05\x08\x02\x03\0\x06\x05fault\x01B\x06\x02\x03\x02\x01\x09\x04\0\x05faul\
-t\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\x04\0\x19\
-granary:grain/exact@0.1.0\x05\x0a\x02\x03\0\x06\x07context\x01B\x11\x02\x03\x02\x01\
-\x0b\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x09\x04\0\x05fault\x03\0\x02\x01p}\
-\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\x01@\x03\x07context\
-\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01@\0\0\x06\x04\0\x04sa\
-ve\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versiony\x05state\x04\0\x09\
-\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05check\x01\x0b\x04\0\
-\x1bgranary:grain/handler@0.1.0\x05\x0c\x04\0\x20granary:grain/effect-grain@0.1.\
-0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\x01\x0cprocessed-b\
-y\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+ary:grain/config@0.1.0\x05\x05\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03get\x01\x01\x03\
+\0\x1agranary:grain/caller@0.1.0\x05\x06\x01B\x04\x01m\x05\x05trace\x05debug\x04\
+info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\
+\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x07\x01B\x03\x01o\
+\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0\
+.1.0\x05\x08\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01\
+m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0a\
+fault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\
+\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granar\
+y:grain/types@0.1.0\x05\x09\x02\x03\0\x07\x05fault\x01B\x06\x02\x03\x02\x01\x0a\x04\
+\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\
+\x04\0\x19granary:grain/exact@0.1.0\x05\x0b\x02\x03\0\x07\x07context\x01B\x11\x02\
+\x03\x02\x01\x0c\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x0a\x04\0\x05fault\x03\
+\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\x01@\x03\
+\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01@\0\0\x06\x04\
+\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versiony\x05state\x04\
+\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05check\x01\x0b\
+\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0d\x04\0\x20granary:grain/effect-grai\
+n@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\x01\x0cproce\
+ssed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
         };
     };
 }
@@ -2786,9 +2842,9 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1309] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xfa\x08\x01A\x02\x01\
-A\x10\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1359] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xac\x09\x01A\x02\x01\
+A\x12\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -2805,18 +2861,19 @@ ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01
 body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
 \x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
 \x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
-ary:grain/config@0.1.0\x05\x05\x01B\x04\x01m\x05\x05trace\x05debug\x04info\x04wa\
-rn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\0\x04\0\
-\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x06\x01B\x03\x01o\x02ww\x01\
-@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0.1.0\x05\x07\
-\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01m\x04\x0db\
-ad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0afault-kind\
-\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\
-\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types\
-@0.1.0\x05\x08\x04\0@granary:grain/effect-grain-with-all-of-its-exports-removed@\
-0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its-exports-removed\x03\0\0\0G\x09\
-producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rus\
-t\x060.61.1";
+ary:grain/config@0.1.0\x05\x05\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03get\x01\x01\x03\
+\0\x1agranary:grain/caller@0.1.0\x05\x06\x01B\x04\x01m\x05\x05trace\x05debug\x04\
+info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\
+\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x07\x01B\x03\x01o\
+\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0\
+.1.0\x05\x08\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01\
+m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0a\
+fault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\
+\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granar\
+y:grain/types@0.1.0\x05\x09\x04\0@granary:grain/effect-grain-with-all-of-its-exp\
+orts-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its-exports-removed\
+\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
+wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

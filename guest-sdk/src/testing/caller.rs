@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use crate::RawCall;
+use crate::access::{self, User};
 use crate::call::Failure;
 
 use super::catalog::Catalog;
@@ -36,6 +37,8 @@ pub(super) struct Caller {
     /// The calls that are left until the caller's host dies.
     calls_left: Cell<Option<usize>>,
     pub(super) scope: Scope,
+    /// What `ctx.caller()` returns.
+    pub(super) called_by: access::Caller,
 }
 
 impl Caller {
@@ -57,6 +60,7 @@ impl Caller {
             made: RefCell::default(),
             calls_left: Cell::new(None),
             scope: Scope::Client,
+            called_by: access::Caller::Service { name: None },
         }
     }
 
@@ -65,6 +69,14 @@ impl Caller {
         Self {
             once: Some(key.to_owned()),
             ..Self::at(self.place.clone())
+        }
+    }
+
+    /// A test, standing in for an end user.
+    pub(super) fn user(place: Place, user: User) -> Self {
+        Self {
+            called_by: access::Caller::User(user),
+            ..Self::at(place)
         }
     }
 
@@ -89,6 +101,7 @@ impl Caller {
             grain: Some(GrainName::from(&request.call)),
             depth: request.depth,
             once: request.once.clone(),
+            called_by: request.caller.clone(),
             calls_left: Cell::new(calls_left),
             scope: Scope::Turn(Box::new(
                 Buffer::new(&place.catalog, &request.call, &request.source).into(),
@@ -154,6 +167,10 @@ impl Caller {
             once: self.once.as_ref().map(|once| self.key_of(once, &call)),
             depth: self.depth + 1,
             source: self.scope.source(),
+            caller: self
+                .grain
+                .clone()
+                .map_or_else(|| self.called_by.clone(), access::Caller::from),
             call,
         }
     }

@@ -116,6 +116,9 @@ impl Link {
 impl Caller {
     fn send_from_test(&self, call: &RawCall, delay_ms: u64) -> Result<(), EffectError> {
         let catalog = &self.place.catalog;
+        if matches!(self.called_by, crate::access::Caller::User(_)) {
+            return Err(EffectError::new("forbidden", "users cannot send messages"));
+        }
         let message = catalog.message(call, delay_ms)?;
         if matches!(self.scope, Scope::Client) {
             catalog.check_public(call)?;

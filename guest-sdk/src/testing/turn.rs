@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::access::{self, Action};
 use crate::call::Failure;
 use crate::error::PROPAGATED;
 use crate::{Context, Fault, FaultKind, RawCall};
@@ -32,6 +33,7 @@ pub(super) struct Request {
     /// How many grains wait for it, and itself.
     pub(super) depth: usize,
     pub(super) source: Source,
+    pub(super) caller: access::Caller,
 }
 
 type Reply = Result<Vec<u8>, Failure>;
@@ -72,6 +74,9 @@ impl Place {
 
     fn carry_out(&self, request: &Request) -> Reply {
         let grain = GrainName::from(&request.call);
+        if let (Source::Client, access::Caller::User(user)) = (&request.source, &request.caller) {
+            self.authorize(&request.id, user, &grain, &Action::Call(request.call.method.clone()))?;
+        }
         let fail = self.catalog.known().failures.remove(&grain);
         if let Some(Fail::Refused(code)) = fail {
             // As on a real host, refusing the repeat of a committed call does not claim that it had no effect.
@@ -230,7 +235,7 @@ fn call_error(fault: Fault) -> Failure {
     }
 }
 
-fn failure(code: &str, message: &str) -> Failure {
+pub(super) fn failure(code: &str, message: &str) -> Failure {
     Failure {
         code: code.to_owned(),
         message: message.to_owned(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
+use crate::identity::Identity;
 use crate::reply_table::Outcome;
 use crate::system::SystemWork;
 use crate::time::Time;
@@ -36,6 +37,8 @@ pub struct Envelope {
     pub deadline: Time,
     /// The grain on this host whose turn makes the call.
     pub caller: Option<GrainId>,
+    /// Who makes the call, for the grain to see.
+    pub identity: Identity,
     /// How old the reply of a read may be on the host where its call begins; zero when it tells of all that was
     /// acknowledged before.
     pub max_age: Duration,
@@ -79,6 +82,7 @@ impl Envelope {
             id: self.id,
             work: self.work,
             caller,
+            identity: self.identity,
             deadline: self.deadline,
             chain: self.chain,
             once: self.once,
@@ -99,6 +103,8 @@ pub struct Request {
     pub work: Work,
     /// The kind of caller.
     pub caller: Caller,
+    /// Who makes the call, for the grain to see.
+    pub identity: Identity,
     /// When the caller stops waiting.
     pub deadline: Time,
     /// The grains whose turns wait for this request, outermost first. Empty for a request from outside.
@@ -200,7 +206,7 @@ impl Request {
             Work::System(work) => work.cost(),
             Work::Delete | Work::DeleteIf(Precondition::Exists) | Work::Expire | Work::Upgrade => 0,
         };
-        size_of::<Request>() + text
+        size_of::<Request>() + text + self.identity.cost()
     }
 
     /// Whether its turn may commit.

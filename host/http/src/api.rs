@@ -1,5 +1,6 @@
 //! Parts that all handlers of requests share: the host behind them, limits, the caller, and refusals.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -9,6 +10,7 @@ use granary_base::audit::Audit;
 use granary_base::spans::Spans;
 use granary_core::api::Code;
 use granary_core::id::{RequestId, SpanId};
+use granary_core::identity::Identity;
 use granary_runtime::calls::{AdmissionControl, CallTimes};
 use http_body_util::Either;
 use tokio::sync::{Semaphore, watch};
@@ -66,6 +68,32 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    /// The caller of a request from `address`.
+    pub(super) fn new(
+        (id, span): (RequestId, Option<SpanId>),
+        address: IpAddr,
+        by: Principal,
+        rights: Rights,
+    ) -> Caller {
+        let identity = match &by {
+            Principal::Token(name) => Identity::Service(Some(name.clone())),
+            Principal::Owner | Principal::Anybody => Identity::Service(None),
+            Principal::User(user) => Identity::User(user.clone()),
+        };
+        Caller {
+            id,
+            span,
+            client: Client { identity, address },
+            by,
+            rights,
+        }
+    }
+
+    /// The caller as grains see it.
+    pub(super) fn identity(&self) -> Identity {
+        self.client.identity.clone()
+    }
+
     /// Refuses an act that the caller has no right to.
     pub(super) fn may(&self, act: Act<'_>) -> Result<(), HttpError> {
         if self.rights.allow(act) {
@@ -73,6 +101,7 @@ impl Caller {
         }
         Err(match &self.by {
             Principal::Token(name) => HttpError::new(Code::Forbidden, format!("the token `{name}` may not {act}")),
+            Principal::User(_) => closed_to_users(),
             Principal::Owner | Principal::Anybody => {
                 let detail = "administration requires the host's owner or an `admin` token: run `granary` on the \
                  host's machine as the owner of the data directory, or send an `admin` token from its \
@@ -81,6 +110,12 @@ impl Caller {
             }
         })
     }
+}
+
+/// The refusal of everything that no type can open to users.
+pub(super) fn closed_to_users() -> HttpError {
+    let detail = "a user may only use the methods and topics that a type opens to users: this requires a service token";
+    HttpError::new(Code::Forbidden, detail)
 }
 
 impl<H: Backend> Api<H> {

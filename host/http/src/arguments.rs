@@ -267,6 +267,7 @@ mod tests {
             doc: String::new(),
             kind: MethodKind::Write,
             visibility: Default::default(),
+            users: None,
             stale_ms: None,
             params,
             result: serde_json::Value::Null,

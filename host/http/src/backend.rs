@@ -1,7 +1,6 @@
 //! The host behind HTTP: calls, operations and modules in a real one, a script in this module's tests.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revis
 use granary_core::message::Reply;
 use granary_core::placement::Health;
 use granary_core::system::Listing;
-use granary_runtime::calls::{Calls, Deletion, Invocation};
+use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
 use granary_runtime::operations::{
@@ -19,7 +18,7 @@ use granary_runtime::operations::{
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions};
+use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress};
 use granary_runtime::restart::Checked;
 use granary_runtime::type_config::TypeConfigs;
 
@@ -36,6 +35,9 @@ pub(super) struct Deployed {
 /// The host as HTTP sees it: `Calls`, `Operations` and `Modules` in one, with their meanings.
 pub(super) trait Backend: Send + Sync + 'static {
     fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send;
+    fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send;
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure>;
+    fn redeem_ticket(&self, ticket: &str) -> impl Future<Output = Option<String>> + Send;
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send;
     fn post(&self, call: Invocation, delay: Duration) -> impl Future<Output = Reply> + Send;
     fn effects(&self, grain: &GrainName) -> impl Future<Output = Result<Listing, CallFailure>> + Send;
@@ -94,7 +96,7 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn health(&self, _host: HostId) -> Health {
         Health::default()
     }
-    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, HttpAddress>> + Send {
         async { BTreeMap::new() }
     }
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send;
@@ -139,6 +141,18 @@ pub(super) struct HostBackend {
 impl Backend for HostBackend {
     fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send {
         self.calls.invoke(call)
+    }
+
+    fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send {
+        self.calls.authorize(asked)
+    }
+
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure> {
+        self.operations.issue_ticket(token)
+    }
+
+    fn redeem_ticket(&self, ticket: &str) -> impl Future<Output = Option<String>> + Send {
+        self.operations.redeem_ticket(ticket)
     }
 
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send {
@@ -289,7 +303,7 @@ impl Backend for HostBackend {
         self.operations.health(host)
     }
 
-    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, HttpAddress>> + Send {
         self.operations.http_addresses()
     }
 

@@ -1,9 +1,14 @@
 //! Every setting of the HTTP side: its default, its unit, and what it stops.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use granary_core::admission::Settings;
+use granary_runtime::operations::HttpAddress;
+
+use crate::access::{DevKey, UserConfig};
+use crate::connection::tls::TlsFiles;
 
 /// How this host speaks HTTP.
 #[derive(Clone, Debug)]
@@ -19,6 +24,18 @@ pub struct HttpConfig {
     pub token_file: Option<PathBuf>,
     /// Lets a listener that isn't loopback start without tokens. False by default.
     pub insecure: bool,
+    /// When given, the port speaks only TLS, and offers HTTP/2.
+    pub tls: Option<TlsFiles>,
+    /// The identity provider of end users. When given, every request needs a token, as with `token_file`.
+    pub users: Option<UserConfig>,
+    /// PEM certificates to trust for the identity provider, in addition to the system's.
+    pub ca_file: Option<PathBuf>,
+    /// Requests per second of one end user to this host. 100: stops one user from taking the host for themselves.
+    pub user_rate: u32,
+    /// Set only by `granary dev`: the host mints users' tokens, and `users` does not make tokens necessary.
+    pub dev_key: Option<DevKey>,
+    /// A directory whose files are served to anybody, at the paths that are not the host's own.
+    pub static_dir: Option<PathBuf>,
     /// The longest request body in bytes, except a module's. 8 MiB: stops one request from filling the host's memory.
     pub body_limit: usize,
     /// The longest module in bytes. 16 MiB.
@@ -66,6 +83,12 @@ pub struct HttpConfig {
 }
 
 impl HttpConfig {
+    /// The URL of a host that listens at `socket`.
+    pub fn url(&self, socket: SocketAddr) -> HttpAddress {
+        let is_tls = self.tls.is_some();
+        HttpAddress { socket, is_tls }
+    }
+
     /// The settings of admission control for this many worker threads.
     pub fn admission(&self, threads: usize) -> Settings {
         let nanos = |target: Duration| u64::try_from(target.as_nanos()).unwrap_or(u64::MAX);
@@ -83,6 +106,12 @@ impl Default for HttpConfig {
             allow_origins: Vec::new(),
             token_file: None,
             insecure: false,
+            tls: None,
+            users: None,
+            ca_file: None,
+            user_rate: 100,
+            dev_key: None,
+            static_dir: None,
             body_limit: 8 << 20,
             module_limit: 16 << 20,
             body_memory_limit: 256 << 20,

@@ -3,19 +3,22 @@
 pub(super) mod activity;
 pub(super) mod arrival;
 pub(super) mod descriptors;
+mod http2;
 pub(super) mod listener;
 pub(super) mod per_ip;
+pub(super) mod tls;
 
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::http::Request;
 use granary_core::api::Code;
 use http_body_util::{BodyExt, Either};
 use hyper::body::{Body, Incoming};
-use hyper::header::HeaderValue;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -24,9 +27,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use self::activity::{ActivityTracker, Phase, TrackedStream};
-use self::arrival::Ends;
+use self::arrival::{Ends, Entrance};
 use self::listener::{Accepted, Stream};
-use super::ReplyBody;
+use self::tls::{Handshake, Offer, Tls};
 use super::access::request_id;
 use super::api::Api;
 use super::arguments::body::SLOWEST;
@@ -35,11 +38,16 @@ use super::config::HttpConfig;
 use super::error::HttpError;
 use super::exchange::answer;
 use super::routes::logs::Endless;
+use super::{ReplyBody, Response};
 
 /// The most bytes that are still read from a client after the host's last words.
 const LINGER_LIMIT: usize = 1 << 20;
 /// How often in a header timeout a connection is looked at: a timeout is that part too long at most.
 const LOOKS: u32 = 8;
+/// How long a TLS connection that has to close waits for a request: for a new client's first, or a busy client's next.
+/// The latter is within the first grace period of a restart.
+const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(1);
+const NEXT_REQUEST_WAIT: Duration = Duration::from_millis(50);
 
 /// Why a host takes no more requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,55 +61,117 @@ pub enum Ending {
 /// A connection without an open request, with bytes that were read and not used.
 pub(super) type AtRest<S> = (S, Vec<u8>);
 
-/// Answers a connection's requests until it closes or `end` is set; then the open request is the last. Returns the
-/// connection if it can go on in another process.
+/// Answers a connection's requests until it closes or `end` is set; then the open requests are the last. Returns the
+/// connection if it can go on in another process, which one with TLS cannot.
 pub(super) async fn run<H: Backend, S: Stream>(
     api: Arc<Api<H>>,
     rest: axum::Router,
     accepted: Accepted<S>,
     end: watch::Receiver<Option<Ending>>,
 ) -> Option<AtRest<S>> {
-    let Accepted { stream, ends, unread } = accepted;
-    let activity = ActivityTracker::default();
-    let service = service_fn(|request: Request<Incoming>| {
-        let (api, rest, activity) = (&api, &rest, &activity);
-        async move {
-            activity.busy();
-            let response = answer(api, rest, ends, request).await;
-            if response.extensions().get::<Endless>().is_some() {
-                activity.begin_endless();
-            }
-            activity.rest();
-            Ok::<_, Infallible>(response.map(|body| tracked_body(body, activity)))
+    match api.tls_for(accepted.ends) {
+        None => serve_http1(&api, rest, accepted, end).await,
+        Some(tls) => {
+            // Boxed, so that plain connections need no room for it.
+            Box::pin(serve_tls(&api, rest, (tls, accepted), end)).await;
+            None
         }
-    });
-    let tracked = TrackedStream::new(stream, unread, activity.clone());
-    let mut connection = protocol(&api.config).serve_connection(TokioIo::new(tracked), service);
+    }
+}
+
+async fn serve_tls<H: Backend, S: Stream>(
+    api: &Arc<Api<H>>,
+    rest: axum::Router,
+    (tls, Accepted { stream, ends, .. }): (&Tls, Accepted<S>),
+    end: watch::Receiver<Option<Ending>>,
+) {
+    let given_up = async {
+        ended(end.clone()).await;
+        tokio::time::sleep(FIRST_REQUEST_WAIT).await;
+    };
+    let handshake = tokio::select! {
+        handshake = tokio::time::timeout(api.config.header_timeout, tls.accept(stream, Offer::Both)) => handshake,
+        () = given_up => return,
+    };
+    match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(Handshake::Http2(stream)) => Box::pin(http2::serve(api, rest, (stream, ends), end)).await,
+        Ok(Handshake::Http1(stream)) => {
+            let unread = Vec::new();
+            Box::pin(serve_http1(api, rest, Accepted { stream, ends, unread }, end)).await;
+        }
+        Ok(Handshake::Plain(stream)) => {
+            api.metrics.refused(Code::BadArguments);
+            let refusal = HttpError::new(Code::BadArguments, "this port speaks TLS: use https:// in the URL");
+            last_words(stream, refusal, &api.host).await;
+        }
+        Err(error) => {
+            tracing::debug!(peer = %ends.peer, %error, "TLS handshake failed");
+            api.metrics.handshakes_failed.inc();
+        }
+    }
+}
+
+/// Tells a client for whom there is no room why its connection closes.
+pub(super) async fn turn_away<H, S: Stream>(api: Arc<Api<H>>, accepted: Accepted<S>, refusal: HttpError) {
+    let Some(tls) = api.tls_for(accepted.ends) else {
+        return last_words(accepted.stream, refusal, &api.host).await;
+    };
+    let handshake = tokio::time::timeout(FIRST_REQUEST_WAIT, tls.accept(accepted.stream, Offer::Http1));
+    if let Ok(Ok(Handshake::Http1(stream))) = handshake.await {
+        last_words(stream, refusal, &api.host).await;
+    }
+}
+
+impl<H> Api<H> {
+    /// The TLS that a connection must speak, if any.
+    pub(super) fn tls_for(&self, ends: Ends) -> Option<&Tls> {
+        self.security.tls.as_ref().filter(|_| ends.entrance == Entrance::Port)
+    }
+}
+
+/// Serves HTTP/1.1. After an upgrade the connection is its handler's, and no longer counts towards the limits.
+async fn serve_http1<H: Backend, S: Stream>(
+    api: &Arc<Api<H>>,
+    rest: axum::Router,
+    Accepted { stream, ends, unread }: Accepted<S>,
+    end: watch::Receiver<Option<Ending>>,
+) -> Option<AtRest<S>> {
+    let (activity, is_closing) = (ActivityTracker::default(), AtomicBool::new(false));
+    let service = service_fn(|request| exchange((api, &rest, ends), (&activity, &is_closing), request));
+    let tracked = TokioIo::new(TrackedStream::new(stream, unread, activity.clone()));
+    let mut connection = protocol(&api.config).serve_connection(tracked, service).with_upgrades();
     let mut looks = looks(&api.config);
     let mut since = (activity.phase_and_turn(), Instant::now());
     let mut reading = Reading::default();
     let mut ended = std::pin::pin!(ended(end));
-    let mut is_last = false;
+    let mut closes_at_next_look = false;
     loop {
         tokio::select! {
             biased;
             closed = &mut connection => {
                 if let Err(error) = closed {
-                    let tracked = connection.into_parts().io.into_inner();
-                    explain(&api, tracked, ends, &error).await;
+                    explain(api, connection.into_parts()?.io.into_inner(), ends, &error).await;
                 }
                 return None;
             }
-            ending = &mut ended, if !is_last => {
+            ending = &mut ended, if !is_closing.load(Ordering::Relaxed) => {
+                let is_suspended = ending == Ending::Restart && activity.is_at_rest();
                 // Nothing was read or written since the connection was polled, so what the library has read is all.
-                if ending == Ending::Restart && activity.is_at_rest() {
-                    let http1::Parts { io, read_buf, .. } = connection.into_parts();
+                if is_suspended && api.tls_for(ends).is_none() {
+                    let http1::Parts { io, read_buf, .. } = connection.into_parts()?;
                     return Some(io.into_inner().at_rest(&read_buf));
                 }
-                is_last = true;
-                std::pin::Pin::new(&mut connection).graceful_shutdown();
+                is_closing.store(true, Ordering::Relaxed);
+                closes_at_next_look = is_suspended;
+                match is_suspended {
+                    true => looks.reset_after(wait_for_request(&activity)),
+                    false => std::pin::Pin::new(&mut connection).graceful_shutdown(),
+                }
             }
             now = looks.tick() => {
+                if std::mem::take(&mut closes_at_next_look) {
+                    std::pin::Pin::new(&mut connection).graceful_shutdown();
+                }
                 if reading.is_too_slow(now, activity.stuck(), api.config.reply_timeout) {
                     tracing::debug!(peer = %ends.peer, "closing a connection: the client is not reading responses");
                     api.metrics.slow_readers.inc();
@@ -116,7 +186,7 @@ pub(super) async fn run<H: Backend, S: Stream>(
                 match beat.0 {
                     Phase::Heading if unchanged >= api.config.header_timeout => {
                         api.metrics.refused(Code::SlowClient);
-                        let io = connection.into_parts().io;
+                        let io = connection.into_parts()?.io;
                         last_words(io.into_inner().stream, too_slow(), &api.host).await;
                         return None;
                     }
@@ -126,6 +196,35 @@ pub(super) async fn run<H: Backend, S: Stream>(
                 }
             }
         }
+    }
+}
+
+/// Answers one request of an HTTP/1.1 connection.
+async fn exchange<H: Backend>(
+    (api, rest, ends): (&Arc<Api<H>>, &axum::Router, Ends),
+    (activity, is_closing): (&ActivityTracker, &AtomicBool),
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
+    activity.busy();
+    let mut response = answer(api, rest, ends, request).await;
+    if response.extensions().get::<Endless>().is_some() {
+        activity.begin_endless();
+    }
+    if is_closing.load(Ordering::Relaxed) && !response.status().is_informational() {
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    activity.rest();
+    Ok(response.map(|body| tracked_body(body, activity)))
+}
+
+/// How long a restart leaves an idle TLS connection open. Closing it just as a request is sent would fail that request,
+/// so a client that is about to send one gets to do so, and reads `connection: close` in the response.
+fn wait_for_request(activity: &ActivityTracker) -> Duration {
+    match activity.phase_and_turn() {
+        (Phase::Resting, 1..) => NEXT_REQUEST_WAIT,
+        _ => FIRST_REQUEST_WAIT,
     }
 }
 

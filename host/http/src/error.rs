@@ -50,7 +50,7 @@ impl HttpError {
                 ),
             ),
             414 => (Code::TooLarge, format!("the request line is longer than {limit} bytes")),
-            505 => (Code::BadArguments, "HTTP/2 is not supported: use HTTP/1.1".to_owned()),
+            505 => (Code::BadArguments, "HTTP/2 needs TLS: use HTTP/1.1 here".to_owned()),
             _ => (
                 Code::BadArguments,
                 "malformed HTTP/1.1 request: invalid request line, header or content length".to_owned(),

@@ -14,17 +14,17 @@ use http_body_util::Either;
 use hyper::body::Body;
 use tower::ServiceExt;
 
-use super::access::{Need, Principal, Purpose, Trail, request_id};
-use super::api::{Api, Caller};
+use super::access::{Need, Principal, Purpose, Trail, remove_ticket, request_id};
+use super::api::{Api, Caller, closed_to_users};
 use super::arguments::{body, path};
 use super::backend::Backend;
 use super::connection::arrival::Ends;
 use super::dashboard;
 use super::error::HttpError;
-use super::headers::{self, Client};
+use super::headers;
 use super::metrics::Metrics;
 use super::routes::{grains, invoke};
-use super::{ReplyBody, Response, full};
+use super::{ReplyBody, Response, full, static_files};
 
 /// Counts a request as long as it's worked on, also when its client goes away.
 struct InFlight<'a>(&'a Metrics);
@@ -147,8 +147,13 @@ where
     B::Error: Into<axum::BoxError>,
 {
     let path = parts.uri.path();
-    let purpose = purpose(parts);
-    let pass = api.security.check(&parts.uri, &parts.headers, ends, purpose);
+    let static_dir = api
+        .config
+        .static_dir
+        .as_deref()
+        .filter(|_| static_files::is_wanted(parts));
+    let purpose = static_dir.map_or_else(|| purpose(parts), |_| Purpose::Page);
+    let pass = api.admit(parts, ends, purpose).await;
     // Without CORS headers, a page could not tell a 401 from a network error.
     let pass = pass.inspect_err(|_| *allowed_origin = api.security.listed_origin(&parts.headers))?;
     *allowed_origin = pass.origin;
@@ -156,21 +161,10 @@ where
         return Ok(preflight_reply(&parts.headers));
     }
     headers::refuse_compressed(&parts.headers)?;
-    let token = match &pass.by {
-        Principal::Token(name) => Some(name.clone()),
-        Principal::Owner | Principal::Anybody => None,
-    };
-    let client = Client {
-        token,
-        address: ends.peer.ip(),
-    };
-    let caller = Caller {
-        id,
-        span,
-        client,
-        by: pass.by,
-        rights: pass.rights,
-    };
+    if let Some(root) = static_dir {
+        return Box::pin(static_files::serve(root, parts)).await;
+    }
+    let caller = Caller::new((id, span), ends.peer.ip(), pass.by, pass.rights);
     if let Some(grain) = path.strip_prefix(path::PREFIX) {
         return match path::parse(grain)? {
             path::Target::Method(grain, method) => call(api, &caller, parts, (grain, &method), body).await,
@@ -237,6 +231,9 @@ where
     B::Error: Into<axum::BoxError>,
 {
     let path = parts.uri.path();
+    if matches!(caller.by, Principal::User(_)) && !Need::is_for_users(path) {
+        return Err(closed_to_users());
+    }
     let need = Need::of(&parts.method, path);
     need.act().map_or(Ok(()), |act| caller.may(act))?;
     let trail = match need.is_audited() {
@@ -245,6 +242,7 @@ where
     };
     let body = body.take().map_or_else(axum::body::Body::empty, axum::body::Body::new);
     let mut request = Request::from_parts(parts.clone(), body);
+    remove_ticket(request.uri_mut());
     request.extensions_mut().insert(caller);
     let Ok(response) = rest.clone().oneshot(request).await;
     if let Some(trail) = trail {
@@ -262,7 +260,7 @@ fn purpose(parts: &Parts) -> Purpose {
         _ if is_question && parts.headers.contains_key(header::ORIGIN) => Purpose::Preflight,
         "/healthz" | "/readyz" => Purpose::Probe(parts.version),
         "/" if is_question => Purpose::Probe(parts.version),
-        "/" => Purpose::Page,
+        "/" | "/dashboard" => Purpose::Page,
         path if path.starts_with(dashboard::FOLDER) => Purpose::Page,
         _ => Purpose::Use,
     }

@@ -107,6 +107,7 @@ fn plain() -> Method {
         doc: String::new(),
         kind: MethodKind::Read,
         visibility: Default::default(),
+        users: None,
         stale_ms: None,
         params: vec![
             param("a", "integer", true),

@@ -8,6 +8,7 @@ use granary_base::spans::TraceParent;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::RequestId;
 use granary_core::idempotency::{KEY_LIMIT, address_scope, is_valid_key};
+use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use granary_runtime::calls::{Freshness, IdempotencyKey};
 
@@ -41,20 +42,22 @@ pub(super) const OWNER_SOCKET: HeaderName = HeaderName::from_static("granary-own
 /// The length of `tracestate` that the standard asks to keep. Every span of the request carries it.
 const TRACESTATE_LIMIT: usize = 512;
 
-/// The caller: a token's name, or the peer's address where no tokens are asked for.
+/// The caller: a user, a token's name, or the peer's address where no tokens are asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
-    pub(super) token: Option<std::sync::Arc<str>>,
+    pub(super) identity: Identity,
     pub(super) address: IpAddr,
 }
 
 impl Client {
-    /// The scope of the client's idempotency keys: its token, or everybody where no tokens are asked for. The address
+    /// The scope of the client's idempotency keys: its user or token, or everybody where no tokens are asked for. The address
     /// only serves to find replies of release 2f1b95c: a phone changes it, and proxies have several.
     fn key_scope(&self) -> String {
-        self.token
-            .as_ref()
-            .map_or_else(|| address_scope(self.address), |name| format!("token:{name}"))
+        match &self.identity {
+            Identity::User(user) => format!("user:{}", user.subject),
+            Identity::Service(Some(name)) => format!("token:{name}"),
+            _ => address_scope(self.address),
+        }
     }
 }
 
@@ -233,7 +236,7 @@ mod tests {
 
     fn client() -> Client {
         Client {
-            token: None,
+            identity: Identity::default(),
             address: "::ffff:10.0.0.7".parse().unwrap(),
         }
     }
@@ -326,7 +329,7 @@ mod tests {
         };
         assert_eq!(call(&read(&elsewhere)), call(""), "it has changed its network");
         let named = Client {
-            token: Some("ci".into()),
+            identity: Identity::Service(Some("ci".into())),
             ..client()
         };
         assert_eq!(read(&named), "token:ci");

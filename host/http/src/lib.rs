@@ -10,6 +10,7 @@
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../drain`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
+//! | `/v1/tickets`, `/v1/dev/token` | POST | `credentials` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |
 //! | `/v1/logs`, `/v1/activity` | GET | `logs`, `activity` |
 //! | `/v1/openapi.json`, `/v1/modules/{type}/openapi.json` | GET | `openapi` |
@@ -42,6 +43,7 @@ mod openapi;
 mod reload;
 mod routes;
 mod server;
+mod static_files;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -51,9 +53,10 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use http_body_util::{Either, Full};
 
-pub use access::{OwnerSocket, SecurityError, TokenFileError};
+pub use access::{DevKey, KeySource, OwnerSocket, SecurityError, TokenFileError, UserConfig};
 pub use config::HttpConfig;
 pub use connection::Ending;
+pub use connection::tls::TlsFiles;
 pub use facts::HostFacts;
 pub use reload::reloader;
 pub use reload::{Reloader, Reloads};

@@ -17,6 +17,7 @@ pub(crate) struct Metrics {
     pub(crate) connections: IntGauge,
     pub(crate) connections_refused: IntCounter,
     pub(crate) accept_errors: IntCounter,
+    pub(crate) handshakes_failed: IntCounter,
     pub(crate) slow_readers: IntCounter,
     pub(crate) calls_refused: IntCounter,
     pub(crate) surplus_refused: IntCounter,
@@ -60,6 +61,7 @@ impl Metrics {
             "granary_http_accept_errors_total",
             "Connections that could not be accepted for lack of system resources",
         )?;
+        let handshakes_failed = counter("granary_http_tls_handshakes_failed_total", "Failed TLS handshakes")?;
         let slow_readers = counter(
             "granary_http_slow_readers_total",
             "Connections closed because the client did not read responses",
@@ -91,6 +93,7 @@ impl Metrics {
             connections,
             connections_refused,
             accept_errors,
+            handshakes_failed,
             slow_readers,
             calls_refused,
             surplus_refused,

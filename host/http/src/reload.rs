@@ -1,8 +1,10 @@
-//! Reads a host's files again when it's told to: the token file. A file that is wrong leaves in force what was before.
+//! Reads a host's files again when it's told to: the token file, the TLS certificate and the keys for users' tokens. A
+//! file that is wrong leaves in force what was before.
 //!
 //! **Not here:** the certificates of a cluster, which hosts make and renew by themselves (`cluster`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use granary_base::audit::{Audit, Entry};
 use granary_core::api::Code;
@@ -10,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::api::Api;
+use super::connection::tls::Tls;
 
 /// Tells a host to read again what it was given in files.
 #[derive(Clone, Debug)]
@@ -34,31 +37,44 @@ impl Reloader {
 }
 
 impl Reloads {
-    /// Reads the files at each order; never ends.
+    /// Reads the files at each order, and the keys for users' tokens periodically too; never ends.
     pub(super) async fn run<H: Send + Sync + 'static>(mut self, api: Arc<Api<H>>) {
-        while self.0.recv().await.is_some() {
-            reload(&api).await;
-        }
+        let on_order = async {
+            while self.0.recv().await.is_some() {
+                reload(&api).await;
+            }
+        };
+        let periodically = async {
+            if let Some(keys) = api.security.users.keys() {
+                keys.keep_fresh().await;
+            }
+        };
+        tokio::join!(on_order, periodically);
         std::future::pending().await
     }
 }
 
 pub(super) async fn reload<H: Send + Sync + 'static>(api: &Arc<Api<H>>) {
-    let api = api.clone();
-    let read = tokio::task::spawn_blocking(move || read_again(&api));
+    let shared = api.clone();
+    let read = tokio::task::spawn_blocking(move || read_again(&shared));
     if let Err(error) = read.await {
         tracing::error!(%error, "reload failed");
     }
+    if let Some(keys) = api.security.users.keys() {
+        keys.refresh(Duration::ZERO).await;
+    }
 }
 
-/// Reads the token file again. May wait for a disk.
+/// Reads the token file and the certificate again. May wait for a disk.
 fn read_again<H>(api: &Api<H>) {
     // As with each administrative act, reading that can't be written down isn't done.
     if let Err(error) = write(&api.audit, Value::Null, "begun") {
         tracing::error!(%error, audit = %api.audit, "reload skipped: cannot write the audit log");
         return;
     }
-    let (about, outcome) = match api.security.read_again() {
+    let certificate = api.security.tls.as_ref().map(Tls::reload);
+    let (mut about, mut outcome) = match api.security.read_again() {
+        None if certificate.is_some() || api.config.users.is_some() => (Value::Null, "done"),
         None => {
             tracing::info!("nothing to reload: no token file is configured");
             (Value::Null, "done")
@@ -73,6 +89,17 @@ fn read_again<H>(api: &Api<H>) {
             (Value::from(error.to_string()), Code::BadArguments.as_str())
         }
     };
+    match certificate {
+        None => {}
+        Some(Ok(())) => tracing::info!("reloaded the TLS certificate"),
+        Some(Err(error)) => {
+            tracing::error!(
+                error,
+                "cannot reload the TLS certificate: the previous one stays in use"
+            );
+            (about, outcome) = (json!({"tls": error, "tokens": about}), Code::BadArguments.as_str());
+        }
+    }
     if let Err(error) = write(&api.audit, about, outcome) {
         tracing::error!(%error, audit = %api.audit, "cannot write the outcome of the reload to the audit log");
     }

@@ -9,6 +9,7 @@ mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
 pub(crate) mod conditions;
+mod credentials;
 mod dead_letters;
 mod delete_type;
 mod documents;
@@ -27,6 +28,7 @@ pub(super) mod upgrades;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::response::Redirect;
 use axum::routing::{delete, get, post, put};
 
 use super::api::Api;
@@ -72,9 +74,13 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/dead-letters", get(dead_letters::list::<H>))
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
+        .route("/v1/tickets", post(credentials::ticket::<H>))
+        .route("/v1/dev/token", post(credentials::dev_token::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))
+        .route("/dashboard", get(admin::dashboard::<H>))
+        .route("/dashboard/", get(async || Redirect::temporary("../dashboard")))
         .route("/dashboard/{file}", get(admin::dashboard::<H>))
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_verb)

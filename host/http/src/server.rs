@@ -61,7 +61,7 @@ pub struct Server {
 impl Server {
     /// Gets ready to answer requests to `address`, and those of the data folder's owner.
     pub fn new(address: SocketAddr, owner: &OwnerSocket, parts: HttpParts) -> Result<Server, ServeError> {
-        parts.operations.set_http_address(address);
+        parts.operations.set_http_address(parts.config.url(address));
         let admission_control = parts.calls.admission_control.clone();
         let call_times = parts.calls.call_times.clone();
         let spans = parts.calls.catalog.parts.spans.clone();

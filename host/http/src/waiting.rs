@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderValue, Request, StatusCode, header};
@@ -17,11 +18,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::access::{OwnerSocket, request_id};
+use crate::connection::tls::{Handshake, Offer, Tls, TlsFiles};
 use crate::error::HttpError;
 use crate::{Response, full};
 
@@ -39,16 +41,18 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct WaitingServer {
     port: TcpListener,
     owner: UnixListener,
+    tls: Option<Arc<Tls>>,
 }
 
 impl WaitingServer {
     /// Listens at the host's HTTP address and on the owner's socket.
-    pub async fn bind(listen: SocketAddr, owner: &OwnerSocket) -> io::Result<WaitingServer> {
+    pub async fn bind(listen: SocketAddr, owner: &OwnerSocket, tls: Option<&TlsFiles>) -> io::Result<WaitingServer> {
+        let tls = tls.map(Tls::open).transpose().map_err(io::Error::other)?.map(Arc::new);
         let owner = UnixListener::from_std(owner.as_fd().try_clone_to_owned()?.into())?;
         let port = TcpListener::bind(listen).await?;
         let address = port.local_addr()?;
         tracing::info!(%address, "answering health checks while waiting for the cluster");
-        Ok(WaitingServer { port, owner })
+        Ok(WaitingServer { port, owner, tls })
     }
 
     /// Serves until there is no reason to wait. The port is closed before `reason` is dropped, so the sender can tell
@@ -62,7 +66,7 @@ impl WaitingServer {
             let has_room = connections.len() < CONNECTIONS_LIMIT;
             let accepted = tokio::select! {
                 accepted = self.port.accept(), if has_room => {
-                    accepted.map(|(stream, _)| connections.spawn(answer(stream, why)))
+                    accepted.map(|(stream, _)| connections.spawn(answer_on_port(stream, self.tls.clone(), why)))
                 }
                 accepted = self.owner.accept(), if has_room => {
                     accepted.map(|(stream, _)| connections.spawn(answer(stream, why)))
@@ -80,6 +84,15 @@ impl WaitingServer {
         drop(self);
         drop(reason);
         connections.join_all().await;
+    }
+}
+
+async fn answer_on_port(stream: TcpStream, tls: Option<Arc<Tls>>, why: String) {
+    let Some(tls) = tls else {
+        return answer(stream, why).await;
+    };
+    if let Ok(Ok(Handshake::Http1(stream))) = tokio::time::timeout(TIMEOUT, tls.accept(stream, Offer::Http1)).await {
+        answer(stream, why).await;
     }
 }
 

@@ -16,6 +16,7 @@
 //! **Not here:** finding a grain's host (`granary_core::routing`), a grain's mailbox (`activation`).
 
 mod admission;
+mod authorize;
 mod call_times;
 mod deadlock;
 mod effects;
@@ -47,6 +48,7 @@ use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;
 
 pub use self::admission::{AdmissionControl, AdmittedCall};
+pub use self::authorize::Authorization;
 pub use self::call_times::CallCounts;
 pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;

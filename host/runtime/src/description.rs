@@ -6,6 +6,7 @@ mod bounds;
 mod form;
 mod meaning;
 pub mod spelling;
+mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(crate) use self::meaning::is_decimal;
+pub use self::users::{Action, Topic, UserRule};
 
 /// A grain type's description.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +50,9 @@ pub struct Description {
     pub version: u32,
     /// The methods in the guest's order.
     pub methods: Vec<Method>,
+    /// The topics that grains publish to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<Topic>,
 }
 
 /// One method.
@@ -63,6 +68,9 @@ pub struct Method {
     /// Who may call the method.
     #[serde(default, skip_serializing_if = "Visibility::is_public")]
     pub visibility: Visibility,
+    /// Which end users may call the method; none if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<UserRule>,
     /// How old a read's reply may be, in milliseconds. Without it, a reply tells of all that was acknowledged before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
@@ -173,6 +181,7 @@ impl Contract {
         let description: Description = serde_json::from_slice(document)
             .map_err(|error| format!("`describe` returned an invalid document: {error}"))?;
         bounds::check(&description)?;
+        users::check(&description)?;
         Contract::of(description)
     }
 

@@ -31,6 +31,7 @@ mod readiness;
 mod restart;
 mod state;
 mod status;
+mod tickets;
 mod upgrade;
 mod vacancies;
 mod views;
@@ -38,7 +39,6 @@ mod wake;
 mod wire;
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -51,11 +51,13 @@ pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOption
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::health::report_health;
+pub use self::http_addresses::HttpAddress;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]
 pub use self::query::fuzz_condition;
 pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
+pub use self::tickets::{TICKET_LIFETIME, TICKET_PREFIX};
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
@@ -84,7 +86,8 @@ pub struct Operations {
     /// Threads for what queries ask of this host.
     background: Background,
     program: Executable,
-    http_address: OnceLock<SocketAddr>,
+    http_address: OnceLock<HttpAddress>,
+    tickets: tickets::Tickets,
 }
 
 impl Operations {
@@ -105,6 +108,7 @@ impl Operations {
             background,
             program,
             http_address: OnceLock::new(),
+            tickets: tickets::Tickets::default(),
         })
     }
 

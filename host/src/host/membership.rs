@@ -81,10 +81,12 @@ pub(super) async fn open(
         opened = &mut opening => return opened,
         _ = reason.changed() => {}
     }
-    let server = WaitingServer::bind(config.listen, owner).await.map_err(|error| {
-        let error = format!("{}: {error}; choose another address with --listen", config.listen);
-        MemberError::System("cannot listen for HTTP", std::io::Error::other(error))
-    })?;
+    let server = WaitingServer::bind(config.listen, owner, config.http.tls.as_ref())
+        .await
+        .map_err(|error| {
+            let error = format!("{}: {error}; choose another address with --listen", config.listen);
+            MemberError::System("cannot listen for HTTP", std::io::Error::other(error))
+        })?;
     tokio::spawn(server.serve(reason));
     let opened = opening.await;
     if opened.is_err() {

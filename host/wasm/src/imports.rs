@@ -4,6 +4,7 @@
 //! turn. **Not here:** who answers a call, and what a log record becomes.
 
 mod arguments;
+mod caller;
 mod calls;
 mod effects;
 mod http;
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
+use granary_core::identity::Identity;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
@@ -51,6 +53,11 @@ pub trait TurnHost: Send + Sync {
     /// The ID of the turn's call, if a repeat of the call would have the same one.
     fn call_id(&self) -> Option<CallId> {
         None
+    }
+
+    /// Who has made the turn's call. Queries and reads of a replica are open only to services.
+    fn caller(&self) -> Identity {
+        Identity::default()
     }
 
     /// Records an effect for the turn's commit. Only a turn that commits can have effects.
@@ -313,6 +320,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     calls::add_to_linker(linker)?;
     ids::add_to_linker(linker)?;
+    caller::add_to_linker(linker)?;
     effects::add_to_linker(linker)?;
     http::add_to_linker(linker)?;
     log::add_to_linker(linker)?;

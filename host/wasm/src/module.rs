@@ -18,7 +18,7 @@ use wasmtime::{InstancePre, ModuleExport};
 
 pub(super) use self::cache::{Cache, Kept, loaded, machine_code};
 use self::census::Census;
-pub(super) use self::check::{CONFIG, EFFECTS, HTTP};
+pub(super) use self::check::{CALLER, CONFIG, EFFECTS, HTTP};
 pub use self::debug::{debug_bytes, debug_remedy};
 pub use self::error::ModuleError;
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};
@@ -55,6 +55,7 @@ pub(super) struct Facts {
     /// Whether the module can save a state exactly, and so load one that was.
     pub(super) saves_exactly: bool,
     imports_effects: bool,
+    imports_caller: bool,
 }
 
 impl CheckedModule {
@@ -88,6 +89,7 @@ impl CheckedModule {
                 constructs: !findings.constructors.is_empty(),
                 saves_exactly: findings.handler.exact.is_some(),
                 imports_effects: census.imports.iter().any(|import| check::is_for_effects(import.module)),
+                imports_caller: census.imports.iter().any(|import| import.module == CALLER),
             },
         })
     }
@@ -151,6 +153,11 @@ impl Module {
     /// Whether the module imports an interface that needs format level 2.
     pub fn imports_effects(&self) -> bool {
         self.facts.imports_effects
+    }
+
+    /// Whether the module can tell who calls it. If not, its replies are the same for all callers.
+    pub fn imports_caller(&self) -> bool {
+        self.facts.imports_caller
     }
 
     /// The length in bytes that the module's memories begin with.

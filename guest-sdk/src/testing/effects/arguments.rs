@@ -73,7 +73,7 @@ impl StoredCall {
 
 impl Catalog {
     /// The description of the revision that answers for a grain.
-    pub(super) fn description(&self, grain: &GrainName) -> Result<Arc<Description>, EffectError> {
+    pub(in crate::testing) fn description(&self, grain: &GrainName) -> Result<Arc<Description>, EffectError> {
         let Some(kind) = self.kind(grain) else {
             let name = &grain.grain_type;
             let why = format!("the test host has no grain type `{name}`: register it with `.with::<...>()`");

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::access::Caller;
 use crate::effects::{EffectError, FetchResult, Request, Schedule};
 use crate::testing::Host;
 use crate::testing::name::GrainName;
@@ -157,6 +158,12 @@ impl Place {
             once: Some(item.id.clone()),
             depth: 1,
             source: Source::Agenda(due.clone()),
+            caller: match due {
+                Due::Message((Some(sender), _)) => sender.clone().into(),
+                Due::Message((None, _)) => Caller::Service { name: None },
+                Due::Schedule(_, name) => Caller::Schedule { name: name.clone() },
+                Due::Callback(..) => Caller::Callback,
+            },
         };
         let completed = || self.catalog.known().agenda.completed;
         let before = completed();

@@ -228,6 +228,7 @@ impl Activation {
                 revision: message.revision,
             },
             caller: Caller::Effect,
+            identity: task.identity(),
             deadline: now.time.plus_nanos(TURN_NANOS),
             chain: Arc::default(),
             // Only the root of the turn's own calls. The mark or the schedule prevents a second run.

@@ -126,6 +126,7 @@ impl World {
 
 fn request(token: u64) -> Request {
     Request {
+        identity: Default::default(),
         token: Token(token),
         id: RequestId([0; 16]),
         work: Work::Call {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::encoding::fields;
 use super::timing::Repeat;
 use crate::id::{GrainName, RequestId, Revision, SpanId};
+use crate::identity::Identity;
 
 /// What an entry counts for in byte limits, besides its names and arguments.
 const ENTRY_COST: usize = 64;
@@ -24,8 +25,10 @@ pub struct Message {
     pub request: RequestId,
     /// The sending turn's span, if the request is traced.
     pub span: Option<SpanId>,
+    /// The caller of a message that a grain delivers to itself for somebody else: a client's, or a retried dead letter.
+    pub on_behalf_of: Option<Arc<Identity>>,
 }
-fields!(Message: target, method, args, revision, request, span);
+fields!(Message: target, method, args, revision, request, span, on_behalf_of);
 
 impl Message {
     /// Bytes that the message counts for in limits.
@@ -109,6 +112,20 @@ pub struct DeadLetter {
     pub at_ms: u64,
 }
 fields!(DeadLetter: message, sender, schedule, code, detail, at_ms);
+
+impl DeadLetter {
+    /// The message for another attempt, which has the same caller as the first.
+    pub(super) fn retry(&self) -> Message {
+        let caller = match (&self.sender, &self.schedule) {
+            (Some(sender), _) => Identity::Grain(sender.clone()),
+            (None, Some(name)) => Identity::Schedule(name.clone()),
+            (None, None) => Identity::Callback,
+        };
+        let mut message = Message::clone(&self.message);
+        message.on_behalf_of.get_or_insert(Arc::new(caller));
+        message
+    }
+}
 
 /// The values of a grain that belong to no entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -19,6 +19,7 @@ use super::staged::TurnEffects;
 use super::work::{Awake, Batch, Receipt};
 use crate::api::CallFailure;
 use crate::id::{CallId, GrainName, Lsn};
+use crate::identity::Identity;
 use crate::rng::Rng;
 
 /// A grain that exists keeps this many marks without ever checking them. That makes fan-out cheap.
@@ -41,6 +42,18 @@ pub(crate) struct Task {
     pub(crate) message: Arc<Message>,
     /// The same in every attempt, so that a retried turn does not repeat its synchronous calls.
     pub(crate) call: CallId,
+}
+
+impl Task {
+    /// The caller that the turn sees.
+    pub(crate) fn identity(&self) -> Identity {
+        match (&self.message.on_behalf_of, &self.origin) {
+            (Some(caller), _) => Identity::clone(caller),
+            (None, Origin::Message(sender, _)) => Identity::Grain(sender.grain.clone()),
+            (None, Origin::Schedule(name, _)) => Identity::Schedule(name.clone()),
+            (None, Origin::Fetch(_)) => Identity::Callback,
+        }
+    }
 }
 
 /// The entry that a task's commit consumes.
@@ -345,7 +358,7 @@ impl Ledger {
             .flat_map(|state| state.dead_letters.range(range.clone()))
         {
             if retries {
-                turn.send(dead.message.clone(), 0, self.wall_ms)?;
+                turn.send(Arc::new(dead.retry()), 0, self.wall_ms)?;
             }
             ids.push(*id);
         }

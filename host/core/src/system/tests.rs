@@ -19,6 +19,7 @@ fn message(bytes: usize) -> Message {
         revision: Revision(3),
         request: RequestId([4; 16]),
         span: Some(SpanId([5; 8])),
+        on_behalf_of: None,
     }
 }
 

@@ -10,6 +10,10 @@ use super::rights::Act;
 use crate::arguments::percent;
 use crate::dashboard;
 
+/// The paths that end users may request, besides those of calls; a final slash stands for everything below. Their
+/// handlers authorize the user. All other paths refuse users before any handler runs.
+const FOR_USERS: &[&str] = &["/v1/tickets"];
+
 /// The right that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
@@ -30,7 +34,9 @@ impl Need {
     pub(crate) fn of(verb: &Method, path: &str) -> Need {
         let sees = matches!(*verb, Method::GET | Method::HEAD);
         match path {
-            "/healthz" | "/readyz" | "/" | "/v1/openapi.json" => return Need::Nothing,
+            "/healthz" | "/readyz" | "/" | "/dashboard" | "/v1/openapi.json" => return Need::Nothing,
+            _ if Need::is_for_users(path) => return Need::Nothing,
+            "/v1/dev/token" => return Need::Nothing,
             _ if path.starts_with(dashboard::FOLDER) => return Need::Nothing,
             // The reply depends on the caller's rights: it has the types that the caller has a right on.
             "/v1/modules" | "/v1/logs" | "/v1/dead-letters" => return Need::Nothing,
@@ -54,6 +60,12 @@ impl Need {
             Some(kind) => Need::Deploy(kind),
             None => Need::Watch,
         }
+    }
+
+    /// Whether end users may request a path that is not a grain's.
+    pub(crate) fn is_for_users(path: &str) -> bool {
+        let covers = |open: &&str| path == *open || (open.ends_with('/') && path.starts_with(open));
+        FOR_USERS.iter().any(covers)
     }
 
     /// The act that a caller has to have a right to.

@@ -54,6 +54,8 @@ pub(crate) enum Rights {
     Callers,
     /// The rights that a token's line lists.
     Listed(Arc<[Right]>),
+    /// None of these acts: an end user, who may use only what a type's own rules open to users.
+    User,
 }
 
 /// A scope on the types that begin with a prefix, which is empty for all.
@@ -91,6 +93,7 @@ impl Rights {
             Rights::All => true,
             Rights::Callers => act != Act::Administer,
             Rights::Listed(rights) => rights.iter().any(|right| right.allows(act)),
+            Rights::User => false,
         }
     }
 }

@@ -10,16 +10,22 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Uri, Version, header};
+use granary_base::clock::wall_millis;
 use granary_core::api::Code;
+use granary_core::identity::User;
 
 use super::allowed::{HostPattern, OriginPattern};
+use super::rate_limit::RateLimit;
 use super::rights::Rights;
 use super::tokens::{Bearer, Changes, TokenFile, TokenFileError};
+use super::users::Users;
 use crate::config::HttpConfig;
 use crate::connection::arrival::{Ends, Entrance};
+use crate::connection::tls::Tls;
 use crate::error::HttpError;
 
 /// Why a listener doesn't start.
@@ -37,6 +43,9 @@ pub enum SecurityError {
     /// An entry of the allowed origins is no origin.
     #[error("invalid --allow-origin `{0}`: {1}")]
     Origin(String, &'static str),
+    /// A certificate or a key is unusable, as the text says.
+    #[error("{0}")]
+    File(String),
 }
 
 /// The checks of one listener.
@@ -45,6 +54,11 @@ pub(crate) struct Security {
     hosts: Vec<HostPattern>,
     origins: Vec<OriginPattern>,
     tokens: Option<TokenFile>,
+    /// Whether a request without a valid token is refused.
+    requires_token: bool,
+    pub(crate) users: Users,
+    pub(super) user_rate: RateLimit,
+    pub(crate) tls: Option<Tls>,
 }
 
 /// The purpose of a request, where that decides who may send it.
@@ -79,6 +93,19 @@ pub(crate) enum Principal {
     Token(Arc<str>),
     /// Anybody: no tokens are asked for.
     Anybody,
+    /// An end user with a verified token.
+    User(Arc<User>),
+}
+
+impl Principal {
+    /// How long the principal's token is still valid; `None` if it does not expire.
+    #[allow(dead_code, reason = "for streams")]
+    pub(crate) fn expires_in(&self) -> Option<Duration> {
+        match self {
+            Principal::User(user) => Some(Duration::from_millis(user.expires_ms.saturating_sub(wall_millis()))),
+            Principal::Owner | Principal::Token(_) | Principal::Anybody => None,
+        }
+    }
 }
 
 impl fmt::Display for Principal {
@@ -87,6 +114,7 @@ impl fmt::Display for Principal {
             Principal::Owner => f.write_str("owner"),
             Principal::Token(name) => write!(f, "token {name}"),
             Principal::Anybody => f.write_str("anybody"),
+            Principal::User(user) => write!(f, "user {}", user.subject),
         }
     }
 }
@@ -100,25 +128,37 @@ impl Security {
             .map(TokenFile::open)
             .transpose()
             .map_err(SecurityError::Tokens)?;
-        if !address.ip().to_canonical().is_loopback() && tokens.is_none() && !config.insecure {
+        // Rules for users would mean nothing if leaving the token out gave more rights.
+        let requires_token = tokens.is_some() || (config.users.is_some() && config.dev_key.is_none());
+        if !address.ip().to_canonical().is_loopback() && !requires_token && !config.insecure {
             return Err(SecurityError::Open(address));
         }
+        let users = Users::open(
+            config.users.as_ref(),
+            config.dev_key.as_ref(),
+            config.ca_file.as_deref(),
+        );
+        let tls = config.tls.as_ref().map(Tls::open).transpose();
         let origin = |text: &String| OriginPattern::parse(text).map_err(|why| SecurityError::Origin(text.clone(), why));
         Ok(Security {
             hosts: config.allow_hosts.iter().map(|text| HostPattern::parse(text)).collect(),
             origins: config.allow_origins.iter().map(origin).collect::<Result<_, _>>()?,
             tokens,
+            requires_token,
+            users: users.map_err(SecurityError::File)?,
+            user_rate: RateLimit::new(config.user_rate),
+            tls: tls.map_err(SecurityError::File)?,
         })
     }
 
     /// Whether callers need a token.
     pub(crate) fn has_tokens(&self) -> bool {
-        self.tokens.is_some()
+        self.requires_token
     }
 
     /// Says in the log what is open at `address`.
     pub(crate) fn warn(&self, address: SocketAddr) {
-        if !address.ip().to_canonical().is_loopback() && self.tokens.is_none() {
+        if !address.ip().to_canonical().is_loopback() && !self.requires_token {
             tracing::warn!(%address, "insecure: anyone who can reach this address can deploy, call and delete");
         }
         if self.hosts.iter().any(HostPattern::has_misplaced_wildcard) {
@@ -143,20 +183,31 @@ impl Security {
     ) -> Result<Pass, HttpError> {
         let host = self.host(uri, headers, ends.local.ip(), purpose)?;
         let origin = self.origin(headers, host.as_ref())?;
-        let (by, rights) = match (&self.tokens, ends.entrance) {
-            (_, Entrance::OwnerSocket) => (Principal::Owner, Rights::All),
-            (Some(tokens), Entrance::Port) if purpose == Purpose::Use => {
-                let shown = bearer(headers).and_then(|token| tokens.bearer(token));
-                let Some(Bearer { name, rights }) = shown else {
-                    let detail = "this host requires a token: send `authorization: Bearer TOKEN` with a token from \
-                         its token file";
-                    return Err(HttpError::new(Code::Unauthenticated, detail));
-                };
-                (Principal::Token(name), rights)
+        let (by, rights) = match ends.entrance {
+            Entrance::OwnerSocket => (Principal::Owner, Rights::All),
+            Entrance::Port if purpose == Purpose::Use && self.requires_token => {
+                self.service_or_anybody(bearer(headers))?
             }
-            _ => (Principal::Anybody, Rights::Callers),
+            Entrance::Port => (Principal::Anybody, Rights::Callers),
         };
         Ok(Pass { by, rights, origin })
+    }
+
+    /// The bearer of a token in the token file.
+    pub(super) fn service(&self, token: &str) -> Option<Bearer> {
+        self.tokens.as_ref()?.bearer(token)
+    }
+
+    /// The principal of a request that has no user's token.
+    pub(super) fn service_or_anybody(&self, token: Option<&str>) -> Result<(Principal, Rights), HttpError> {
+        let kinds = match token.and_then(|token| self.service(token)) {
+            Some(Bearer { name, rights }) => return Ok((Principal::Token(name), rights)),
+            None if !self.requires_token => return Ok((Principal::Anybody, Rights::Callers)),
+            None if self.users.keys().is_some() => "a user's token or a token from its token file",
+            None => "a token from its token file",
+        };
+        let detail = format!("this host requires a token: send `authorization: Bearer TOKEN` with {kinds}");
+        Err(HttpError::new(Code::Unauthenticated, detail))
     }
 
     /// The request's origin if it is on the list, whatever else is wrong with the request.
@@ -264,7 +315,8 @@ fn is_name_and_port(host: &Authority) -> bool {
     port.is_some_and(|port| port.is_empty() || port == ":" || host.port_u16().is_some())
 }
 
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+/// The token in a request's `authorization` header.
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme
         .eq_ignore_ascii_case("bearer")

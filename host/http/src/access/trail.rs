@@ -62,7 +62,7 @@ impl Trail {
                 by: caller.by.to_string(),
                 from: match caller.by {
                     Principal::Owner => "the owner's socket".to_owned(),
-                    Principal::Token(_) | Principal::Anybody => caller.client.address.to_canonical().to_string(),
+                    _ => caller.client.address.to_canonical().to_string(),
                 },
                 act: &act,
                 about,

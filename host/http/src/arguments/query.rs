@@ -146,6 +146,7 @@ mod tests {
             doc: String::new(),
             kind: MethodKind::Read,
             visibility: Default::default(),
+            users: None,
             stale_ms: None,
             params,
             result: Value::Null,

@@ -53,7 +53,7 @@ pub(super) async fn metrics<H: Backend>(State(api): Shared<H>, Extension(caller)
     }
 }
 
-/// `GET /` and `GET /dashboard/{file}`.
+/// `GET /`, `GET /dashboard` and `GET /dashboard/{file}`.
 pub(super) async fn dashboard<H: Backend>(
     State(api): Shared<H>,
     Extension(caller): Extension<Caller>,

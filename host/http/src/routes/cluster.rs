@@ -1,6 +1,5 @@
 //! The host and its cluster: their state, and the acts of an operator.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::membership::{BrokenLink, MemberStatus};
 use granary_core::placement::Health;
-use granary_runtime::operations::{ClusterView, HostView, MemoryStatus, Migration};
+use granary_runtime::operations::{ClusterView, HostView, HttpAddress, MemoryStatus, Migration};
 use granary_runtime::restart::Checked;
 use rustix::time::{ClockId, clock_gettime};
 use serde::Deserialize;
@@ -44,6 +43,7 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
     let mut shown = json!({
         "host": host,
         "address": facts.address.to_string(),
+        "url": api.config.url(facts.address).to_string(),
         "version": env!("CARGO_PKG_VERSION"),
         "uptime_ms": facts.started.elapsed().as_millis() as u64,
         "cpu_ms": cpu.tv_sec * 1000 + cpu.tv_nsec / 1_000_000,
@@ -63,7 +63,9 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
             let members = view.hosts.iter().map(|host| {
                 let mut shown = member(host, api.backend.health(host.host));
                 if let Some(addresses) = &addresses {
-                    shown["http_address"] = json!(addresses.get(&host.host).map(|http| reachable(*http, host)));
+                    let http = addresses.get(&host.host).map(|http| reachable(*http, host));
+                    shown["http_address"] = json!(http.map(|http| http.socket.to_string()));
+                    shown["url"] = json!(http.map(|http| http.to_string()));
                 }
                 shown
             });
@@ -120,11 +122,11 @@ fn broken_link(link: &BrokenLink) -> Value {
 }
 
 /// Replaces the IP address of a listener on all interfaces with the one that the host advertises to its peers.
-fn reachable(mut http: SocketAddr, host: &HostView) -> String {
-    if let Some(advertised) = host.address.filter(|_| http.ip().is_unspecified()) {
-        http.set_ip(advertised.ip());
+fn reachable(mut http: HttpAddress, host: &HostView) -> HttpAddress {
+    if let Some(advertised) = host.address.filter(|_| http.socket.ip().is_unspecified()) {
+        http.socket.set_ip(advertised.ip());
     }
-    http.to_string()
+    http
 }
 
 fn member(host: &HostView, health: Health) -> Value {

@@ -11,7 +11,7 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType};
 use granary_core::message::{Principal, Reply, RestsOn};
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
-use granary_runtime::description::{self, MethodKind};
+use granary_runtime::description::{self, Action, MethodKind};
 use hyper::body::Body;
 use tokio::time::Instant;
 
@@ -40,15 +40,16 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     // A caller that may not even read isn't told which methods there are.
-    caller.may(Act::Read(&grain.kind))?;
+    caller.may_read(&grain)?;
     let timeout = headers::timeout(&parts.headers, &api.config)?.saturating_sub(admitted.waited());
     let found = deployed_within(&api.backend, &grain.kind, parts, timeout).await;
+    let found = found.map_err(|error| caller.hide_unknown_type(error, &grain, Action::Call(method)));
     let (deployment, timeout) = found.map_err(|error| error.for_request(parts))?;
     let invalid = |error: HttpError| match api.backend.history(&grain.kind).len() {
         0 | 1 => error,
         _ => error.for_request_after_deploy(parts),
     };
-    let described = method_of(&deployment, method, caller).map_err(invalid)?;
+    let described = method_of(&deployment, &grain, method, caller).map_err(invalid)?;
     let by_query = by_query(&parts.method, described)?;
     let idempotency = headers::idempotency(&parts.headers, &caller.client)?;
     let freshness = headers::freshness(&parts.headers)?;
@@ -83,6 +84,7 @@ where
     let invocation = Invocation {
         id: caller.id,
         grain,
+        identity: caller.identity(),
         method: method.to_owned(),
         args,
         timeout,
@@ -171,17 +173,22 @@ pub(crate) async fn deployed_by<H: Backend>(backend: &H, kind: &str, uri: &Uri) 
     deployed(backend, &grain_type(kind)?).await
 }
 
-/// A type's method, if the caller may call it.
-pub(super) fn method_of<'a>(
+/// A type's method, if the caller may call it. A user's call still has to pass its hook, which the backend runs.
+pub(crate) fn method_of<'a>(
     deployment: &'a Deployed,
+    grain: &GrainName,
     method: &str,
     caller: &Caller,
 ) -> Result<&'a description::Method, HttpError> {
+    let user = caller.client.identity.user();
+    if let Some(user) = user {
+        deployment.contract.admit(user, grain, Action::Call(method))?;
+    }
     let Some((_, described)) = deployment.contract.method(method) else {
         return Err(unknown_method(deployment, method));
     };
     described.visibility.admit(method, Principal::Client)?;
-    if described.kind == MethodKind::Write {
+    if described.kind == MethodKind::Write && user.is_none() {
         caller.may(Act::Call(&deployment.kind))?;
     }
     Ok(described)

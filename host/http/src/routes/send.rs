@@ -53,12 +53,13 @@ async fn accept<H: Backend>(api: &Api<H>, caller: &Caller, parts: &Parts, body: 
     let admitted = api.admission_control.admit(Source::Client, &grain, timeout).await?;
     let timeout = timeout.saturating_sub(admitted.waited());
     let (deployment, timeout) = deployed_within(&api.backend, &grain.kind, parts, timeout).await?;
-    let described = method_of(&deployment, &method, caller)?;
+    let described = method_of(&deployment, &grain, &method, caller)?;
     let _place = api.place()?;
     let read = body::read(body, api.body_limits(), &api.body_memory).await?;
     let invocation = Invocation {
         id: caller.id,
         grain,
+        identity: caller.identity(),
         method: method.into_owned(),
         args: arguments::from_body(described, &read.bytes, api.config.depth_limit)?,
         timeout,

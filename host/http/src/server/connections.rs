@@ -133,10 +133,9 @@ impl<H: Backend, S: Stream> Connections<H, S> {
             api.metrics.connections_refused.inc();
             let refusal = too_many(&api.config, room);
             if self.turned_away.len() < TURNED_AWAY_LIMIT {
-                let host = api.host.clone();
                 self.turned_away
-                    .spawn(async move { connection::last_words(accepted.stream, refusal, &host).await });
-            } else {
+                    .spawn(connection::turn_away(api.clone(), accepted, refusal));
+            } else if api.tls_for(ends).is_none() {
                 write_at_once(accepted.stream, &refusal.into_bytes(request_id::fresh(), &api.host)).await;
             }
             // Further connections wait in the listen backlog meanwhile.

@@ -14,7 +14,7 @@ use granary_core::message::Reply;
 use granary_core::query::Completeness;
 use granary_core::release::ReleaseNumber;
 use granary_core::system::Listing;
-use granary_runtime::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
+use granary_runtime::calls::{AdmissionControl, Authorization, CallTimes, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::RevisionSummary;
 use granary_runtime::operations::{
@@ -228,6 +228,18 @@ impl Script {
 }
 
 impl Backend for Script {
+    async fn authorize(&self, asked: Authorization<'_>) -> Result<(), CallFailure> {
+        contract().admit(asked.user, asked.grain, asked.action).map(drop)
+    }
+
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure> {
+        Ok(format!("ticket-{token}"))
+    }
+
+    async fn redeem_ticket(&self, ticket: &str) -> Option<String> {
+        ticket.strip_prefix("ticket-").map(str::to_owned)
+    }
+
     async fn invoke(&self, call: Invocation) -> Reply {
         let (method, args) = (call.method.clone(), call.args.clone());
         self.calls.lock().unwrap().push(call);

@@ -98,6 +98,7 @@ mod tests {
     fn request(bytes: usize) -> Request {
         let args = vec![0; bytes];
         Request {
+            identity: Default::default(),
             token: Token(1),
             id: RequestId([0; 16]),
             work: Work::Call {

@@ -49,7 +49,12 @@ impl Calls {
             level.require_effects(Code::EffectNotAllowed, "sending a message")?;
             let receiver = self.parts().modules.revisions(&call.grain.kind)?.current();
             let (target, trace) = (call.grain.clone(), (call.id, call.span));
-            let message = message_to(&receiver, target, Principal::Client, (&call.method, &call.args), trace)?;
+            if call.identity.user().is_some() {
+                // A message would run long after its authorization, and could fill the grain's outbox.
+                return Err(CallFailure::before(Code::Forbidden, "users cannot send messages"));
+            }
+            let mut message = message_to(&receiver, target, Principal::Client, (&call.method, &call.args), trace)?;
+            message.on_behalf_of = Some(Arc::new(call.identity.clone()));
             let once = call.idempotency.as_ref().map(|key| {
                 // The same key on a call, or with another delay, is a different request.
                 let mut hasher = blake3::Hasher::new_derive_key("granary 2026 fingerprint of a message");

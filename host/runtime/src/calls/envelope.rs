@@ -10,6 +10,7 @@ use granary_cluster::{Topic, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
+use granary_core::identity::Identity;
 use granary_core::message::{Envelope, Once, Precondition, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
 use granary_core::system::{Encoding, SystemWork};
@@ -27,11 +28,17 @@ pub(super) enum GrainRequest<T> {
     Cancel(u64),
     /// Serve this request, which has this [`Once::alias`]. Since wire version 6.
     InvokeWithAlias(T, u64),
+    /// Serve this request, which has this alias, or 0, and this encoded [`Identity`]. Since wire version 6.
+    InvokeAs(T, u64, Vec<u8>),
 }
 
 impl GrainRequest<&SentEnvelope> {
     /// Encodes a request that is sent on.
-    pub(super) fn invoke(sent: &SentEnvelope, alias: Option<NonZeroU64>) -> Bytes {
+    pub(super) fn invoke(sent: &SentEnvelope, alias: Option<NonZeroU64>, identity: Option<&Identity>) -> Bytes {
+        if let Some(identity) = identity {
+            let request = GrainRequest::InvokeAs(sent, alias.map_or(0, NonZeroU64::get), identity.to_bytes());
+            return encode_request(Topic::Grains, &request);
+        }
         let with_alias = |alias: NonZeroU64| GrainRequest::InvokeWithAlias(sent, alias.get());
         encode_request(Topic::Grains, &alias.map_or(GrainRequest::Invoke(sent), with_alias))
     }
@@ -143,7 +150,12 @@ impl SentEnvelope {
     }
 
     /// Returns the envelope from this host and how it has travelled; `None` when a peer has sent names that there can't be.
-    pub(super) fn open(self, from: HostId, alias: Option<NonZeroU64>, now: Time) -> Option<(Envelope, ForwardState)> {
+    pub(super) fn open(
+        self,
+        from: HostId,
+        (alias, identity): (Option<NonZeroU64>, Identity),
+        now: Time,
+    ) -> Option<(Envelope, ForwardState)> {
         let grain = GrainName::new(GrainType::new(&self.kind).ok()?, GrainKey::new(&self.key).ok()?);
         let work = match self.work {
             SentWork::Call {
@@ -181,6 +193,7 @@ impl SentEnvelope {
             chain: self.chain.into(),
             deadline: now.plus_nanos(self.left_nanos),
             caller: None,
+            identity,
             max_age: Duration::ZERO,
             stateless: false,
             span: (self.number & TRACED != 0).then(|| spans::of_message(from, self.number)),
@@ -288,13 +301,16 @@ mod tests {
                 chain: [].into(),
                 deadline: Time(9),
                 caller: None,
+                identity: Identity::default(),
                 max_age: Duration::ZERO,
                 stateless: false,
                 span: None,
             };
             let number = number_of(&envelope, Token(3));
             let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
-            let (opened, _) = sent.open(HostId([4; 16]), once.alias, Time(0)).unwrap();
+            let (opened, _) = sent
+                .open(HostId([4; 16]), (once.alias, Identity::default()), Time(0))
+                .unwrap();
             assert_eq!((opened.once, opened.span), (Some(once), None));
         }
     }

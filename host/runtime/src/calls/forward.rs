@@ -9,7 +9,9 @@ use granary_base::timeout;
 use granary_cluster::{CallError, Handle, Route, WireVersion, decode};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::format_level::FormatLevel;
 use granary_core::id::{Ballot, GrainType, HostId};
+use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
 use granary_core::placement::Policy;
 use granary_core::routing::{ForwardState, RouteError};
@@ -163,7 +165,13 @@ impl Calls {
         let revisions = modules.find(&envelope.grain.kind).await?;
         let mut envelope = envelope.clone();
         if matches!(envelope.work, Work::Call { revision, .. } if revisions.is_pending(revision)) {
-            Box::pin(adapt_to_host(modules, &revisions, &mut envelope.work)).await?;
+            Box::pin(adapt_to_host(
+                modules,
+                &revisions,
+                &mut envelope.work,
+                &envelope.identity,
+            ))
+            .await?;
         }
         if envelope.once.is_some() && matches!(&envelope.work, Work::Call { args, .. } if args.len() > SHORT_ARGUMENTS)
         {
@@ -227,6 +235,22 @@ impl Calls {
             .inspect_err(|_| self.parts().metrics.surplus_refused.inc())
     }
 
+    /// The caller, unless the receiver assumes it anyway, or may be of an older release and cannot need it. Such a host
+    /// refuses a request that names its caller, so it never runs a user's call as a service's.
+    fn identity_to_send<'a>(&self, envelope: &'a Envelope) -> Option<&'a Identity> {
+        let is_sent = match &envelope.identity {
+            Identity::Service(None) => false,
+            Identity::User(_) => true,
+            _ if self.parts().format_level() >= FormatLevel::EFFECTS => true,
+            // This host may hear of a deploy before it hears of the level that allowed it.
+            _ => {
+                let revisions = self.parts().modules.revisions(&envelope.grain.kind);
+                revisions.is_ok_and(|revisions| revisions.current().code().imports_caller())
+            }
+        };
+        is_sent.then_some(&envelope.identity)
+    }
+
     async fn send_there(
         &self,
         cluster: &Handle,
@@ -262,7 +286,7 @@ impl Calls {
             .begin_message(envelope.id, envelope.span, (here, number), name);
         let answer = cluster.call(
             to,
-            GrainRequest::invoke(&sent, alias),
+            GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
             self.time_left(envelope.deadline),
         );
         // The search for a circle begins where the call was sent to first.

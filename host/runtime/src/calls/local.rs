@@ -8,6 +8,7 @@ use granary_base::clock::Clock;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainId, Lsn};
+use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, Request, Token, Work};
 use granary_core::time::Time;
 use tokio::sync::oneshot;
@@ -97,6 +98,7 @@ impl Calls {
             id: read.id,
             work: read.target.work(read.args.clone()),
             caller: Caller::Query,
+            identity: Identity::default(),
             deadline,
             chain: Arc::new([]),
             once: None,

@@ -7,7 +7,9 @@ use granary_cluster::{Handle, decode, encode};
 use granary_core::admission::Source;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
+use granary_core::identity::Identity;
 use granary_core::message::Reply;
+use granary_core::system::Encoding;
 
 use super::Calls;
 use super::admission::is_from_outside;
@@ -20,9 +22,10 @@ const SHORT_REPLY: usize = 16 << 10;
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
     pub async fn handle_rpc(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
-        let (sent, alias) = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
-            GrainRequest::Invoke(sent) => (sent, None),
-            GrainRequest::InvokeWithAlias(sent, alias) => (sent, NonZeroU64::new(alias)),
+        let (sent, alias, identity) = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
+            GrainRequest::Invoke(sent) => (sent, 0, Identity::default()),
+            GrainRequest::InvokeWithAlias(sent, alias) => (sent, alias, Identity::default()),
+            GrainRequest::InvokeAs(sent, alias, identity) => (sent, alias, Identity::from_bytes(&identity).ok()?),
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
                 return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));
@@ -32,7 +35,9 @@ impl Calls {
                 return Some(encode(&true));
             }
         };
-        let reply = self.invoke_sent(cluster, from, sent, alias).await;
+        let reply = self
+            .invoke_sent(cluster, from, sent, (NonZeroU64::new(alias), identity))
+            .await;
         let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
         let encoded = async { encode(&SentReply::new(reply)) };
         match is_long {
@@ -47,10 +52,10 @@ impl Calls {
         cluster: &Handle,
         from: HostId,
         sent: SentEnvelope,
-        alias: Option<NonZeroU64>,
+        extras: (Option<NonZeroU64>, Identity),
     ) -> Reply {
         let sender = (from, sent.number());
-        let Some((envelope, forward_state)) = sent.open(from, alias, self.parts().clock.time()) else {
+        let Some((envelope, forward_state)) = sent.open(from, extras, self.parts().clock.time()) else {
             return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));
         };
         let admitted = if is_from_outside(&envelope) {

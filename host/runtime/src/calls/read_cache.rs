@@ -10,6 +10,7 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Committed};
 use granary_core::message::{Envelope, Reply, Work};
 use granary_core::read_cache::{ReadCache, ReadKey, may_share, shared};
+use granary_core::system::Encoding;
 use granary_core::time::Time;
 use tokio::sync::watch;
 
@@ -78,10 +79,17 @@ impl Calls {
         }
         let current = self.parts().modules.revisions(&call.grain.kind).ok()?.current();
         let exact = current.contract.exact_fingerprint(method, args);
+        let mut fingerprint = exact.unwrap_or_else(|| current.contract.fingerprint(method, args));
+        // Users never share replies. Other callers do, unless the module can tell them apart.
+        if call.identity.user().is_some() || current.code().imports_caller() {
+            let mut hasher = blake3::Hasher::new();
+            hasher.update(&fingerprint).update(&call.identity.to_bytes());
+            hasher.finalize_xof().fill(&mut fingerprint);
+        }
         Some(ReadKey {
             grain: call.grain.id(),
             revision: *revision,
-            fingerprint: exact.unwrap_or_else(|| current.contract.fingerprint(method, args)),
+            fingerprint,
         })
     }
 

@@ -6,10 +6,13 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
-use granary_core::message::{Envelope, Once, Precondition, Reply, Work};
+use granary_core::identity::Identity;
+use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work};
 
-use super::Calls;
+use super::{Authorization, Calls};
 use crate::activation::{CopyRead, cohort};
+use crate::description::{Action, MethodKind};
+use crate::modules::Deployment;
 
 /// A call from outside, checked as far as HTTP can check it.
 #[derive(Clone, Debug)]
@@ -18,6 +21,8 @@ pub struct Invocation {
     pub id: RequestId,
     /// The grain that is called.
     pub grain: GrainName,
+    /// Who calls. A user's call is authorized by the type's rules.
+    pub identity: Identity,
     /// The method's name.
     pub method: String,
     /// A JSON array of arguments by position.
@@ -48,7 +53,7 @@ pub enum Freshness {
 /// Names a request that may come again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    /// `token:NAME`, or for a caller without a token an [`idempotency::address_scope`] or the empty string. All callers
+    /// `token:NAME`, `user:SUBJECT`, or for a caller without a token an [`idempotency::address_scope`] or the empty string. All callers
     /// without a token share their keys.
     pub scope: String,
     /// The header's value as it was sent, bare or quoted.
@@ -82,11 +87,20 @@ pub struct Deletion {
 
 impl Calls {
     /// Calls a method and waits for its reply. The turn goes on when this future is dropped.
-    pub async fn invoke(&self, call: Invocation) -> Reply {
-        let revisions = self.parts().modules.revisions(&call.grain.kind);
-        let found = revisions.and_then(|revisions| Ok((revisions.clone(), revisions.method(&call.method)?)));
-        let (revisions, target) = match found {
-            Ok(found) => found,
+    pub async fn invoke(&self, mut call: Invocation) -> Reply {
+        let revisions = match self.parts().modules.revisions(&call.grain.kind) {
+            Ok(revisions) => revisions,
+            Err(failure) => return Reply::refused(failure),
+        };
+        // One revision gives both the rule and the target, even if a deploy comes in between.
+        let current = revisions.current();
+        if call.identity.user().is_some()
+            && let Err(failure) = Box::pin(self.admit_user(&current, &mut call)).await
+        {
+            return Reply::refused(failure);
+        }
+        let target = match current.target(Principal::Client, &call.method) {
+            Ok(target) => target,
             Err(failure) => return Reply::refused(failure),
         };
         if call.freshness == Freshness::AnyCopy && !target.stateless && self.parts().cluster().is_some() {
@@ -102,7 +116,7 @@ impl Calls {
             return Box::pin(self.read_stale(&revisions, read)).await;
         }
         let once = call.idempotency.map(|key| {
-            let fingerprint = revisions.current().contract.fingerprint(&target.method, &call.args);
+            let fingerprint = current.contract.fingerprint(&target.method, &call.args);
             key.once(&call.grain, fingerprint)
         });
         let envelope = Envelope {
@@ -110,6 +124,7 @@ impl Calls {
                 Freshness::ByMethod => target.max_age,
                 Freshness::Newest | Freshness::AnyCopy => Duration::ZERO,
             },
+            identity: call.identity,
             stateless: target.stateless,
             span: call.span,
             ..self.envelope(call.id, call.grain, target.work(call.args), once, call.timeout)
@@ -120,6 +135,35 @@ impl Calls {
             cohort::join().await;
         }
         reply
+    }
+
+    /// Authorizes a user's call, and takes the time that this needs off its timeout.
+    async fn admit_user(&self, current: &Deployment, call: &mut Invocation) -> Result<(), CallFailure> {
+        let Some(user) = call.identity.user() else {
+            return Ok(());
+        };
+        let deadline = self.parts().clock.time().plus_nanos(call.timeout.as_nanos() as u64);
+        let asked = Authorization {
+            id: call.id,
+            user,
+            grain: &call.grain,
+            action: Action::Call(&call.method),
+            timeout: call.timeout,
+            span: call.span,
+        };
+        let authorized = self.authorize_by(current, asked).await;
+        call.timeout = self.time_left(deadline);
+        if call.freshness == Freshness::AnyCopy {
+            // A replica may run a revision with other rules, and restoring a state for one read is too costly to offer
+            // to everybody. A newer reply is always a valid one.
+            call.freshness = Freshness::ByMethod;
+        }
+        let method = current.contract.method(&call.method);
+        match call.idempotency.is_some() && method.is_some_and(|(_, method)| method.kind == MethodKind::Write) {
+            // The user may have been authorized for an earlier attempt.
+            true => authorized.map_err(CallFailure::in_doubt),
+            false => authorized,
+        }
     }
 
     /// Deletes a grain, through its mailbox.
@@ -160,6 +204,7 @@ impl Calls {
             chain: Arc::default(),
             deadline: self.parts().clock.time().plus_nanos(timeout.as_nanos() as u64),
             caller: None,
+            identity: Identity::default(),
             max_age: Duration::ZERO,
             stateless: false,
             span: None,

@@ -14,6 +14,8 @@ use super::{Description, Method};
 
 /// The most methods of a type. Stops a table that every call looks into from filling the host's memory.
 const METHODS: usize = 1_000;
+/// The most topics of a type.
+const TOPICS: usize = 64;
 /// The most parameters of a method.
 const PARAMS: usize = 64;
 /// The longest name of a method or parameter, in bytes: names stand in paths, logs and metrics.
@@ -29,6 +31,14 @@ pub(super) fn check(description: &Description) -> Result<(), String> {
     let methods = description.methods.len();
     if methods > METHODS {
         return Err(format!("`describe` lists {methods} methods: the limit is {METHODS}"));
+    }
+    let topics = description.topics.len();
+    if topics > TOPICS {
+        return Err(format!("`describe` lists {topics} topics: the limit is {TOPICS}"));
+    }
+    for topic in &description.topics {
+        check_name("topic", &topic.name)?;
+        check_schema(&topic.event).map_err(|why| format!("topic `{}`, schema of its events: {why}", topic.name))?;
     }
     description.methods.iter().try_for_each(check_method)
 }

@@ -18,6 +18,7 @@ enum Form {
     Age,
     Flag,
     List,
+    Object,
     Schema,
     /// A schema, or null for none.
     Error,
@@ -26,7 +27,7 @@ enum Form {
 /// A field: its name, its form, and whether it has to be there.
 type Field = (&'static str, Form, bool);
 
-const TYPE: [Field; 9] = [
+const TYPE: [Field; 10] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("durability", Form::Text, true),
@@ -36,17 +37,25 @@ const TYPE: [Field; 9] = [
     ("skip_save_check", Form::Flag, false),
     ("version", Form::Version, false),
     ("methods", Form::List, true),
+    ("topics", Form::List, false),
 ];
-const METHOD: [Field; 8] = [
+const METHOD: [Field; 9] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("kind", Form::Text, true),
     ("visibility", Form::Text, false),
+    ("users", Form::Object, false),
     ("stale_ms", Form::Age, false),
     ("params", Form::List, false),
     ("result", Form::Schema, false),
     ("error", Form::Error, false),
 ];
+const TOPIC: [Field; 3] = [
+    ("name", Form::Text, true),
+    ("event", Form::Schema, false),
+    ("users", Form::Object, false),
+];
+const USERS: [Field; 2] = [("key", Form::Text, false), ("hook", Form::Text, false)];
 const PARAM: [Field; 3] = [
     ("name", Form::Text, true),
     ("schema", Form::Schema, false),
@@ -83,8 +92,17 @@ pub(super) fn check(document: &Value) -> Result<(), String> {
         for (place, param) in named(fields, "params", "parameter", &place)? {
             object(param, &place, &PARAM)?;
         }
+        check_users(fields, &place)?;
+    }
+    for (place, topic) in named(fields, "topics", "topic", "")? {
+        check_users(object(topic, &place, &TOPIC)?, &place)?;
     }
     Ok(())
+}
+
+fn check_users(fields: &Map<String, Value>, place: &str) -> Result<(), String> {
+    let check = |users| object(users, &format!("{place}, field `users`"), &USERS).map(drop);
+    fields.get("users").map_or(Ok(()), check)
 }
 
 /// Checks that a value is an object with these fields and no others.
@@ -171,6 +189,7 @@ impl Form {
             Form::Age => value.as_u64().is_some_and(|ms| (1..=60_000).contains(&ms)),
             Form::Flag => value.is_boolean(),
             Form::List => value.is_array(),
+            Form::Object => value.is_object(),
             Form::Schema => value.is_object() || value.is_boolean(),
             Form::Error => value.is_object() || value.is_boolean() || value.is_null(),
         }
@@ -183,6 +202,7 @@ impl Form {
             Form::Age => "a number of milliseconds from 1 to 60000",
             Form::Flag => "`true` or `false`",
             Form::List => "an array",
+            Form::Object => "an object",
             Form::Schema => {
                 "a JSON Schema (an object, `true` or `false`; use `{\"type\": \"null\"}` for a method \
                  that returns nothing)"

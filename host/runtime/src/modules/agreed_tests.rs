@@ -508,7 +508,9 @@ async fn a_host_serves_on_its_revision_while_the_next_one_is_not_ready() {
         let modules = other.modules.clone();
         tokio::spawn(async move {
             let revisions = modules.find(&kind()).await.unwrap();
-            adapt_to_host(&modules, &revisions, &mut work).await.map(|()| work)
+            adapt_to_host(&modules, &revisions, &mut work, &Default::default())
+                .await
+                .map(|()| work)
         })
     };
     let shut = agreement.gate.lock().await;

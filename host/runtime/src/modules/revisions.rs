@@ -98,6 +98,18 @@ impl Deployment {
         found.visibility.admit(name, principal)?;
         Ok((method, found))
     }
+
+    /// The target of a call of a method that `principal` may call.
+    pub(crate) fn target(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
+        let (method, found) = self.method_for(principal, name)?;
+        Ok(Target {
+            method: method.clone(),
+            read: found.kind == MethodKind::Read,
+            max_age: Duration::from_millis(found.stale_ms.map_or(0, u64::from)),
+            stateless: self.contract.description.stateless,
+            revision: self.revision,
+        })
+    }
 }
 
 impl TypeRevisions {
@@ -195,16 +207,7 @@ impl TypeRevisions {
 
     /// A method of the current revision that `principal` may call.
     pub(crate) fn method_for(&self, principal: Principal, name: &str) -> Result<Target, CallFailure> {
-        let current = self.current();
-        let contract = &current.contract;
-        let (method, found) = current.method_for(principal, name)?;
-        Ok(Target {
-            method: method.clone(),
-            read: found.kind == MethodKind::Read,
-            max_age: Duration::from_millis(found.stale_ms.map_or(0, u64::from)),
-            stateless: contract.description.stateless,
-            revision: current.revision,
-        })
+        self.current().target(principal, name)
     }
 
     /// Makes another revision current, with its record if new.

@@ -58,6 +58,9 @@ impl Operations {
             ViewRequest::Restart { program } => ViewResponse::Restarts(self.restart_here(program).await),
             ViewRequest::Program => ViewResponse::Program(self.program_here().await),
             ViewRequest::HttpAddress => ViewResponse::HttpAddress(self.http_address.get()?.to_string()),
+            ViewRequest::RedeemTicket(number) => {
+                ViewResponse::Ticket(self.tickets.take(number, tokio::time::Instant::now()))
+            }
             ViewRequest::Migrations { planned } => ViewResponse::Migrations(self.migrations_here(planned).await),
             ViewRequest::Activity { kind, order, most } => {
                 let kind = kind.map(|kind| GrainType::new(&kind)).transpose().ok()?;

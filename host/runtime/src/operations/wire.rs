@@ -128,6 +128,8 @@ pub(super) enum ViewRequest {
     DryRun(DryRunRequest),
     /// Which of your grains have dead letters, from this type and key on? Asked only at format level 2.
     DeadLetterGrains(Option<(String, String)>),
+    /// Use up this ticket, which you have issued.
+    RedeemTicket([u8; 16]),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -165,10 +167,13 @@ pub(super) enum ViewResponse {
     HealthNoted,
     Heads(Page),
     ReadPlanned(PlannedResult),
+    /// A URL.
     HttpAddress(String),
     DryRun(DryRun),
     /// Types and keys.
     Grains(Vec<(String, String)>),
+    /// The ticket's token, if it was valid.
+    Ticket(Option<String>),
 }
 
 /// Purpose of a question about a bulk upgrade.

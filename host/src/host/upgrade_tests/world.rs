@@ -216,6 +216,7 @@ impl World {
 
     pub(super) async fn ask(&self, key: &str, method: &str, args: &str) -> Reply {
         let call = Invocation {
+            identity: Default::default(),
             span: None,
             freshness: Freshness::default(),
             id: RequestId([7; 16]),

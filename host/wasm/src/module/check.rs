@@ -18,6 +18,7 @@ const EXACT: &str = "granary:grain/exact@0.1.0#save";
 /// Prefix of names that are the host's own.
 pub(super) const RESERVED: &str = "granary:host/";
 const CALLS: &str = "granary:grain/calls@0.1.0";
+pub(crate) const CALLER: &str = "granary:grain/caller@0.1.0";
 const IDS: &str = "granary:grain/ids@0.1.0";
 const LOG: &str = "granary:grain/log@0.1.0";
 pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
@@ -30,6 +31,7 @@ const IMPORTS: &[(&str, &str, &str)] = &[
     (CALLS, "invoke", "iiiiiiiii"),
     (CALLS, "invoke-all", "iii"),
     (IDS, "get", "ii"),
+    (CALLER, "get", "i"),
     (LOG, "write", "iii"),
     (EFFECTS, "send", "iiiiiiiiLi"),
     (EFFECTS, "schedule", "iiiLiiiiiiiii"),

@@ -102,6 +102,7 @@ impl World {
     fn arrive(&mut self, token: u64, once: Option<Once>) {
         self.now.time = Time(self.now.time.0 + 1000);
         let request = Request {
+            identity: Default::default(),
             token: Token(token),
             id: RequestId([1; 16]),
             work: Work::Call {

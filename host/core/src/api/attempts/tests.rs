@@ -11,6 +11,7 @@ const SECOND: u64 = 1_000_000_000;
 
 fn call(read: bool) -> Envelope {
     Envelope {
+        identity: Default::default(),
         id: RequestId([0; 16]),
         grain: GrainName::new(GrainType::new("bank").unwrap(), GrainKey::new("y").unwrap()),
         work: Work::Call {

@@ -27,6 +27,7 @@ impl Ledger {
                 target: message.target.clone(),
                 method: message.method.clone(),
                 args: Box::default(),
+                on_behalf_of: None,
                 ..**message
             }),
         };

@@ -153,6 +153,7 @@ pub(crate) fn message_to(
         revision: receiver.revision,
         request,
         span,
+        on_behalf_of: None,
     })
 }
 

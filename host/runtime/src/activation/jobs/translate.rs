@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Revision;
+use granary_core::identity::Identity;
 use granary_core::message::{Caller, Principal, Request, Work};
 use serde_json::value::RawValue;
 
@@ -41,10 +42,29 @@ pub(super) async fn translate(
         return Ok(request);
     }
     let meant = Box::pin(grain.parts.modules.numbered(&grain.revisions, *revision)).await?;
+    if request.identity.user().is_some() && !is_still_authorized(&meant.contract, &running.contract, method) {
+        let detail = format!(
+            "this user was authorized by revision {}, but the grain runs revision {}, which has another rule for \
+             `{method}`",
+            revision.0, running.revision.0
+        );
+        return Err(CallFailure::before(Code::Forbidden, detail));
+    }
     let wanted = (&**method, *read, &args[..]);
     *args = between(&meant, running, wanted)
         .map_err(|(code, what)| CallFailure::before(code, format!("{what}; {}", why_here(grain, running))))?;
     Ok(request)
+}
+
+/// Whether a user who may call `method` by the rule of `meant` may also call it in `running`. Code that was not written
+/// for this user must not run for them.
+fn is_still_authorized(meant: &Contract, running: &Contract, method: &str) -> bool {
+    let rules = [meant, running].map(|contract| contract.method(method).and_then(|(_, method)| method.users.as_ref()));
+    match rules {
+        [Some(checked), rule] => rule.is_some_and(|rule| rule.follows_from(checked)),
+        // A hook, which the host calls for the user.
+        [None, _] => true,
+    }
 }
 
 /// Prepares work for a revision that this host is still compiling. Converts it to the revision that runs here, or waits
@@ -54,6 +74,7 @@ pub(crate) async fn adapt_to_host(
     modules: &Modules,
     revisions: &TypeRevisions,
     work: &mut Work,
+    caller: &Identity,
 ) -> Result<(), CallFailure> {
     let Work::Call {
         method,
@@ -68,6 +89,8 @@ pub(crate) async fn adapt_to_host(
         modules.pending_contract(revisions, *revision).await,
         revisions.current(),
     );
+    let is_user = caller.user().is_some();
+    let meant = meant.filter(|meant| !is_user || is_still_authorized(meant, &current.contract, method));
     let converted = meant.and_then(|meant| convert((*revision, &meant), &current, (&**method, *read, &args[..])).ok());
     match converted {
         Some(converted) => (*args, *revision) = (converted, current.revision),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
+use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request};
 use granary_core::system::TurnEffects;
 use granary_core::time::Time;
@@ -30,6 +31,7 @@ pub(super) struct TurnCalls {
     /// The grain's last commit.
     seq: Seq,
     id: RequestId,
+    caller: Identity,
     deadline: Time,
     /// Grains that wait for this turn.
     waiting: Arc<[GrainId]>,
@@ -59,6 +61,7 @@ impl TurnCalls {
             grain: grain.clone(),
             seq,
             id: request.id,
+            caller: request.identity.clone(),
             deadline: request.deadline,
             waiting: request.chain.clone(),
             chain: OnceLock::new(),
@@ -164,6 +167,7 @@ impl TurnCalls {
             chain: chain.clone(),
             deadline: self.callees_deadline(),
             caller: Some(self.grain.id),
+            identity: Identity::Grain(self.grain.name.clone()),
             max_age: target.max_age,
             stateless: target.stateless,
             span: self.span,
@@ -209,6 +213,10 @@ impl TurnHost for TurnCalls {
 
     fn call_id(&self) -> Option<CallId> {
         self.call_id
+    }
+
+    fn caller(&self) -> Identity {
+        self.caller.clone()
     }
 
     fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {

@@ -366,6 +366,7 @@ impl World {
                 revision: Revision(1),
                 request: RequestId([0; 16]),
                 span: None,
+                on_behalf_of: None,
             };
             let (event, result) = match kind {
                 0 => (

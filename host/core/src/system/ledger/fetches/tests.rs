@@ -75,6 +75,7 @@ fn fetch() -> Fetch {
             revision: Revision(1),
             request: RequestId([0; 16]),
             span: None,
+            on_behalf_of: None,
         },
         result_param: "result".into(),
     }

@@ -1,0 +1,157 @@
+//! Who calls a grain, and what end users may do.
+//!
+//! Users may do nothing until a method or topic says so. `#[users]` admits every signed-in user, `key = "sub"` only the
+//! one whose claim is the grain's key, and `hook = NAME` those for whom a read method returns `true`.
+//!
+//! ```
+//! use granary_sdk::access::User;
+//! use granary_sdk::prelude::*;
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! pub struct Room {
+//!     members: Vec<String>,
+//! }
+//!
+//! #[grain]
+//! #[topic("messages", event = String, users(hook = is_member))]
+//! impl Room {
+//!     #[users]
+//!     pub fn join(&mut self, ctx: &Context) {
+//!         self.members.extend(ctx.user().map(|user| user.subject));
+//!     }
+//!
+//!     #[read]
+//!     #[users(hook = is_member)]
+//!     pub fn members(&self) -> Vec<String> {
+//!         self.members.clone()
+//!     }
+//!
+//!     #[read]
+//!     pub fn is_member(&self, ctx: &Context) -> bool {
+//!         ctx.user().is_some_and(|user| self.members.contains(&user.subject))
+//!     }
+//! }
+//!
+//! # fn main() {
+//! let host = granary_sdk::testing::Host::new().with::<Room>();
+//! let alice = host.user(User::new("alice"));
+//! assert!(alice.grain::<Room>("lobby").members().is_err());
+//! alice.grain::<Room>("lobby").join().unwrap();
+//! assert_eq!(alice.grain::<Room>("lobby").members().unwrap(), ["alice"]);
+//! # }
+//! ```
+
+use std::borrow::Cow;
+
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::Context;
+
+/// The immediate caller of a method. It is not passed on: a method's own calls and messages come from its grain.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Caller {
+    /// An end user with a verified token.
+    User(User),
+    /// A client with service rights, such as a backend or the command line.
+    Service {
+        /// The name of its token. `None` without a token, in a query, and in a stale read of a replica.
+        name: Option<String>,
+    },
+    /// A grain, by a call or a message.
+    Grain {
+        /// The grain's type.
+        #[serde(rename = "type")]
+        grain_type: String,
+        /// The grain's key.
+        key: String,
+    },
+    /// One of this grain's schedules.
+    Schedule {
+        /// The schedule's name.
+        name: String,
+    },
+    /// The result of one of this grain's HTTP requests.
+    Callback,
+    /// A kind of caller that a later release has added.
+    #[serde(other)]
+    Other,
+}
+
+/// An end user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct User {
+    /// The token's `sub`: the identity provider's stable ID for the user.
+    pub subject: String,
+    /// All claims of the token.
+    pub claims: Map<String, Value>,
+}
+
+impl User {
+    /// A user whose only claim is `sub`, for tests.
+    pub fn new(subject: impl Into<String>) -> Self {
+        let subject = subject.into();
+        let claims = Map::from_iter([("sub".to_owned(), subject.as_str().into())]);
+        Self { subject, claims }
+    }
+
+    /// The same user with another claim, for tests.
+    #[must_use]
+    pub fn with_claim(mut self, name: &str, value: impl Into<Value>) -> Self {
+        self.claims.insert(name.to_owned(), value.into());
+        self
+    }
+
+    /// A claim that is a string, such as `name` or `email`.
+    pub fn claim(&self, name: &str) -> Option<&str> {
+        self.claims.get(name)?.as_str()
+    }
+}
+
+/// What a user wants to do. An authorization hook may take it as its argument.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Action {
+    /// Call or watch this method.
+    Call(String),
+    /// Subscribe to this topic.
+    Subscribe(String),
+}
+
+impl JsonSchema for Action {
+    fn schema_name() -> Cow<'static, str> {
+        "Action".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        let variant = |name: &str| {
+            json_schema!({
+                "type": "object",
+                "properties": { name: { "type": "string" } },
+                "required": [name],
+                "additionalProperties": false,
+            })
+        };
+        json_schema!({ "oneOf": [variant("call"), variant("subscribe")] })
+    }
+}
+
+impl Context {
+    /// Who has made the call or sent the message that this turn runs.
+    pub fn caller(&self) -> Caller {
+        self.link.called_by()
+    }
+
+    /// The [caller](Self::caller) if it is an end user.
+    pub fn user(&self) -> Option<User> {
+        match self.caller() {
+            Caller::User(user) => Some(user),
+            _ => None,
+        }
+    }
+}

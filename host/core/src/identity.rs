@@ -1,0 +1,111 @@
+//! Who makes a call, as the called grain sees it.
+//!
+//! **Not here:** verifying tokens (`granary_http`), and the rules that a type sets for users (`granary_runtime`).
+
+use std::sync::Arc;
+
+use crate::codec::{DecodeError, Reader};
+use crate::id::GrainName;
+use crate::system::Encoding;
+
+/// The immediate caller of a turn. It is not passed on: the turn's own calls are made by its grain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// A client with service rights, and the name of its token if it has one.
+    Service(Option<Arc<str>>),
+    /// An end user with a verified token.
+    User(Arc<User>),
+    /// A grain, by a call or a message.
+    Grain(GrainName),
+    /// The grain's own schedule of this name.
+    Schedule(Arc<str>),
+    /// The result of one of the grain's own HTTP requests.
+    Callback,
+}
+
+/// An end user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct User {
+    /// The token's `sub`.
+    pub subject: Arc<str>,
+    /// All of the token's claims, as a JSON object.
+    pub claims: Arc<str>,
+    /// The token's `exp`, in Unix milliseconds.
+    pub expires_ms: u64,
+}
+
+impl Identity {
+    /// The user, if the caller is one.
+    pub fn user(&self) -> Option<&Arc<User>> {
+        match self {
+            Identity::User(user) => Some(user),
+            _ => None,
+        }
+    }
+
+    /// Bytes that a request or message holds for its caller.
+    pub fn cost(&self) -> usize {
+        self.user().map_or(0, |user| user.subject.len() + user.claims.len())
+    }
+}
+
+/// A service without a token.
+impl Default for Identity {
+    fn default() -> Identity {
+        Identity::Service(None)
+    }
+}
+
+impl Encoding for Identity {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self {
+            Identity::Service(name) => (0u32, name.clone()).put(out),
+            Identity::User(user) => (1u32, (user.subject.clone(), (user.claims.clone(), user.expires_ms))).put(out),
+            Identity::Grain(grain) => (2u32, grain.clone()).put(out),
+            Identity::Schedule(name) => (3u32, name.clone()).put(out),
+            Identity::Callback => 4u32.put(out),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Identity, DecodeError> {
+        match u32::take(reader)? {
+            0 => Encoding::take(reader).map(Identity::Service),
+            1 => Ok(Identity::User(Arc::new(User {
+                subject: Encoding::take(reader)?,
+                claims: Encoding::take(reader)?,
+                expires_ms: Encoding::take(reader)?,
+            }))),
+            2 => Encoding::take(reader).map(Identity::Grain),
+            3 => Encoding::take(reader).map(Identity::Schedule),
+            4 => Ok(Identity::Callback),
+            _ => Err(reader.error("a caller from 0 to 4")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{GrainKey, GrainType};
+
+    #[test]
+    fn every_kind_of_caller_is_read_back() {
+        let user = User {
+            subject: "ü".into(),
+            claims: r#"{"sub":"ü"}"#.into(),
+            expires_ms: u64::MAX,
+        };
+        let grain = GrainName::new(GrainType::new("room").unwrap(), GrainKey::new("a/b").unwrap());
+        for identity in [
+            Identity::Service(None),
+            Identity::Service(Some("ci".into())),
+            Identity::User(Arc::new(user)),
+            Identity::Grain(grain),
+            Identity::Schedule("tick".into()),
+            Identity::Callback,
+        ] {
+            assert_eq!(Identity::from_bytes(&identity.to_bytes()).unwrap(), identity);
+        }
+        assert!(Identity::from_bytes(&[5]).is_err());
+    }
+}

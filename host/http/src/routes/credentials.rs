@@ -1,0 +1,90 @@
+//! Issues tickets, and under `granary dev` users' tokens.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Extension, Request, State};
+use axum::http::{HeaderMap, header};
+use axum::response::{IntoResponse, Response};
+use granary_core::api::Code;
+use granary_runtime::operations::TICKET_LIFETIME;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::access::{Rights, bearer};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::body::{self, Limits};
+use crate::backend::Backend;
+use crate::error::HttpError;
+use crate::headers;
+
+const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// Keeps a minted token within the length that hosts accept.
+const CLAIMS_LIMIT: usize = 8 << 10;
+
+/// `POST /v1/tickets`: a ticket for the request's own token.
+pub(super) async fn ticket<H: Backend>(
+    State(api): State<Arc<Api<H>>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+) -> Response {
+    match api
+        .backend
+        .issue_ticket(bearer(&headers).unwrap_or_default().to_owned())
+    {
+        Ok(ticket) => issued("ticket", ticket, TICKET_LIFETIME),
+        Err(failure) => refuse(failure.into(), &caller),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TokenOrder {
+    subject: String,
+    #[serde(default)]
+    claims: Map<String, Value>,
+    valid: Option<String>,
+}
+
+/// `POST /v1/dev/token`: a token for any user.
+pub(super) async fn dev_token<H: Backend>(
+    State(api): State<Arc<Api<H>>>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Response {
+    let minted = mint(&api, &caller, request).await;
+    minted.unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+async fn mint<H: Backend>(api: &Api<H>, caller: &Caller, request: Request) -> Result<Response, HttpError> {
+    let absent = || HttpError::new(Code::NotFound, "only `granary dev` mints tokens for users");
+    api.config.dev_key.as_ref().ok_or_else(absent)?;
+    if !matches!(caller.rights, Rights::All | Rights::Callers) {
+        let detail = "a token that is limited to scopes may not mint tokens for users";
+        return Err(HttpError::new(Code::Forbidden, detail));
+    }
+    let limits = Limits {
+        bytes: CLAIMS_LIMIT,
+        ..api.body_limits()
+    };
+    let read = body::read(&mut request.into_body(), limits, &api.body_memory).await?;
+    let bad = |why: &str| {
+        let detail = format!(r#"{why}; expected {{"subject": "alice"}}, optionally with `claims` and `valid`"#);
+        HttpError::new(Code::BadArguments, detail)
+    };
+    let mut order: TokenOrder = serde_json::from_slice(&read.bytes).map_err(|error| bad(&error.to_string()))?;
+    if !(1..=1024).contains(&order.subject.len()) {
+        return Err(bad("the subject must be 1 to 1024 bytes long"));
+    }
+    let lifetime = order.valid.as_deref().map_or(Some(TOKEN_LIFETIME), headers::duration);
+    let lifetime = lifetime.ok_or_else(|| bad("`valid` must be a duration such as `10m`"))?;
+    order.claims.insert("sub".to_owned(), order.subject.into());
+    let token = api.security.users.mint(order.claims, lifetime).ok_or_else(absent)?;
+    Ok(issued("token", token, lifetime))
+}
+
+fn issued(name: &str, credential: String, lifetime: Duration) -> Response {
+    let document = json!({ name: credential, "expires_in": lifetime.as_secs() });
+    ([(header::CACHE_CONTROL, "no-store")], Json(document)).into_response()
+}
