@@ -158,6 +158,7 @@ pub(crate) fn message_to(
         revision: receiver.revision,
         request,
         span,
+        on_behalf_of: None,
     })
 }
 
