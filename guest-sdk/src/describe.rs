@@ -91,6 +91,9 @@ pub struct Method {
     /// Which end users may call the method: `#[users]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<UserRule>,
+    /// `Some("join")` for `#[on_join]`, and `Some("leave")` for `#[on_leave]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub presence: Option<&'static str>,
     /// The method's parameters by position.
     pub params: Vec<Param>,
     /// The schema of the method's value.
@@ -148,6 +151,7 @@ impl Method {
             stale_ms: None,
             visibility: None,
             users: None,
+            presence: None,
             params: Vec::new(),
             result,
             error: None,
@@ -164,6 +168,11 @@ impl Method {
 
     pub fn stale_ms(mut self, ms: u32) -> Self {
         self.stale_ms = Some(ms);
+        self
+    }
+
+    pub fn presence(mut self, presence: &'static str) -> Self {
+        self.presence = Some(presence);
         self
     }
 

@@ -21,7 +21,7 @@
 //! - [`Host::new`] makes calls in order. [`seeds`] runs a test with many orders of calls that overlap.
 //! - [`Fail`] names what can go wrong with a call; [`Host::advance`] lets time pass.
 //! - [`Host::settle`] delivers messages, and [`Host::respond`] answers HTTP requests.
-//! - [`Host::take_events`] shows what a grain has published.
+//! - [`Host::take_events`] shows what a grain has published, and [`Host::join`] tells it about a user.
 //! - [`Host::user`] calls as an end user.
 //! - [`Host::upgrade`], [`load`], [`save`] and [`upgrade`] try new revisions.
 //! - [`connect`] has typed clients call a host elsewhere, by a [`Transport`].

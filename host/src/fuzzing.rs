@@ -4,7 +4,7 @@
 //! **Not here:** anything that a host uses.
 
 pub use granary_cluster::fuzz_secret;
-pub use granary_http::fuzzing::{http_arguments, settings};
+pub use granary_http::fuzzing::{http_arguments, settings, socket_message};
 pub use granary_outgoing::fuzz_request;
 pub use granary_runtime::activation::fuzz_floats;
 pub use granary_runtime::operations::fuzz_condition;

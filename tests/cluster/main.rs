@@ -38,6 +38,7 @@ mod restarts;
 mod serving;
 mod sharers;
 mod stopping;
+mod streams;
 mod targets;
 mod traces;
 mod type_config;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{self, HandshakeError, Message, WebSocket};
 
-use crate::{Client, Host, Request};
+use crate::{Client, Host, Request, built};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,6 +29,13 @@ pub struct Event {
 #[derive(Debug)]
 pub struct Socket(pub WebSocket<TcpStream>);
 
+/// Deploys a guest as a new revision with the same code.
+pub fn redeploy(client: &mut Client, guest: &str) {
+    let custom_section = b"\0\x02\x01x";
+    let reply = client.deploy(guest, &[&built::module_bytes(guest)[..], custom_section].concat());
+    assert_eq!(reply.json()["revision"], 2, "{}", reply.text());
+}
+
 impl Events {
     /// Opens a stream without headers.
     #[track_caller]
@@ -40,7 +47,10 @@ impl Events {
     pub fn try_open(mut client: Client, request: &Request<'_>) -> Option<Events> {
         client.write(request).ok()?;
         let mut lines = client.into_lines();
-        lines.next()?.starts_with("HTTP/1.1 200").then(|| Events(Box::new(lines)))
+        lines
+            .next()?
+            .starts_with("HTTP/1.1 200")
+            .then(|| Events(Box::new(lines)))
     }
 
     /// The data of the next event, which must have this type.
@@ -116,7 +126,10 @@ impl Socket {
         let parts: Vec<&str> = target.split('/').collect();
         let name = if op == "subscribe" { "topic" } else { "method" };
         let target = json!({"op": op, "id": id, "type": parts[0], "key": parts[1], name: parts[2]});
-        fields.as_object_mut().unwrap().extend(target.as_object().unwrap().clone());
+        fields
+            .as_object_mut()
+            .unwrap()
+            .extend(target.as_object().unwrap().clone());
         self.send(&fields);
     }
 

@@ -197,6 +197,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
         let stale_ms = stale_ms.map(|ms| quote!(.stale_ms(#ms)));
         let internal = (method.access != Access::Public).then(|| quote!(.internal()));
         let users = &method.users;
+        let presence = method.presence.map(|presence| quote!(.presence(#presence)));
         let params = method.params.iter().map(|param| {
             let name = param.name();
             let typed = typed(&param.ty);
@@ -210,7 +211,7 @@ fn describe(grain: &GrainBlock) -> TokenStream {
             ::granary_sdk::__private::Method::#kind(#name, #doc, #typed.schema_written()));
         quote! {
             #(#cfgs)*
-            description.methods.push(#made #stale_ms #internal #users #(#params)* #(#error)*);
+            description.methods.push(#made #stale_ms #internal #users #presence #(#params)* #(#error)*);
         }
     });
     let topics = &grain.topics;

@@ -15,6 +15,7 @@ mod expand;
 mod log_write;
 mod options;
 mod parse;
+mod presence;
 mod propagate;
 mod signature;
 #[cfg(test)]
@@ -49,6 +50,7 @@ use proc_macro::TokenStream;
 /// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
 /// `#[internal]` hides a method from HTTP clients: only grains and schedules can call it. `#[callback]` marks an internal
 /// method whose last parameter is the result of a `ctx.fetch`.
+/// `#[on_join]` and `#[on_leave]` mark internal methods that get the id of a user whose streams begin or end.
 /// `#[users]` opens a method to end users, and `#[topic("name")]` below `#[grain]` declares a topic: see
 /// `granary_sdk::access`.
 /// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.

@@ -8,6 +8,7 @@ use syn::{Attribute, Error, Ident, ImplItem, ImplItemFn, ItemImpl, Meta, Path, R
 use crate::docs;
 use crate::effects::restrict;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
+use crate::presence;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
 use crate::types::bare;
 use crate::users::{self, Topic};
@@ -92,6 +93,7 @@ impl GrainBlock {
                     let method = read.and_then(|read| parse_method(function, read, &ident));
                     let method = method.and_then(|method| restrict(method, marks.internal, marks.callback));
                     let method = method.and_then(|method| users::open(method, marks.users));
+                    let method = method.and_then(|method| presence::hook(method, marks.presence, &methods));
                     let method = mistakes.keep(method);
                     let is_second = method.as_ref().is_some_and(|method| has_namesake(method, &methods));
                     mistakes.plain |= is_second;
@@ -157,6 +159,7 @@ pub(crate) struct Marks {
     internal: Option<Attribute>,
     callback: Option<Attribute>,
     users: Option<Attribute>,
+    presence: [Option<Attribute>; 2],
     /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
 }
@@ -174,6 +177,10 @@ impl Marks {
             internal: take(|attr| is_mark(attr.path(), "internal")),
             callback: take(|attr| is_mark(attr.path(), "callback")),
             users: take(|attr| is_mark(attr.path(), "users")),
+            presence: [
+                take(|attr| is_mark(attr.path(), "on_join")),
+                take(|attr| is_mark(attr.path(), "on_leave")),
+            ],
             conditional: take(is_conditional_mark),
         }
     }
@@ -193,6 +200,13 @@ impl Marks {
         {
             let why = "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`";
             return Err(Error::new_spanned(mark, why));
+        }
+        let hook = self.presence.iter().flatten().next();
+        if let Some(mark) = hook.filter(|_| !matches!(role(function, self), Role::Method)) {
+            return Err(Error::new_spanned(
+                mark,
+                "a presence hook must be a `pub fn` that takes `&mut self`",
+            ));
         }
         match self.internal.as_ref().or(self.callback.as_ref()) {
             Some(mark) if !matches!(role(function, self), Role::Method) => Err(Error::new_spanned(

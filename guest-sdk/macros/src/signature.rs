@@ -25,6 +25,8 @@ pub(crate) struct Method {
     pub(crate) access: Access,
     /// Set for a `#[users]` method.
     pub(crate) users: Option<UserRule>,
+    /// `join` or `leave` for a presence hook.
+    pub(crate) presence: Option<&'static str>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -92,6 +94,7 @@ pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, gra
         read,
         access: Access::Public,
         users: None,
+        presence: None,
         takes_context,
         params,
         value,

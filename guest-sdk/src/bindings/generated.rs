@@ -991,7 +991,8 @@ pub mod granary {
             /// Records a request and returns an id for `cancel`.
             ///
             /// `request` is a UTF-8 JSON object: `{"method", "url", "headers": [{"name", "value", "secret"?}], "timeout_ms"?,
-            /// "at_most_once"?}`. A header with `secret` is sent as `value` followed by the secret of that name.
+            /// "at_most_once"?, "stream_to"?}`. A header with `secret` is sent as `value` followed by the secret of that name.
+            /// With `stream_to`, a successful response's chunks are also published to that topic as ephemeral events.
             ///
             /// When the request ends, the host calls this grain's method `callback` with `args`, a JSON array, and one more
             /// argument after them: `{"Ok": {"status": 200, "headers": [["name", "value"]], "body": "<base64>"}}` or
@@ -1254,6 +1255,245 @@ pub mod granary {
                         _ => _rt::invalid_enum_discriminant(),
                     };
                     result7
+                }
+            }
+        }
+        /// Events for a grain's subscribers. A topic is one that the type's description declares, and an event is UTF-8 JSON.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod events {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            pub type Refusal = super::super::super::granary::grain::effects::Refusal;
+            #[allow(unused_unsafe, clippy::all)]
+            /// Appends an event to a topic's history as part of this turn's commit. Subscribers get it once that is durable.
+            /// It is refused wherever other effects are.
+            #[allow(async_fn_in_trait)]
+            pub fn publish(
+                topic: &str,
+                event: &[u8],
+            ) -> ::core::result::Result<(), Refusal> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 5 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 5
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = topic;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = event;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/events@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "publish"]
+                        fn wit_import3(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import3(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import3(ptr0.cast_mut(), len0, ptr1.cast_mut(), len1, ptr2);
+                    let l4 = i32::from(*ptr2.add(0).cast::<u8>());
+                    let result11 = match l4 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l5 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                let l8 = *ptr2
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr2
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                super::super::super::granary::grain::effects::Refusal {
+                                    code: _rt::string_lift(bytes7),
+                                    message: _rt::string_lift(bytes10),
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result11
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// Sends an event to the topic's current subscribers when the turn ends, unless it traps. The event has no history
+            /// and needs no commit, so reads and volatile types can publish it too.
+            #[allow(async_fn_in_trait)]
+            pub fn publish_ephemeral(
+                topic: &str,
+                event: &[u8],
+            ) -> ::core::result::Result<(), Refusal> {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 5 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 5
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = topic;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let vec1 = event;
+                    let ptr1 = vec1.as_ptr().cast::<u8>();
+                    let len1 = vec1.len();
+                    let ptr2 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/events@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "publish-ephemeral"]
+                        fn wit_import3(
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                            _: usize,
+                            _: *mut u8,
+                        );
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import3(
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                        _: usize,
+                        _: *mut u8,
+                    ) {
+                        unreachable!()
+                    }
+                    wit_import3(ptr0.cast_mut(), len0, ptr1.cast_mut(), len1, ptr2);
+                    let l4 = i32::from(*ptr2.add(0).cast::<u8>());
+                    let result11 = match l4 {
+                        0 => {
+                            let e = ();
+                            Ok(e)
+                        }
+                        1 => {
+                            let e = {
+                                let l5 = *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len7 = l6;
+                                let bytes7 = _rt::Vec::from_raw_parts(
+                                    l5.cast(),
+                                    len7,
+                                    len7,
+                                );
+                                let l8 = *ptr2
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *ptr2
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let len10 = l9;
+                                let bytes10 = _rt::Vec::from_raw_parts(
+                                    l8.cast(),
+                                    len10,
+                                    len10,
+                                );
+                                super::super::super::granary::grain::effects::Refusal {
+                                    code: _rt::string_lift(bytes7),
+                                    message: _rt::string_lift(bytes10),
+                                }
+                            };
+                            Err(e)
+                        }
+                        _ => _rt::invalid_enum_discriminant(),
+                    };
+                    result11
+                }
+            }
+            #[allow(unused_unsafe, clippy::all)]
+            /// The position after the topic's last durable event, including this turn's. A subscription from there continues
+            /// the state that this turn sees.
+            #[allow(async_fn_in_trait)]
+            pub fn cursor(topic: &str) -> _rt::String {
+                unsafe {
+                    #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                    #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                    struct RetArea(
+                        [::core::mem::MaybeUninit<
+                            u8,
+                        >; 2 * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let mut ret_area = RetArea(
+                        [::core::mem::MaybeUninit::uninit(); 2
+                            * ::core::mem::size_of::<*const u8>()],
+                    );
+                    let vec0 = topic;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "granary:grain/events@0.1.0")]
+                    unsafe extern "C" {
+                        #[link_name = "cursor"]
+                        fn wit_import2(_: *mut u8, _: usize, _: *mut u8);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import2(_: *mut u8, _: usize, _: *mut u8) {
+                        unreachable!()
+                    }
+                    wit_import2(ptr0.cast_mut(), len0, ptr1);
+                    let l3 = *ptr1.add(0).cast::<*mut u8>();
+                    let l4 = *ptr1
+                        .add(::core::mem::size_of::<*const u8>())
+                        .cast::<usize>();
+                    let len5 = l4;
+                    let bytes5 = _rt::Vec::from_raw_parts(l3.cast(), len5, len5);
+                    let result6 = _rt::string_lift(bytes5);
+                    result6
                 }
             }
         }
@@ -2790,10 +3030,10 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1604] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1740] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc1\x0b\x01A\x02\x01\
-A\x18\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc9\x0c\x01A\x02\x01\
+A\x1a\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -2810,26 +3050,30 @@ ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01
 body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
 \x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
 \x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
-ary:grain/config@0.1.0\x05\x05\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03get\x01\x01\x03\
-\0\x1agranary:grain/caller@0.1.0\x05\x06\x01B\x04\x01m\x05\x05trace\x05debug\x04\
-info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\
-\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x07\x01B\x03\x01o\
-\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0\
-.1.0\x05\x08\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01\
-m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0a\
-fault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\
-\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granar\
-y:grain/types@0.1.0\x05\x09\x02\x03\0\x07\x05fault\x01B\x06\x02\x03\x02\x01\x0a\x04\
-\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\
-\x04\0\x19granary:grain/exact@0.1.0\x05\x0b\x02\x03\0\x07\x07context\x01B\x11\x02\
-\x03\x02\x01\x0c\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x0a\x04\0\x05fault\x03\
-\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\x03\x01@\x03\
-\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01@\0\0\x06\x04\
-\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versiony\x05state\x04\
-\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05check\x01\x0b\
-\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0d\x04\0\x20granary:grain/effect-grai\
-n@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\x01\x0cproce\
-ssed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\
+\0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
+\x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
+r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\x04\x01m\x05\x05\
+trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\
+\x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
+\x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
+ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
+context\x03\0\0\x01m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
+ll-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04k\
+ind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\
+\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x02\x03\0\x08\x05fault\x01B\x06\x02\x03\
+\x02\x01\x0b\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\
+\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x0c\x02\x03\0\x08\x07con\
+text\x01B\x11\x02\x03\x02\x01\x0d\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x0b\x04\
+\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\
+\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01\
+@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versio\
+ny\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05\
+check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0e\x04\0\x20granary:grai\
+n/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\
+\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61\
+.1";
         };
     };
 }
@@ -2842,9 +3086,9 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1359] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xac\x09\x01A\x02\x01\
-A\x12\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1495] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb4\x0a\x01A\x02\x01\
+A\x14\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
 \x07\x01p\x02\x01p\x06\x01@\x01\x05calls\x08\0\x09\x04\0\x0ainvoke-all\x01\x0a\x03\
@@ -2861,19 +3105,22 @@ ry:grain/effects@0.1.0\x05\x02\x02\x03\0\x01\x07refusal\x01B\x09\x02\x03\x02\x01
 body\x02\x08callbacks\x04args\x02\0\x03\x04\0\x05fetch\x01\x04\x01j\x01\x7f\x01\x01\
 \x01@\x01\x02idw\0\x05\x04\0\x06cancel\x01\x06\x03\0\x18granary:grain/http@0.1.0\
 \x05\x04\x01B\x03\x01ks\x01@\x01\x04names\0\0\x04\0\x03get\x01\x01\x03\0\x1agran\
-ary:grain/config@0.1.0\x05\x05\x01B\x03\x01p}\x01@\0\0\0\x04\0\x03get\x01\x01\x03\
-\0\x1agranary:grain/caller@0.1.0\x05\x06\x01B\x04\x01m\x05\x05trace\x05debug\x04\
-info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\x01\x07messages\x01\
-\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\x07\x01B\x03\x01o\
-\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17granary:grain/ids@0\
-.1.0\x05\x08\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07context\x03\0\0\x01\
-m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bcall-failed\x04\0\x0a\
-fault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04kind\x03\x07messages\
-\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\x03\0\x19granar\
-y:grain/types@0.1.0\x05\x09\x04\0@granary:grain/effect-grain-with-all-of-its-exp\
-orts-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its-exports-removed\
-\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10\
-wit-bindgen-rust\x060.61.1";
+ary:grain/config@0.1.0\x05\x05\x01B\x09\x02\x03\x02\x01\x03\x04\0\x07refusal\x03\
+\0\0\x01p}\x01j\0\x01\x01\x01@\x02\x05topics\x05event\x02\0\x03\x04\0\x07publish\
+\x01\x04\x04\0\x11publish-ephemeral\x01\x04\x01@\x01\x05topics\0s\x04\0\x06curso\
+r\x01\x05\x03\0\x1agranary:grain/events@0.1.0\x05\x06\x01B\x03\x01p}\x01@\0\0\0\x04\
+\0\x03get\x01\x01\x03\0\x1agranary:grain/caller@0.1.0\x05\x07\x01B\x04\x01m\x05\x05\
+trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level\
+\x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
+\x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
+ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
+context\x03\0\0\x01m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
+ll-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04k\
+ind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\
+\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x04\0@granary:grain/effect-grain-wit\
+h-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its\
+-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-componen\
+t\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

@@ -9,6 +9,7 @@ use super::EffectError;
 impl Context {
     /// Publishes an event as part of this turn's commit: `ctx.publish("messages", &message)?`.
     ///
+    /// The type must declare the topic with `#[topic("messages")]`.
     /// Subscribers get it once the commit is durable, in order. The topic keeps its latest events, so that a client can
     /// resume after a disconnection.
     ///
@@ -35,6 +36,11 @@ impl Context {
 }
 
 fn json(event: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, EffectError> {
-    let invalid = |error| EffectError::new("bad_arguments", format!("the event cannot be serialized as JSON: {error}"));
+    let invalid = |error| {
+        EffectError::new(
+            "bad_arguments",
+            format!("the event cannot be serialized as JSON: {error}"),
+        )
+    };
     serde_json::to_vec(event).map_err(invalid)
 }

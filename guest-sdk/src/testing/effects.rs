@@ -96,16 +96,17 @@ impl Link {
     }
 
     pub(crate) fn publish(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
-        self.write(|buffer| Event::new(topic, json, false).map(|event| buffer.events.push(event)))
+        self.write(|buffer| buffer.publish(Event::new(topic, json, false)?))
     }
 
     pub(crate) fn publish_ephemeral(&self, topic: &str, json: &[u8]) -> Result<(), EffectError> {
         let event = Event::new(topic, json, true)?;
-        self.turn_buffer()?.borrow_mut().publish_ephemeral(event)
+        self.turn_buffer()?.borrow_mut().publish(event)
     }
 
     pub(crate) fn cursor(&self, topic: &str) -> String {
-        self.buffer().map_or_else(|| "start".to_owned(), |buffer| buffer.borrow().cursor(topic))
+        self.buffer()
+            .map_or_else(|| "start".to_owned(), |buffer| buffer.borrow().cursor(topic))
     }
 
     pub(crate) fn config(&self, name: &str) -> Option<String> {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 #![allow(missing_docs, unreachable_pub, unnameable_types, reason = "test grains")]
 
+mod events;
 mod messages;
 mod names;
 mod requests;

@@ -102,7 +102,7 @@ codes! {
     BadKey = "bad_key", 400, retry false;
     /// A schedule's name, time, interval, cron expression or time zone is invalid.
     BadSchedule = "bad_schedule", 400, retry false;
-    /// A topic's name is invalid, or the grain has as many topics as it may.
+    /// The type does not declare the topic, or the grain has as many topics as it may.
     BadTopic = "bad_topic", 400, retry false;
     /// The text is not a cursor of an event stream.
     BadCursor = "bad_cursor", 400, retry false;

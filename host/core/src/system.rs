@@ -46,7 +46,7 @@ pub use self::effects::{
 };
 pub use self::encoding::Encoding;
 pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
-pub use self::events::{Cursor, EVENT_LIMIT, HISTORY_LIMIT, Publication, Run, check_topic};
+pub use self::events::{Cursor, EVENT_LIMIT, HISTORY_LIMIT, Publication, Run};
 pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
 };

@@ -24,6 +24,7 @@ use super::facts::HostFacts;
 use super::headers::Client;
 use super::memory::Memory;
 use super::metrics::Metrics;
+use super::streams::places::Places;
 
 /// The state that all requests of a listener share.
 pub(super) struct Api<H> {
@@ -48,6 +49,8 @@ pub(super) struct Api<H> {
     pub(super) followers: Arc<Semaphore>,
     /// Places for queries over all grains of a type.
     pub(super) queries: Arc<Semaphore>,
+    /// Places for event streams and WebSockets.
+    pub(super) streams: Places,
     /// Set once the host takes no more connections.
     pub(super) stopping: AtomicBool,
     /// Set once the host waits for open requests, to stop or to restart.

@@ -268,6 +268,7 @@ mod tests {
             kind: MethodKind::Write,
             visibility: Default::default(),
             users: None,
+            presence: None,
             stale_ms: None,
             params,
             result: serde_json::Value::Null,

@@ -10,7 +10,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revis
 use granary_core::message::Reply;
 use granary_core::placement::Health;
 use granary_core::system::Listing;
-use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation};
+use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation, Queued};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
 use granary_runtime::operations::{
@@ -20,6 +20,7 @@ use granary_runtime::operations::{
 };
 use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress};
 use granary_runtime::restart::Checked;
+use granary_runtime::streams::Streams;
 use granary_runtime::type_config::TypeConfigs;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
@@ -34,7 +35,8 @@ pub(super) struct Deployed {
 
 /// The host as HTTP sees it: `Calls`, `Operations` and `Modules` in one, with their meanings.
 pub(super) trait Backend: Send + Sync + 'static {
-    fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send;
+    fn invoke(&self, call: Invocation, queued: Option<&Queued>) -> impl Future<Output = Reply> + Send;
+    fn streams(&self) -> Result<&Arc<Streams>, CallFailure>;
     fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send;
     fn issue_ticket(&self, token: String) -> Result<String, CallFailure>;
     fn redeem_ticket(&self, ticket: &str) -> impl Future<Output = Option<String>> + Send;
@@ -139,8 +141,12 @@ pub(super) struct HostBackend {
 }
 
 impl Backend for HostBackend {
-    fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send {
-        self.calls.invoke(call)
+    fn invoke(&self, call: Invocation, queued: Option<&Queued>) -> impl Future<Output = Reply> + Send {
+        self.calls.invoke_in_order(call, queued)
+    }
+
+    fn streams(&self) -> Result<&Arc<Streams>, CallFailure> {
+        Ok(self.operations.streams())
     }
 
     fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send {

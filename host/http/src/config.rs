@@ -55,6 +55,13 @@ pub struct HttpConfig {
     pub connection_limit: usize,
     /// Open connections of one address, or one /64 of IPv6. 8,000: stops one client from taking all of them.
     pub peer_connection_limit: usize,
+    /// Open event streams and WebSockets, which do not count as connections. 50,000: stops clients that never leave from
+    /// using up the host's memory.
+    pub stream_limit: usize,
+    /// Those of one address. 20,000: stops one client from taking all of them.
+    pub peer_stream_limit: usize,
+    /// Connections of all kinds for which the process has file descriptors. The server finds that out.
+    pub descriptor_limit: usize,
     /// Whether `/` shows the dashboard. True: it shows a caller nothing that other paths don't.
     pub dashboard: bool,
     /// Calls and deletions whose replies are waited for. 8,192: what one grain's mailbox bounds for a grain, this
@@ -120,6 +127,9 @@ impl Default for HttpConfig {
             header_limit: 32 << 10,
             connection_limit: 10_000,
             peer_connection_limit: 8_000,
+            stream_limit: 50_000,
+            peer_stream_limit: 20_000,
+            descriptor_limit: usize::MAX,
             dashboard: true,
             call_limit: 8_192,
             latency_target: None,

@@ -190,9 +190,10 @@ async fn serve_http1<H: Backend, S: Stream>(
                         last_words(io.into_inner().stream, too_slow(), &api.host).await;
                         return None;
                     }
+                    _ if activity.is_endless() => activity.look(),
                     Phase::Resting if unchanged >= api.config.idle_timeout && activity.stuck().is_none() => return None,
-                    Phase::Heading | Phase::Resting if !activity.is_endless() => {}
-                    _ => activity.look(),
+                    Phase::Heading | Phase::Resting => {}
+                    Phase::Busy => activity.look(),
                 }
             }
         }

@@ -104,6 +104,11 @@ impl HttpError {
         response
     }
 
+    /// The problem document alone.
+    pub(super) fn document(&self, id: RequestId) -> String {
+        String::from_utf8(document(&self.failure, self.status(), id)).expect("JSON is UTF-8")
+    }
+
     /// The reply as it goes over a connection that is about to close.
     pub(super) fn into_bytes(self, id: RequestId, host: &HeaderValue) -> Vec<u8> {
         let status = self.status();
@@ -240,6 +245,8 @@ fn title(code: Code) -> &'static str {
         Code::BadArguments => "Invalid request",
         Code::BadKey => "Invalid key",
         Code::BadSchedule => "Invalid schedule",
+        Code::BadTopic => "Invalid topic",
+        Code::BadCursor => "Invalid cursor",
         Code::Unauthenticated => "Authentication required",
         Code::Forbidden => "Forbidden",
         Code::InternalMethod => "Method is internal",

@@ -177,7 +177,7 @@ where
 }
 
 /// Queues a call and runs it, or refuses it because of load. Its body stays unread while it waits.
-async fn call<H, B>(
+pub(super) async fn call<H, B>(
     api: &Arc<Api<H>>,
     caller: &Caller,
     parts: &Parts,
@@ -259,11 +259,18 @@ fn purpose(parts: &Parts) -> Purpose {
     match parts.uri.path() {
         _ if is_question && parts.headers.contains_key(header::ORIGIN) => Purpose::Preflight,
         "/healthz" | "/readyz" => Purpose::Probe(parts.version),
+        // A browser cannot set headers on a WebSocket, which therefore asks for the token in its first message.
+        "/v1/socket" if is_bare_upgrade(parts) => Purpose::Page,
         "/" if is_question => Purpose::Probe(parts.version),
         "/" | "/dashboard" => Purpose::Page,
         path if path.starts_with(dashboard::FOLDER) => Purpose::Page,
         _ => Purpose::Use,
     }
+}
+
+fn is_bare_upgrade(parts: &Parts) -> bool {
+    let has = |name| parts.headers.contains_key(name);
+    has(header::UPGRADE) && !has(header::AUTHORIZATION) && parts.uri.query().is_none()
 }
 
 fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {

@@ -15,6 +15,7 @@ use super::arguments::path::Target;
 use super::arguments::{depth, query};
 use super::config::HttpConfig;
 use super::routes::conditions;
+pub use super::streams::protocol::socket_message;
 
 /// Descriptions longer than this are as good as shorter ones.
 const DESCRIPTION_LIMIT: usize = 4096;
@@ -108,6 +109,7 @@ fn plain() -> Method {
         kind: MethodKind::Read,
         visibility: Default::default(),
         users: None,
+        presence: None,
         stale_ms: None,
         params: vec![
             param("a", "integer", true),

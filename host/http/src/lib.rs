@@ -6,6 +6,7 @@
 //! | `/v1/grains/{type}/{key}` | GET, DELETE | `grains` |
 //! | `/v1/grains/{type}` | GET | `grains` |
 //! | `/v1/query/{type}/{method}` | POST | `queries` |
+//! | `/v1/watch/...`, `/v1/events/...`, `/v1/socket` | GET | `streams` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
@@ -44,6 +45,7 @@ mod reload;
 mod routes;
 mod server;
 mod static_files;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod waiting;

@@ -15,6 +15,7 @@ pub(crate) struct Metrics {
     seconds: Histogram,
     pub(crate) in_flight: IntGauge,
     pub(crate) connections: IntGauge,
+    pub(crate) streams: IntGauge,
     pub(crate) connections_refused: IntCounter,
     pub(crate) accept_errors: IntCounter,
     pub(crate) handshakes_failed: IntCounter,
@@ -53,6 +54,7 @@ impl Metrics {
             |name: &str, help: &str| IntCounter::new(name, help).and_then(|count| registered(&registry, count));
         let in_flight = gauge("granary_http_requests_in_flight", "Requests in flight")?;
         let connections = gauge("granary_http_connections", "Open connections")?;
+        let streams = gauge("granary_http_streams", "Open event streams and WebSockets")?;
         let connections_refused = counter(
             "granary_http_connections_refused_total",
             "Connections rejected by the total or per-address connection limit",
@@ -91,6 +93,7 @@ impl Metrics {
             seconds,
             in_flight,
             connections,
+            streams,
             connections_refused,
             accept_errors,
             handshakes_failed,

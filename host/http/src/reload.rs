@@ -80,6 +80,9 @@ fn read_again<H>(api: &Api<H>) {
             (Value::Null, "done")
         }
         Some(Ok(changes)) => {
+            if changes.revokes() {
+                api.streams.tokens_changed.send_replace(());
+            }
             let about = json!(changes);
             tracing::info!(%about, "reloaded the token file");
             (about, "done")

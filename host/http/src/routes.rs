@@ -33,6 +33,7 @@ use axum::routing::{delete, get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
+use super::streams::{socket, sse};
 
 /// Routes of everything but grains.
 pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
@@ -71,6 +72,9 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/activity", get(activity::read::<H>))
         .route("/v1/query/{type}/{method}", post(queries::ask::<H>))
         .route("/v1/send/{type}/{key}/{method}", post(send::post::<H>))
+        .route("/v1/watch/{type}/{key}/{method}", get(sse::get::<H>))
+        .route("/v1/events/{type}/{key}/{topic}", get(sse::get::<H>))
+        .route("/v1/socket", get(socket::get::<H>))
         .route("/v1/dead-letters", get(dead_letters::list::<H>))
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))

@@ -27,6 +27,7 @@ use super::memory::Memory;
 use super::metrics::Metrics;
 use super::reload::Reloads;
 use super::routes::{logs, queries};
+use super::streams::places::Places;
 
 /// Why the HTTP side doesn't start.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +88,7 @@ impl Server {
             spans,
             followers: logs::followers(),
             queries: queries::places(),
+            streams: Places::new(&config, metrics.streams.clone()),
             metrics,
             config,
             stopping: AtomicBool::new(false),
@@ -135,6 +137,9 @@ fn owner_header(socket: &OwnerSocket) -> Option<HeaderValue> {
 /// Lowers the limit on connections until storage has its descriptors.
 fn bound_connections(config: &mut HttpConfig) {
     let descriptors = descriptors::raise_limit();
+    config.descriptor_limit = descriptors::connections(usize::MAX, descriptors);
+    // Streams never end by themselves, so they must leave descriptors for calls.
+    config.stream_limit = config.stream_limit.min(config.descriptor_limit / 4 * 3);
     let limit = descriptors::connections(config.connection_limit, descriptors);
     if limit < config.connection_limit {
         let wanted = config.connection_limit;
@@ -169,11 +174,15 @@ pub(super) async fn serve_api<H: Backend, L: Listener, W: Future<Output = ()> + 
         Ending::Stop => {
             drop(listener);
             api.stopping.store(true, Ordering::Relaxed);
-            let _ = tokio::time::timeout(api.config.drain_timeout, connections.end(ending)).await;
+            let requests = tokio::time::timeout(api.config.drain_timeout, connections.end(ending));
+            let _ = tokio::join!(requests, api.streams.sockets_closed());
             connections.close().await;
             None
         }
         Ending::Restart => {
+            connections
+                .accept_until(&mut listener, api.streams.sockets_closed())
+                .await;
             pause(&mut connections, &mut listener, running_work, api.config.drain_timeout).await;
             // The next process listens on the same port: who connects meanwhile waits for it.
             Some((listener, connections.close().await))

@@ -141,14 +141,22 @@ mod tests {
                 Chunk::Text(text) => text,
                 other => panic!("{other:?}"),
             });
-            assert_eq!(text.collect::<String>(), "Grüße 🌾 sk-********* \u{fffd} sk-", "{frame}");
+            assert_eq!(
+                text.collect::<String>(),
+                "Grüße 🌾 sk-********* \u{fffd} sk-",
+                "{frame}"
+            );
         }
-        assert_eq!(split(false, "€".repeat(CHUNK_LIMIT / 2).as_bytes(), usize::MAX).len(), 2);
+        assert_eq!(
+            split(false, "€".repeat(CHUNK_LIMIT / 2).as_bytes(), usize::MAX).len(),
+            2
+        );
     }
 
     #[test]
     fn server_sent_events_are_whole_wherever_frames_end() {
-        let body = "\u{feff}data: ü\r\ndata:2\r\n\r\n: comment\n\nevent: x\rid: 1\rdata: sk-secret\r\rdata\n\ndata: cut";
+        let body =
+            "\u{feff}data: ü\r\ndata:2\r\n\r\n: comment\n\nevent: x\rid: 1\rdata: sk-secret\r\rdata\n\ndata: cut";
         let event = |name: Option<&str>, data: &str| Chunk::Event {
             name: name.map(str::to_owned),
             data: data.to_owned(),

@@ -132,9 +132,20 @@ impl Client {
 
 impl Slot<'_> {
     /// Sends `request`, and repeats it after transient failures while its timeout leaves time. Asks `is_wanted` before
-    /// each repeat, and returns `None` if it says no. If the request is streamed, `on_chunk` gets the chunks of each
-    /// successful response with the number of the attempt.
+    /// each repeat, and returns `None` if it says no.
     pub async fn send<F: Future<Output = bool>>(
+        &mut self,
+        request: &Request,
+        grant: &Grant,
+        labels: &Labels,
+        is_wanted: impl Fn() -> F,
+    ) -> Option<Result<Response, Failure>> {
+        self.stream(request, grant, labels, is_wanted, |_, _| {}).await
+    }
+
+    /// Like [`send`](Self::send). If the request asks for it, `on_chunk` gets the chunks of each successful response with
+    /// the number of the attempt.
+    pub async fn stream<F: Future<Output = bool>>(
         &mut self,
         request: &Request,
         grant: &Grant,
@@ -198,7 +209,8 @@ impl Slot<'_> {
     ) -> Result<Response, (Ending, Failure)> {
         let (head, mut frames) = response.into_parts();
         let is_streamed = request.stream_to().is_some() && head.status.is_success();
-        let mut splitter = is_streamed.then(|| Splitter::new(is_event_stream(&head.headers), grant.masked().cloned().collect()));
+        let mut splitter =
+            is_streamed.then(|| Splitter::new(is_event_stream(&head.headers), grant.masked().cloned().collect()));
         let attempt = self.attempts;
         let mut split = |bytes: Option<&[u8]>| {
             if let Some(splitter) = &mut splitter {
@@ -251,7 +263,9 @@ impl Grant {
 }
 
 fn is_event_stream(headers: &HeaderMap) -> bool {
-    let media_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    let media_type = headers
+        .get(header::CONTENT_TYPE)
+        .and_then(|value| value.to_str().ok()?.split(';').next());
     media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("text/event-stream"))
 }
 

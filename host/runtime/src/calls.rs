@@ -27,6 +27,7 @@ mod in_place;
 mod local;
 mod migrating;
 mod peer_rpc;
+mod queued;
 mod read_cache;
 mod request;
 mod scheduling_delay;
@@ -55,6 +56,7 @@ use self::deadlock::RemoteCalls;
 use self::effects::Deliveries;
 use self::local::Pending;
 pub use self::migrating::Migrations;
+pub use self::queued::Queued;
 use self::read_cache::{Lookup, Reads};
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 pub use self::waits::Wait;
@@ -104,19 +106,23 @@ impl Calls {
 
     /// Brings a request to its grain, wherever that is, and waits for the reply. The turn goes on when this future is
     /// dropped.
-    pub(crate) async fn serve(&self, envelope: Envelope) -> Reply {
+    pub(crate) fn serve(&self, envelope: Envelope) -> impl Future<Output = Reply> {
+        self.serve_in_order(envelope, None)
+    }
+
+    async fn serve_in_order(&self, envelope: Envelope, queued: Option<&Queued>) -> Reply {
         let miss = match self.look_up(&envelope, true).await {
             Lookup::Found(reply) => return reply,
             Lookup::Ask(miss) => miss,
         };
-        let reply = self.ask_grain(envelope).await;
+        let reply = self.ask_grain(envelope, queued).await;
         if let Some(miss) = miss {
             miss.keep(&reply);
         }
         reply
     }
 
-    async fn ask_grain(&self, envelope: Envelope) -> Reply {
+    async fn ask_grain(&self, envelope: Envelope, queued: Option<&Queued>) -> Reply {
         let alone = self.stays_alone().await;
         if let Some(cluster) = self.parts().cluster() {
             return Box::pin(self.outcome_anywhere(cluster, &envelope)).await;
@@ -124,6 +130,7 @@ impl Calls {
         let attempts = Attempts::new(&envelope);
         let pending = self.deliver(envelope, Caller::Outside);
         drop(alone);
+        queued.into_iter().for_each(Queued::signal);
         attempts.finish(self.reply_to(pending).await.0)
     }
 

@@ -5,6 +5,7 @@
 mod bounds;
 mod form;
 mod meaning;
+mod presence;
 pub mod spelling;
 mod users;
 
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(crate) use self::meaning::is_decimal;
+pub use self::presence::Presence;
 pub use self::users::{Action, Topic, UserRule};
 
 /// A grain type's description.
@@ -71,6 +73,9 @@ pub struct Method {
     /// Which end users may call the method; none if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<UserRule>,
+    /// Set if the method runs when a user comes or goes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub presence: Option<Presence>,
     /// How old a read's reply may be, in milliseconds. Without it, a reply tells of all that was acknowledged before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
@@ -182,6 +187,7 @@ impl Contract {
             .map_err(|error| format!("`describe` returned an invalid document: {error}"))?;
         bounds::check(&description)?;
         users::check(&description)?;
+        presence::check(&description)?;
         Contract::of(description)
     }
 

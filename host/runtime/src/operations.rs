@@ -69,8 +69,8 @@ use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;
 use crate::claims::Claims;
-use crate::streams::Streams;
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
+use crate::streams::Streams;
 use granary_base::threads::Background;
 pub use granary_cluster::{ClusterView, HostView};
 

@@ -229,7 +229,11 @@ impl Streams {
 
     /// Makes a request of a feed until it has a result that retrying would not change. Returns `None` once the feed or
     /// the host has ended.
-    async fn request<F: Future<Output = Reply>>(self: &Arc<Self>, grain: GrainId, ask: impl Fn() -> F) -> Option<Reply> {
+    async fn request<F: Future<Output = Reply>>(
+        self: &Arc<Self>,
+        grain: GrainId,
+        ask: impl Fn() -> F,
+    ) -> Option<Reply> {
         self.until_registered(grain).await?;
         let mut pause = FIRST_RETRY;
         while !self.calls.has_stopped_effects() {
@@ -263,7 +267,10 @@ impl State {
         let is_unused = |feed: &Feed| feed.topics.is_empty() && feed.watches.is_empty() && feed.users.is_unused();
         if self.feeds.get(&grain).is_some_and(|feed| is_unused(feed)) {
             for peer in self.feeds.remove(&grain).into_iter().flat_map(|feed| feed.peers) {
-                self.links.get_mut(&peer).into_iter().for_each(|link| link.set(grain, false));
+                self.links
+                    .get_mut(&peer)
+                    .into_iter()
+                    .for_each(|link| link.set(grain, false));
             }
         }
     }

@@ -25,8 +25,8 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
-use granary_core::system::Cursor;
 use granary_core::identity::Identity;
+use granary_core::system::Cursor;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
@@ -89,7 +89,8 @@ pub trait TurnHost: Send + Sync {
 
     /// Records an event for the grain's subscribers.
     fn publish(&self, _event: GuestEvent<'_>) -> Result<(), CallFailure> {
-        let detail = "events can only be published by a grain's own turns, not by upgrade hooks or reads of a stored copy";
+        let detail =
+            "events can only be published by a grain's own turns, not by upgrade hooks or reads of a stored copy";
         Err(CallFailure::before(Code::EffectNotAllowed, detail))
     }
 

@@ -31,7 +31,9 @@ pub use self::describe::{DescribeError, DescribeFailure, describe};
 pub use self::engine::{Engine, EngineError, Prepared};
 pub use self::failure::{Fault, FaultKind, StartError, TurnFailure};
 pub use self::gate::{Growth, MemoryGate};
-pub use self::imports::{EffectOutcome, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost};
+pub use self::imports::{
+    EffectOutcome, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+};
 pub use self::instance::{Answer, Instance};
 pub use self::module::{
     CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, without_save_check,

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use granary_core::stream::{Notice, SessionRequest};
 use granary_core::system::{
     Awake, Edit, EffectsChange, Encoding, Listing, Receipt, SystemChange, SystemState, SystemWork,
 };
@@ -12,6 +13,8 @@ pub(crate) fn effects(bytes: &[u8]) {
     round_trip::<Receipt>(bytes);
     round_trip::<Awake>(bytes);
     round_trip::<Listing>(bytes);
+    round_trip::<SessionRequest>(bytes);
+    round_trip::<Notice>(bytes);
     let Some(edits) = round_trip::<Vec<Edit>>(bytes) else {
         return;
     };

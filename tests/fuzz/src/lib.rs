@@ -27,6 +27,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("request", fuzzing::fuzz_request),
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),
+    ("socket", fuzzing::socket_message),
 ];
 
 /// The environment variable that names a fuzzer's target.

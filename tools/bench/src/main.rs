@@ -63,9 +63,12 @@ fn main() -> ExitCode {
         ["gate-open", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), false)),
         ["gate-read", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), true)),
         ["room", url, subscribers, seconds] => Some(sockets::room_command(url, subscribers, seconds, None)),
-        ["room", url, subscribers, seconds, subscribe, publish] => {
-            Some(sockets::room_command(url, subscribers, seconds, Some((subscribe, publish))))
-        }
+        ["room", url, subscribers, seconds, subscribe, publish] => Some(sockets::room_command(
+            url,
+            subscribers,
+            seconds,
+            Some((subscribe, publish)),
+        )),
         _ => None,
     };
     let result = own_child.unwrap_or_else(|| match Wanted::read(&args) {

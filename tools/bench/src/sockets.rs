@@ -159,7 +159,10 @@ async fn calls(load: &Load, depth: usize, time: std::ops::Range<Instant>, seed: 
         while let Some(reply) = next {
             let id = reply.split([':', ',']).nth(1).and_then(|id| id.parse().ok());
             let began = id.and_then(|id| sent.remove(&id));
-            let (began, now) = (began.ok_or_else(|| Box::<dyn Error>::from(reply.as_str()))?, Instant::now());
+            let (began, now) = (
+                began.ok_or_else(|| Box::<dyn Error>::from(reply.as_str()))?,
+                Instant::now(),
+            );
             if time.contains(&now) {
                 latencies_us.push(u32::try_from((now - began).as_micros()).unwrap_or(u32::MAX));
             }

@@ -71,6 +71,22 @@ pub(crate) struct HttpLimits {
         value_name = "N"
     )]
     peer_connections: Option<usize>,
+    /// Maximum number of open event streams and WebSockets, which do not count as connections [default: 50000]
+    #[arg(
+        id = "http-streams",
+        long = "http-streams",
+        env = "GRANARY_HTTP_STREAMS",
+        value_name = "N"
+    )]
+    streams: Option<usize>,
+    /// Maximum number of open event streams and WebSockets per client address [default: 20000]
+    #[arg(
+        id = "http-peer-streams",
+        long = "http-peer-streams",
+        env = "GRANARY_HTTP_PEER_STREAMS",
+        value_name = "N"
+    )]
+    peer_streams: Option<usize>,
     /// Maximum number of calls in flight [default: 8192]
     #[arg(id = "http-calls", long = "http-calls", env = "GRANARY_HTTP_CALLS", value_name = "N")]
     calls: Option<usize>,
@@ -174,6 +190,13 @@ impl HttpLimits {
             &mut config.peer_connection_limit,
             self.peer_connections.or(file.peer_connections),
         )?;
+        count(
+            "--http-streams",
+            &mut config.stream_limit,
+            self.streams.or(file.streams),
+        )?;
+        let peer_streams = self.peer_streams.or(file.peer_streams);
+        count("--http-peer-streams", &mut config.peer_stream_limit, peer_streams)?;
         count("--http-calls", &mut config.call_limit, self.calls.or(file.calls))?;
         if config.header_limit < SMALLEST_HEADER_LIMIT {
             return Err("--http-header-limit must be at least 8KiB".to_owned());

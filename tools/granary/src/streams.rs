@@ -56,7 +56,8 @@ impl Watch {
         let client = Client::new(&self.target);
         let method = || call::described(&client, self.grain.parts().0, &self.method);
         let body = call::body(&self.arguments, method).map_err(Failure::Usage)?;
-        let by_name = serde_json::from_slice::<BTreeMap<String, &RawValue>>(if body.is_empty() { b"{}" } else { &body });
+        let by_name =
+            serde_json::from_slice::<BTreeMap<String, &RawValue>>(if body.is_empty() { b"{}" } else { &body });
         let by_name = by_name.map_err(|_| Failure::Usage("expected name=value pairs or one JSON object".to_owned()))?;
         let pair = |(name, json): (&String, &&RawValue)| format!("{}.json={}", segment(name), segment(json.get()));
         let query = by_name.iter().map(pair).collect::<Vec<_>>().join("&");

@@ -34,7 +34,7 @@ pub(in crate::testing) struct Buffer {
     owned: Owned,
     messages: Vec<Message>,
     message_bytes: usize,
-    pub(super) events: Vec<Event>,
+    events: Vec<Event>,
     pub(in crate::testing) deletes: bool,
     /// Whether the turn has recorded an effect.
     pub(in crate::testing) is_written: bool,
@@ -169,6 +169,7 @@ impl Buffer {
         if !(1..=LONGEST_TIMEOUT_MS).contains(&timeout_ms) {
             return Err(EffectError::new("bad_request", "a timeout must be 1 ms to 300 s"));
         }
+        request.stream_to.iter().try_for_each(|topic| self.check_topic(topic))?;
         if request.body.len() > BODY_BYTES {
             return Err(EffectError::new("too_large", "the request body exceeds 4 MiB"));
         }
@@ -193,16 +194,27 @@ impl Buffer {
         self.owned.requests.remove(&id).is_some()
     }
 
-    pub(super) fn publish_ephemeral(&mut self, event: Event) -> Result<(), EffectError> {
-        if self.catalog.description(&self.grain)?.stateless {
-            return Err(EffectError::new("effect_not_allowed", "a stateless type has no topics"));
-        }
+    pub(super) fn publish(&mut self, event: Event) -> Result<(), EffectError> {
+        self.check_topic(&event.topic)?;
         self.events.push(event);
         Ok(())
     }
 
+    fn check_topic(&self, name: &str) -> Result<(), EffectError> {
+        let description = self.catalog.description(&self.grain)?;
+        if description.topics.iter().any(|topic| topic.name == name) {
+            return Ok(());
+        }
+        let why = format!("the type declares no such topic: add `#[topic({name:?})]` below `#[grain]`");
+        Err(EffectError::new("bad_topic", why))
+    }
+
     pub(super) fn cursor(&self, topic: &str) -> String {
-        self.catalog.known().agenda.published.cursor(&self.grain, topic, &self.events)
+        self.catalog
+            .known()
+            .agenda
+            .published
+            .cursor(&self.grain, topic, &self.events)
     }
 
     pub(super) fn config(&self, name: &str) -> Option<String> {

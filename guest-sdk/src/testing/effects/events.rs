@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 
-use crate::Grain;
 use crate::effects::EffectError;
 use crate::testing::Host;
 use crate::testing::name::GrainName;
+use crate::{Grain, RawCall};
 
-// The limits of a real host.
+// The limit of a real host.
 const EVENT_BYTES: usize = 256 << 10;
-const TOPIC_BYTES: usize = 256;
 
 #[derive(Debug, Clone)]
 pub(super) struct Event {
-    topic: String,
+    pub(super) topic: String,
     json: Vec<u8>,
     is_ephemeral: bool,
 }
@@ -31,10 +30,6 @@ pub(super) struct Published {
 
 impl Event {
     pub(super) fn new(topic: &str, json: &[u8], is_ephemeral: bool) -> Result<Self, EffectError> {
-        if !(1..=TOPIC_BYTES).contains(&topic.len()) || topic.contains(char::is_control) {
-            let why = format!("a topic's name must have 1 to {TOPIC_BYTES} bytes and no control characters");
-            return Err(EffectError::new("bad_topic", why));
-        }
         if json.len() > EVENT_BYTES {
             return Err(EffectError::new("too_large", "the event exceeds 256 KiB"));
         }
@@ -62,7 +57,9 @@ impl Published {
 
     pub(super) fn cursor(&self, grain: &GrainName, topic: &str, staged: &[Event]) -> String {
         let committed = self.offsets.get(grain).and_then(|offsets| offsets.get(topic));
-        let staged = staged.iter().filter(|event| !event.is_ephemeral && event.topic == topic);
+        let staged = staged
+            .iter()
+            .filter(|event| !event.is_ephemeral && event.topic == topic);
         match committed.unwrap_or(&0) + staged.count() {
             0 => "start".to_owned(),
             offset => format!("0000000000000001-{offset}"),
@@ -71,6 +68,41 @@ impl Published {
 }
 
 impl Host {
+    /// Runs a grain's `#[on_join]` method for a user who has opened a first stream, and [settles](Self::settle).
+    ///
+    /// # Panics
+    /// When the type has no such method.
+    pub fn join<G: Grain>(&self, key: &str, user: &str) {
+        self.run_hook(&GrainName::new::<G>(key), "join", user);
+    }
+
+    /// As [`Host::join`], for `#[on_leave]`.
+    ///
+    /// # Panics
+    /// When the type has no such method.
+    pub fn leave<G: Grain>(&self, key: &str, user: &str) {
+        self.run_hook(&GrainName::new::<G>(key), "leave", user);
+    }
+
+    fn run_hook(&self, grain: &GrainName, presence: &str, user: &str) {
+        let catalog = &self.place().catalog;
+        let description = catalog.description(grain).unwrap_or_else(|error| panic!("{error}"));
+        let hook = description
+            .methods
+            .iter()
+            .find(|method| method.presence == Some(presence));
+        let hook = hook.unwrap_or_else(|| panic!("{grain} has no `#[on_{presence}]` method"));
+        let call = RawCall {
+            grain_type: grain.grain_type.clone(),
+            key: grain.key.clone(),
+            method: hook.name.to_owned(),
+            args: serde_json::to_vec(&[user]).expect("a string is JSON"),
+        };
+        let message = catalog.message(&call, 0).unwrap_or_else(|error| panic!("{error}"));
+        catalog.known().agenda.enqueue(Some(grain), message);
+        self.settle();
+    }
+
     /// Takes the events that a grain has published to a topic since the last call, as a subscriber would have got them:
     /// durable and ephemeral ones, in order, and none of a turn that panicked.
     ///

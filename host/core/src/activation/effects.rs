@@ -14,7 +14,9 @@ use crate::id::{GrainName, Lsn, RequestId};
 use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
-use crate::system::{Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, SystemWork, Task, TurnEffects};
+use crate::system::{
+    Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, SystemWork, Task, TurnEffects,
+};
 use crate::time::Time;
 
 /// How long one request may keep running turns before the requests behind it get theirs.

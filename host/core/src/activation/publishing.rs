@@ -35,7 +35,10 @@ impl Activation {
         if self.effects.is_none() {
             return;
         }
-        let is_appending = matches!(self.phase, Phase::Committing(..) | Phase::Recording(..) | Phase::Leaving);
+        let is_appending = matches!(
+            self.phase,
+            Phase::Committing(..) | Phase::Recording(..) | Phase::Leaving
+        );
         if !is_appending {
             self.queue_publication(now, None);
         }

@@ -56,7 +56,11 @@ pub enum Output {
 impl Follower {
     /// Starts after `cursor`, or at the topic's head.
     pub fn new(cursor: Option<Cursor>, out: &mut Vec<Output>) -> Follower {
-        let mut follower = Follower { cursor, reading: None, ended_epoch: 0 };
+        let mut follower = Follower {
+            cursor,
+            reading: None,
+            ended_epoch: 0,
+        };
         follower.doubt(out);
         follower
     }

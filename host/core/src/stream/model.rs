@@ -117,6 +117,7 @@ impl World {
             deadline: Time(u64::MAX),
             chain: Arc::default(),
             once: None,
+            identity: Default::default(),
             span: None,
         }));
     }
@@ -184,7 +185,9 @@ impl World {
     }
 
     fn store(&mut self) {
-        let Some((order, events)) = self.unsynced.pop_front() else { return };
+        let Some((order, events)) = self.unsynced.pop_front() else {
+            return;
+        };
         self.now.durable = Lsn(order.seq.0);
         self.committed.extend(events);
         match order.makes {
@@ -214,7 +217,8 @@ impl World {
         let Some(id) = host.session else {
             let id = *host.session.insert(self.rng.draw());
             host.sessions.handle(now, &SessionRequest::Open(id));
-            host.sessions.handle(now, &SessionRequest::Follow(id, vec![(GRAIN, true)]));
+            host.sessions
+                .handle(now, &SessionRequest::Follow(id, vec![(GRAIN, true)]));
             return self.follow(Input::Doubt);
         };
         let notices = match host.response.take() {
@@ -247,7 +251,10 @@ impl World {
             self.follow(Input::Read(run));
         } else if let Some((cursor, _)) = self.read.clone().filter(|_| !self.is_read_sent) {
             self.is_read_sent = true;
-            self.arrive(READ, Work::System(Arc::new(SystemWork::ReadTopic(TOPIC.into(), cursor))));
+            self.arrive(
+                READ,
+                Work::System(Arc::new(SystemWork::ReadTopic(TOPIC.into(), cursor))),
+            );
         }
     }
 
@@ -267,7 +274,12 @@ impl World {
             cursor.offset == last.offset + count && (last == Cursor::START || last.epoch == cursor.epoch)
         };
         let (kind, cursor, is_right) = match output {
-            Output::Read(cursor) => return self.read.replace((cursor, None)).map_or(Ok(()), |_| Err("two reads".into())),
+            Output::Read(cursor) => {
+                return self
+                    .read
+                    .replace((cursor, None))
+                    .map_or(Ok(()), |_| Err("two reads".into()));
+            }
             Output::Ready(_) => return Ok(()),
             Output::Event(cursor, event) => {
                 let is_committed = self.committed.get(&(cursor.epoch, cursor.offset)) == Some(&event);

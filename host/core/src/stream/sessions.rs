@@ -99,7 +99,9 @@ impl Sessions {
     pub fn notify(&mut self, grain: GrainId, notice: &Notice, mut wake: impl FnMut(SessionId)) {
         let mut has_overflowed = false;
         for (_, id) in self.interests.range((grain, 0)..=(grain, SessionId::MAX)) {
-            let Some(session) = self.sessions.get_mut(id) else { continue };
+            let Some(session) = self.sessions.get_mut(id) else {
+                continue;
+            };
             if *notice != Notice::Changed || session.changed.insert(grain) {
                 session.bytes += notice.cost();
                 session.queue.push_back((grain, notice.clone()));

@@ -16,10 +16,9 @@ pub const EVENT_LIMIT: usize = 256 << 10;
 pub const HISTORY_LIMIT: usize = 1024;
 /// Bytes of events that all topics of a grain keep together. Every image and full copy of the grain carries them.
 pub(super) const HISTORY_BYTE_LIMIT: usize = 1 << 20;
-/// Topics with durable events per grain. Each keeps its position until the grain is deleted.
+/// Topics with durable events per grain. Each keeps its position until the grain is deleted, also if
+/// later revisions no longer declare it.
 pub(super) const TOPIC_LIMIT: usize = 1024;
-/// Bytes of a topic's name.
-const TOPIC_NAME_LIMIT: usize = 256;
 /// What an event counts for in byte limits, besides its JSON.
 const EVENT_COST: usize = 32;
 
@@ -124,15 +123,6 @@ impl Publication {
         let ephemeral = ephemeral.map(|(topic, event)| topic.len() + event_cost(event));
         durable.chain(ephemeral).sum()
     }
-}
-
-/// Refuses a name that cannot be a topic's.
-pub fn check_topic(name: &str) -> Result<(), CallFailure> {
-    if (1..=TOPIC_NAME_LIMIT).contains(&name.len()) && !name.contains(char::is_control) {
-        return Ok(());
-    }
-    let detail = format!("a topic's name must have 1 to {TOPIC_NAME_LIMIT} bytes and no control characters");
-    Err(CallFailure::before(Code::BadTopic, detail))
 }
 
 pub(super) fn event_cost(event: &str) -> usize {

@@ -54,6 +54,7 @@ impl Hook {
             revision: self.revision,
             request: RequestId([0; 16]),
             span: None,
+            on_behalf_of: None,
         })
     }
 }

@@ -22,7 +22,6 @@ impl<H: Backend> Api<H> {
     ///
     /// [`Backend::invoke`] authorizes users itself. So a call needs only [`Caller::may_read`] and [`method_of`], and
     /// [`Caller::identity`] in its invocation.
-    #[allow(dead_code, reason = "for streams")]
     pub(crate) async fn authorize(
         &self,
         caller: &Caller,

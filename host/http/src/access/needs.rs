@@ -12,7 +12,7 @@ use crate::dashboard;
 
 /// The paths that end users may request, besides those of calls; a final slash stands for everything below. Their
 /// handlers authorize the user. All other paths refuse users before any handler runs.
-const FOR_USERS: &[&str] = &["/v1/tickets"];
+const FOR_USERS: &[&str] = &["/v1/tickets", "/v1/watch/", "/v1/events/", "/v1/socket"];
 
 /// The right that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]

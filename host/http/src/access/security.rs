@@ -99,7 +99,6 @@ pub(crate) enum Principal {
 
 impl Principal {
     /// How long the principal's token is still valid; `None` if it does not expire.
-    #[allow(dead_code, reason = "for streams")]
     pub(crate) fn expires_in(&self) -> Option<Duration> {
         match self {
             Principal::User(user) => Some(Duration::from_millis(user.expires_ms.saturating_sub(wall_millis()))),

@@ -28,6 +28,13 @@ pub(crate) struct Changes {
     removed: Vec<Arc<str>>,
 }
 
+impl Changes {
+    /// Whether a token that was valid is no longer, or has other rights.
+    pub(crate) fn revokes(&self) -> bool {
+        !self.changed.is_empty() || !self.removed.is_empty()
+    }
+}
+
 /// The tokens of a file, as hashes, with their bearers.
 #[derive(Debug)]
 struct Tokens(Vec<(blake3::Hash, Bearer)>);

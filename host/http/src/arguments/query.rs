@@ -147,6 +147,7 @@ mod tests {
             kind: MethodKind::Read,
             visibility: Default::default(),
             users: None,
+            presence: None,
             stale_ms: None,
             params,
             result: Value::Null,

@@ -4,12 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Open connections by address. As many entries as connections at most, and those are limited.
 #[derive(Clone, Debug)]
 pub(crate) struct PerIpLimit {
     open: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
+    total: Arc<AtomicUsize>,
     limit: usize,
 }
 
@@ -25,23 +27,36 @@ impl PerIpLimit {
     pub(crate) fn new(limit: usize) -> PerIpLimit {
         PerIpLimit {
             open: Arc::default(),
+            total: Arc::default(),
             limit,
         }
     }
 
     /// A place for a connection from `address`, if it has fewer than the limit.
     pub(crate) fn seat(&self, address: IpAddr) -> Option<Seat> {
+        self.seat_apart_from(address, 0)
+    }
+
+    /// Like [`PerIpLimit::seat`] if `exempt` of the address's connections do not count.
+    pub(crate) fn seat_apart_from(&self, address: IpAddr, exempt: usize) -> Option<Seat> {
         let address = owner(address);
         let mut open = self.lock();
         let count = open.entry(address).or_default();
-        if *count >= self.limit {
+        if count.saturating_sub(exempt) >= self.limit {
             return None;
         }
         *count += 1;
+        self.total.fetch_add(1, Ordering::Relaxed);
         Some(Seat {
             peers: self.clone(),
             address,
         })
+    }
+
+    /// The places that are taken in all, and by `address`.
+    pub(crate) fn taken(&self, address: IpAddr) -> (usize, usize) {
+        let own = self.lock().get(&owner(address)).copied();
+        (self.total.load(Ordering::Relaxed), own.unwrap_or(0))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, usize>> {
@@ -52,6 +67,7 @@ impl PerIpLimit {
 
 impl Drop for Seat {
     fn drop(&mut self) {
+        self.peers.total.fetch_sub(1, Ordering::Relaxed);
         let mut open = self.peers.lock();
         if let Some(count) = open.get_mut(&self.address) {
             *count -= 1;

@@ -92,7 +92,7 @@ where
         freshness,
         span: caller.span,
     };
-    let reply = api.backend.invoke(invocation).await;
+    let reply = api.backend.invoke(invocation, parts.extensions.get()).await;
     if reply.by.is_some() {
         admitted.ran_elsewhere();
     }

@@ -117,8 +117,15 @@ impl<H: Backend, S: Stream> Connections<H, S> {
         } else {
             0
         };
-        let room = self.tasks.len() < api.config.connection_limit + extra;
-        let seat = if room { self.per_ip.seat(ends.peer.ip()) } else { None };
+        let (open, (streams, own_streams)) = (
+            self.tasks.len().saturating_sub(extra),
+            api.streams.http1.taken(ends.peer.ip()),
+        );
+        let room = open.saturating_sub(streams) < api.config.connection_limit
+            && open + api.streams.sockets() < api.config.descriptor_limit;
+        let seat = room
+            .then(|| self.per_ip.seat_apart_from(ends.peer.ip(), own_streams))
+            .flatten();
         if let Some(seat) = seat {
             let ending = self.ending.subscribe();
             let answered = connection::run(api.clone(), self.routes.clone(), accepted, ending.clone());

@@ -54,7 +54,9 @@ pub(super) struct Place {
 
 impl Places {
     pub(crate) fn new(config: &HttpConfig, open: IntGauge) -> Places {
-        let limit = config.stream_limit.min(Semaphore::MAX_PERMITS / SUBSCRIPTIONS_PER_PLACE);
+        let limit = config
+            .stream_limit
+            .min(Semaphore::MAX_PERMITS / SUBSCRIPTIONS_PER_PLACE);
         Places {
             limit,
             all: Arc::new(Semaphore::new(limit)),
@@ -80,7 +82,12 @@ impl Places {
     pub(super) fn take(&self, address: IpAddr, carrier: Carrier) -> Result<Place, HttpError> {
         let refusal = |detail: String| HttpError::new(Code::Overloaded, detail);
         let permit = self.all.clone().try_acquire_owned();
-        let full = |_| refusal(format!("the host has reached its limit of {} streams; retry later", self.limit));
+        let full = |_| {
+            refusal(format!(
+                "the host has reached its limit of {} streams; retry later",
+                self.limit
+            ))
+        };
         let (permit, seat) = (permit.map_err(full)?, self.per_ip.seat(address));
         let seat = seat.ok_or_else(|| refusal("your address has reached its limit of streams; retry later".into()))?;
         let http1 = (carrier == Carrier::Http1).then(|| self.http1.seat(address)).flatten();

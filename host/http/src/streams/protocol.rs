@@ -78,7 +78,11 @@ pub(super) fn parse(text: &str) -> Result<(u64, Result<Request, CallFailure>), C
             (id, Err(bad(format!("invalid message: {:.200}", error.to_string()))))
         }
     };
-    let no_id = || bad(format!("a message must be a JSON object whose `id` is an integer from 0 to {ID_LIMIT}"));
+    let no_id = || {
+        bad(format!(
+            "a message must be a JSON object whose `id` is an integer from 0 to {ID_LIMIT}"
+        ))
+    };
     Ok((id.filter(|id| is_object && *id <= ID_LIMIT).ok_or_else(no_id)?, request))
 }
 
@@ -158,11 +162,17 @@ pub fn socket_message(bytes: &[u8]) {
     match request {
         Request::Call(target, _) | Request::Watch(target) => {
             assert_eq!(generic["key"], target.grain.key.as_str());
-            assert_eq!(generic["args"], serde_json::from_str::<serde_json::Value>(&target.args).unwrap_or_default());
+            assert_eq!(
+                generic["args"],
+                serde_json::from_str::<serde_json::Value>(&target.args).unwrap_or_default()
+            );
         }
         Request::Subscribe(_, topic, cursor) => {
             assert_eq!(generic["topic"], topic);
-            assert_eq!(generic["cursor"].as_str(), cursor.map(|cursor| cursor.to_string()).as_deref());
+            assert_eq!(
+                generic["cursor"].as_str(),
+                cursor.map(|cursor| cursor.to_string()).as_deref()
+            );
         }
         Request::Auth(token) => assert_eq!(generic["token"], token),
         Request::Cancel | Request::Ping => {}
@@ -181,10 +191,22 @@ mod tests {
             (r#""opp":"ping""#.to_owned(), "unknown field `opp`"),
             (r#""op":"ping","cursor":"start""#.to_owned(), "takes no `cursor`"),
             (format!(r#""op":"call",{target}"#), "has no `method`"),
-            (format!(r#""op":"call",{target},"method":"m","timeout":5"#), "expected a string"),
-            (format!(r#""op":"watch",{target},"method":"m","timeout":"5s""#), "takes no `timeout`"),
-            (format!(r#""op":"subscribe",{target},"topic":"t","cursor":"7""#), "is not a cursor"),
-            (r#""op":"watch","type":"room","key":"","method":"m""#.to_owned(), "the key is empty"),
+            (
+                format!(r#""op":"call",{target},"method":"m","timeout":5"#),
+                "expected a string",
+            ),
+            (
+                format!(r#""op":"watch",{target},"method":"m","timeout":"5s""#),
+                "takes no `timeout`",
+            ),
+            (
+                format!(r#""op":"subscribe",{target},"topic":"t","cursor":"7""#),
+                "is not a cursor",
+            ),
+            (
+                r#""op":"watch","type":"room","key":"","method":"m""#.to_owned(),
+                "the key is empty",
+            ),
         ] {
             let (id, request) = parse(&format!(r#"{{{fields},"id":7}}"#)).unwrap();
             let detail = request.unwrap_err().detail;

@@ -33,8 +33,14 @@ pub(crate) async fn get<H: Backend>(
 fn upgrade<H: Backend>(api: Arc<Api<H>>, caller: &Caller, mut request: Parts) -> Result<Response, HttpError> {
     query::none(&request.uri)?;
     let lists = |name: HeaderName, word: &str| {
-        let values = request.headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
-        values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(word))
+        let values = request
+            .headers
+            .get_all(name)
+            .iter()
+            .filter_map(|value| value.to_str().ok());
+        values
+            .flat_map(|value| value.split(','))
+            .any(|item| item.trim().eq_ignore_ascii_case(word))
     };
     let is_handshake = request.method == Method::GET
         && lists(header::CONNECTION, "upgrade")
@@ -49,7 +55,10 @@ fn upgrade<H: Backend>(api: Arc<Api<H>>, caller: &Caller, mut request: Parts) ->
     if *api.draining.borrow() {
         return Err(restarting());
     }
-    let (place, caller) = (api.streams.take(caller.client.address, Carrier::Socket)?, caller.clone());
+    let (place, caller) = (
+        api.streams.take(caller.client.address, Carrier::Socket)?,
+        caller.clone(),
+    );
     tokio::spawn(async move {
         if let Ok(upgraded) = upgraded.await {
             session::run(api, caller, upgraded).await;

@@ -58,7 +58,8 @@ async fn answer<H: Backend>(api: &Arc<Api<H>>, caller: &Caller, request: Parts) 
         has_ended: false,
     };
     events.subscriptions.add(caller, 0, wish, Some(checked))?;
-    let chunks = futures_util::stream::poll_fn(move |cx| events.poll_chunk(cx).map(|chunk| chunk.map(Ok::<_, Infallible>)));
+    let chunks =
+        futures_util::stream::poll_fn(move |cx| events.poll_chunk(cx).map(|chunk| chunk.map(Ok::<_, Infallible>)));
     let mut response = Response::new(Body::from_stream(chunks));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -80,7 +81,10 @@ fn wish(request: &Parts) -> Result<Wish, HttpError> {
         None => (&path[EVENTS.len()..], Source::Topic(cursor(request, given)?)),
     };
     let path::Target::Method(grain, name) = path::parse(rest)? else {
-        return Err(HttpError::new(Code::NotFound, "the path must name a type, a key, and a method or topic"));
+        return Err(HttpError::new(
+            Code::NotFound,
+            "the path must name a type, a key, and a method or topic",
+        ));
     };
     let name = name.into_owned();
     Ok(Wish { grain, name, source })

@@ -94,7 +94,9 @@ struct Entry {
 
 /// Authorizes a wish, and converts its arguments for the current revision.
 pub(super) async fn check<H: Backend>(api: &Api<H>, caller: &Caller, wish: &Wish) -> Result<Checked, HttpError> {
-    let (began, bad) = (Instant::now(), |detail: String| HttpError::new(Code::BadArguments, detail));
+    let (began, bad) = (Instant::now(), |detail: String| {
+        HttpError::new(Code::BadArguments, detail)
+    });
     let (given, action) = match &wish.source {
         Source::Topic(_) => (None, Action::Subscribe(&wish.name)),
         Source::ReadByQuery(given) | Source::ReadByJson(given) => (Some(given), Action::Call(&wish.name)),
@@ -104,10 +106,16 @@ pub(super) async fn check<H: Backend>(api: &Api<H>, caller: &Caller, wish: &Wish
     if let Some(given) = given {
         let method = method_of(&deployment, &wish.grain, &wish.name, caller)?;
         if method.kind != MethodKind::Read {
-            return Err(bad(format!("`{}` is a write method: only read methods can be watched", method.name)));
+            return Err(bad(format!(
+                "`{}` is a write method: only read methods can be watched",
+                method.name
+            )));
         }
         if deployment.contract.description.stateless {
-            return Err(bad(format!("`{}` is stateless, so it has no changes to watch", deployment.kind)));
+            return Err(bad(format!(
+                "`{}` is stateless, so it has no changes to watch",
+                deployment.kind
+            )));
         }
         if given.len() > ARGUMENT_LIMIT {
             let detail = format!("a live read's arguments may have at most {ARGUMENT_LIMIT} bytes");
@@ -146,7 +154,13 @@ impl<H: Backend> Subscriptions<H> {
     }
 
     /// Adds a stream. Unless it is `checked`, a refusal comes from [`Subscriptions::poll_next`].
-    pub(super) fn add(&mut self, caller: &Caller, id: u64, wish: Wish, checked: Option<Checked>) -> Result<(), HttpError> {
+    pub(super) fn add(
+        &mut self,
+        caller: &Caller,
+        id: u64,
+        wish: Wish,
+        checked: Option<Checked>,
+    ) -> Result<(), HttpError> {
         let entry = Entry {
             wish: Arc::new(wish),
             stream: None,
@@ -249,7 +263,9 @@ impl<H: Backend> Subscriptions<H> {
         let (streams, wish, identity) = (self.api.backend.streams()?, &entry.wish, caller.identity());
         let opened = match wish.source {
             Source::Topic(_) if entry.stream.is_some() => None,
-            Source::Topic(cursor) => Some(streams.subscribe((&wish.grain, &wish.name), cursor, &identity, &self.inbox)?),
+            Source::Topic(cursor) => {
+                Some(streams.subscribe((&wish.grain, &wish.name), cursor, &identity, &self.inbox)?)
+            }
             _ if entry.revision == Some(checked.revision) => None,
             _ => {
                 let call = Invocation {

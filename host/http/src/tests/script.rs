@@ -110,6 +110,7 @@ impl Served {
             spans: Spans::none(),
             followers: followers(),
             queries: queries::places(),
+            streams: crate::streams::places::Places::new(&config, metrics.streams.clone()),
             metrics,
             config,
             stopping: false.into(),
@@ -240,7 +241,11 @@ impl Backend for Script {
         ticket.strip_prefix("ticket-").map(str::to_owned)
     }
 
-    async fn invoke(&self, call: Invocation) -> Reply {
+    fn streams(&self) -> Result<&Arc<granary_runtime::streams::Streams>, CallFailure> {
+        Err(CallFailure::before(Code::NotImplemented, "the script has no streams"))
+    }
+
+    async fn invoke(&self, call: Invocation, _: Option<&granary_runtime::calls::Queued>) -> Reply {
         let (method, args) = (call.method.clone(), call.args.clone());
         self.calls.lock().unwrap().push(call);
         match method.as_str() {
@@ -267,7 +272,7 @@ impl Backend for Script {
     }
 
     async fn post(&self, call: Invocation, _: Duration) -> Reply {
-        self.invoke(call).await
+        self.invoke(call, None).await
     }
 
     async fn effects(&self, _: &GrainName) -> Result<Listing, CallFailure> {

@@ -100,7 +100,7 @@ async fn send_as(client: &Client, private: bool, url: &str, mut head: Value) -> 
     };
     let mut slot = client.slot(request.origin()).await;
     let grant = Grant { private, secrets };
-    slot.send(&request, &grant, &labels, || async { true }, |_, _| {}).await.unwrap()
+    slot.send(&request, &grant, &labels, || async { true }).await.unwrap()
 }
 
 async fn send(url: &str, head: Value) -> Result<Response, Failure> {

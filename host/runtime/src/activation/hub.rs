@@ -40,7 +40,9 @@ impl Hub {
     pub(crate) fn notify(&self, grain: GrainId, notice: &Notice) {
         if self.has_interests.load(Ordering::Acquire) {
             let State { sessions, polls, .. } = &mut *self.lock();
-            sessions.notify(grain, notice, |id| polls.get(&id).iter().for_each(|poll| poll.notify_one()));
+            sessions.notify(grain, notice, |id| {
+                polls.get(&id).iter().for_each(|poll| poll.notify_one())
+            });
         }
     }
 
@@ -53,7 +55,11 @@ impl Hub {
             if !notices.is_empty() || !matches!(request, SessionRequest::Poll(_)) {
                 return Some(notices);
             }
-            let wait = if state.is_stopping { STOPPING_POLL_WAIT } else { POLL_WAIT };
+            let wait = if state.is_stopping {
+                STOPPING_POLL_WAIT
+            } else {
+                POLL_WAIT
+            };
             (state.polls.entry(request.session()).or_default().clone(), wait)
         };
         let _ = tokio::time::timeout(wait, poll.notified()).await;

@@ -9,7 +9,7 @@ use granary_core::idempotency;
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work};
 
-use super::{Authorization, Calls};
+use super::{Authorization, Calls, Queued};
 use crate::activation::{CopyRead, cohort};
 use crate::description::{Action, MethodKind};
 use crate::modules::Deployment;
@@ -87,7 +87,12 @@ pub struct Deletion {
 
 impl Calls {
     /// Calls a method and waits for its reply. The turn goes on when this future is dropped.
-    pub async fn invoke(&self, mut call: Invocation) -> Reply {
+    pub fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> {
+        self.invoke_in_order(call, None)
+    }
+
+    /// Like [`Calls::invoke`], for a call that others may be waiting to follow.
+    pub async fn invoke_in_order(&self, mut call: Invocation, queued: Option<&Queued>) -> Reply {
         let revisions = match self.parts().modules.revisions(&call.grain.kind) {
             Ok(revisions) => revisions,
             Err(failure) => return Reply::refused(failure),
@@ -129,8 +134,9 @@ impl Calls {
             span: call.span,
             ..self.envelope(call.id, call.grain, target.work(call.args), once, call.timeout)
         };
-        let reply = self.serve(envelope).await;
-        if self.parts().backlog.waiting().0 > 0 {
+        let reply = self.serve_in_order(envelope, queued).await;
+        // Pipelined calls share a task, which writes their replies together anyway.
+        if queued.is_none() && self.parts().backlog.waiting().0 > 0 {
             // Other calls' turns run first, then all replies are written.
             cohort::join().await;
         }

@@ -39,12 +39,13 @@ const TYPE: [Field; 10] = [
     ("methods", Form::List, true),
     ("topics", Form::List, false),
 ];
-const METHOD: [Field; 9] = [
+const METHOD: [Field; 10] = [
     ("name", Form::Text, true),
     ("doc", Form::Text, false),
     ("kind", Form::Text, true),
     ("visibility", Form::Text, false),
     ("users", Form::Object, false),
+    ("presence", Form::Text, false),
     ("stale_ms", Form::Age, false),
     ("params", Form::List, false),
     ("result", Form::Schema, false),

@@ -136,14 +136,18 @@ impl Operations {
         // The hosts that follow a grain do so at all its replicas, of which this host is one.
         let (mut position, topic) = ((0, 0), Arc::<str>::from(request.stream_to().unwrap_or_default()));
         let on_chunk = |attempt, chunk| {
-            position = if position.0 == attempt { (attempt, position.1 + 1) } else { (attempt, 0) };
+            position = if position.0 == attempt {
+                (attempt, position.1 + 1)
+            } else {
+                (attempt, 0)
+            };
             let publication = Publication {
                 ephemeral: vec![(topic.clone(), chunk_event(claim, position, chunk))],
                 ..Publication::default()
             };
             parts.hub.notify(grain.id(), &Notice::Published(Arc::new(publication)));
         };
-        let outcome = slot.send(&request, &grant, &labels, is_wanted, on_chunk).await;
+        let outcome = slot.stream(&request, &grant, &labels, is_wanted, on_chunk).await;
         parts.metrics.outgoing_active.dec();
         parts.metrics.outgoing_attempts.inc_by(slot.attempts().into());
         if let Some((span, outcome)) = span.as_mut().zip(outcome.as_ref()) {

@@ -160,7 +160,7 @@ impl Subscriber {
 
 impl Streams {
     /// Prepares an update for its receivers.
-    pub fn share(&self, update: Update) -> Arc<Shared> {
+    pub(super) fn share(&self, update: Update) -> Arc<Shared> {
         let metrics = self.parts().metrics.clone();
         metrics.stream_bytes.add(update.cost() as i64);
         let encoded = Default::default();
@@ -184,7 +184,10 @@ impl Streams {
         if batch.is_empty() {
             return;
         }
-        let (parts, bytes) = (self.parts(), batch.iter().map(|shared| shared.update.cost()).sum::<usize>());
+        let (parts, bytes) = (
+            self.parts(),
+            batch.iter().map(|shared| shared.update.cost()).sum::<usize>(),
+        );
         // The charge counts until the next measurement, which then includes whatever is still queued.
         let has_room = parts.budget.take(bytes as u64).is_some() && parts.metrics.stream_bytes.get() < HOST_LIMIT;
         let limit = if has_room { BACKLOG_LIMIT } else { TIGHT_BACKLOG_LIMIT };
@@ -195,7 +198,8 @@ impl Streams {
             }
             receivers += 1;
         }
-        let count = |is: fn(&Update) -> bool| receivers * batch.iter().filter(|shared| is(&shared.update)).count() as u64;
+        let count =
+            |is: fn(&Update) -> bool| receivers * batch.iter().filter(|shared| is(&shared.update)).count() as u64;
         let deliveries = count(|update| matches!(update, Update::Event(..) | Update::Value(_)));
         parts.metrics.stream_deliveries.inc_by(deliveries);
         let gaps = count(|update| matches!(update, Update::Gap(..) | Update::Reset(_)));

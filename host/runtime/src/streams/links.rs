@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_cluster::Topic;
-use granary_core::configuration::Config;
+use granary_core::configuration::config::Config;
 use granary_core::id::{GrainId, HostId};
 use granary_core::slot::Slot;
 use granary_core::stream::{Notice, SessionId, SessionRequest};
@@ -71,9 +71,13 @@ impl Streams {
         is_new: bool,
     ) {
         let (me, grain) = (self.parts().storage.host(), feed.grain.id());
-        let is_member = |peer: HostId| config.is_some_and(|config| config.members.iter().any(|member| member.host == peer));
+        let is_member =
+            |peer: HostId| config.is_some_and(|config| config.members.iter().any(|member| member.host == peer));
         for removed in feed.peers.extract_if(.., |peer| *peer != me && !is_member(*peer)) {
-            links.get_mut(&removed).into_iter().for_each(|link| link.set(grain, false));
+            links
+                .get_mut(&removed)
+                .into_iter()
+                .for_each(|link| link.set(grain, false));
         }
         let replicas = config.iter().flat_map(|config| config.replicas(Slot::of(grain)));
         for peer in replicas.copied().chain([me]) {
@@ -123,7 +127,10 @@ impl Streams {
                 SessionEnd::Lost => (doubted, may_have_committed) = (None, true),
                 SessionEnd::NotOpened => {}
             }
-            let seems_alive = self.parts().cluster().is_none_or(|cluster| cluster.others().contains(&peer));
+            let seems_alive = self
+                .parts()
+                .cluster()
+                .is_none_or(|cluster| cluster.others().contains(&peer));
             let doubts = may_have_committed && doubted.is_none_or(|at| at.elapsed() >= DOUBT_PAUSE);
             // A peer that is down needs one last doubt, after it could still commit.
             may_have_committed = seems_alive || may_have_committed && !doubts;

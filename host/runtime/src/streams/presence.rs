@@ -102,7 +102,9 @@ impl Streams {
     }
 
     fn remove_stream(self: &Arc<Self>, feed: &mut Feed, user: &str) {
-        let Some(count) = feed.users.streams.get_mut(user) else { return };
+        let Some(count) = feed.users.streams.get_mut(user) else {
+            return;
+        };
         *count -= 1;
         if *count == 0 {
             feed.users.streams.remove(user);
@@ -142,7 +144,9 @@ impl Streams {
             return None;
         }
         users.has_changed = false;
-        let lease = users.lease.get_or_insert_with(|| self.claims.hold(self.parts().storage.host()));
+        let lease = users
+            .lease
+            .get_or_insert_with(|| self.claims.hold(self.parts().storage.host()));
         let mut declared = revocation(&feed.grain, lease.claim, &current);
         if has_hooks(&current) && !users.streams.is_empty() {
             declared.users = users.streams.keys().map(|user| json_string(user)).collect();
@@ -173,8 +177,13 @@ impl Streams {
     }
 
     async fn send_declaration(&self, declared: Declaration) -> Reply {
-        let (grain, work) = (declared.grain.clone(), Work::System(Arc::new(SystemWork::Declare(declared))));
-        let envelope = self.calls.envelope(RequestId([0; 16]), grain, work, None, REQUEST_TIMEOUT);
+        let (grain, work) = (
+            declared.grain.clone(),
+            Work::System(Arc::new(SystemWork::Declare(declared))),
+        );
+        let envelope = self
+            .calls
+            .envelope(RequestId([0; 16]), grain, work, None, REQUEST_TIMEOUT);
         self.calls.serve(envelope).await
     }
 }

@@ -32,7 +32,8 @@ impl Streams {
     ) {
         self.parts().metrics.subscriptions.inc();
         let (groups, mut out) = (feed.topics.entry(topic.clone()).or_default(), Vec::new());
-        let fits = |group: &Group| group.follower.cursor() == cursor || cursor.is_none() && group.follower.settled().is_some();
+        let fits =
+            |group: &Group| group.follower.cursor() == cursor || cursor.is_none() && group.follower.settled().is_some();
         let at = groups.iter().position(fits).unwrap_or_else(|| {
             let (follower, subscribers) = (Follower::new(cursor, &mut out), Subscribers::new());
             groups.push(Group {
@@ -53,7 +54,9 @@ impl Streams {
 
     pub(super) fn leave_topic(&self, feed: &mut Feed, topic: &str, id: u64) {
         self.parts().metrics.subscriptions.dec();
-        let Some(groups) = feed.topics.get_mut(topic) else { return };
+        let Some(groups) = feed.topics.get_mut(topic) else {
+            return;
+        };
         groups.retain_mut(|group| group.subscribers.remove(&id).is_none() || !group.subscribers.is_empty());
         if groups.is_empty() {
             feed.topics.remove(topic);
@@ -62,7 +65,9 @@ impl Streams {
 
     /// Gives an input to all groups of a topic.
     pub(super) fn follow_topic(self: &Arc<Self>, feed: &mut Feed, topic: &Arc<str>, input: impl Fn() -> Input) {
-        let Some(groups) = feed.topics.get_mut(topic) else { return };
+        let Some(groups) = feed.topics.get_mut(topic) else {
+            return;
+        };
         for group in groups.iter_mut() {
             let mut out = Vec::new();
             group.follower.handle(input(), &mut out);
@@ -76,7 +81,10 @@ impl Streams {
             if let Some(groups) = feed.topics.get(&events[0].0) {
                 let subscribers = groups.iter().flat_map(|group| &group.subscribers);
                 let updates = events.iter().map(|(_, json)| Update::Event(None, json.clone()));
-                self.deliver(updates.collect(), subscribers.filter(|(_, subscriber)| subscriber.has_begun));
+                self.deliver(
+                    updates.collect(),
+                    subscribers.filter(|(_, subscriber)| subscriber.has_begun),
+                );
             }
         }
     }
@@ -86,7 +94,9 @@ impl Streams {
         for output in out {
             match output {
                 Output::Read(cursor) => {
-                    let read = self.clone().read_topic((grain.clone(), topic.clone()), group.id, cursor);
+                    let read = self
+                        .clone()
+                        .read_topic((grain.clone(), topic.clone()), group.id, cursor);
                     self.parts().runtime.spawn(read);
                 }
                 Output::Ready(cursor) => {

@@ -16,6 +16,7 @@ use crate::modules::TypeRevisions;
 
 /// The shortest pause between evaluations. Changes coalesce meanwhile, so watchers cannot crowd out a busy grain's calls.
 const PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
 /// All that a value depends on, besides its grain.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -23,8 +24,8 @@ pub(super) struct WatchKey {
     method: String,
     args: Vec<u8>,
     revision: Revision,
-    /// The encoded caller.
-    identity: Vec<u8>,
+    /// The encoded caller, unless the module cannot see callers.
+    identity: Option<Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -59,9 +60,12 @@ impl Streams {
             method: call.method.clone(),
             args: call.args.clone(),
             revision,
-            identity: identity.to_bytes(),
+            identity: is_personal.then(|| identity.to_bytes()),
         });
-        let key = feed.watches.get_key_value(&key).map_or(key.clone(), |(key, _)| key.clone());
+        let key = feed
+            .watches
+            .get_key_value(&key)
+            .map_or(key.clone(), |(key, _)| key.clone());
         let watch = feed.watches.entry(key.clone()).or_insert_with(|| Watch {
             id,
             call: Arc::new(Invocation {
@@ -97,7 +101,9 @@ impl Streams {
     }
 
     pub(super) fn refresh_watches(self: &Arc<Self>, feed: &mut Feed) {
-        feed.watches.iter_mut().for_each(|(key, watch)| self.refresh(key, watch));
+        feed.watches
+            .iter_mut()
+            .for_each(|(key, watch)| self.refresh(key, watch));
     }
 
     fn refresh(self: &Arc<Self>, key: &Arc<WatchKey>, watch: &mut Watch) {
@@ -111,36 +117,50 @@ impl Streams {
     /// Runs the read until its result is up to date.
     async fn evaluate(self: Arc<Self>, key: Arc<WatchKey>, id: u64, call: Arc<Invocation>) -> Option<()> {
         let (grain, revisions) = (call.grain.id(), self.parts().modules.revisions(&call.grain.kind).ok()?);
-        // After a deploy the arguments may mean something else. The watchers then open the read again.
-        let is_current = || (revisions.current().revision == key.revision).then_some(());
+        let is_current = || revisions.current().revision == key.revision;
         loop {
             self.with_watch((grain, &key, id), Watch::begin)??;
-            is_current()?;
-            let began = tokio::time::Instant::now();
-            let reply = self.request(grain, || self.calls.invoke(Invocation::clone(&call))).await?;
-            self.parts().metrics.watch_evaluations.inc();
-            is_current()?;
+            let (began, mut reply) = (tokio::time::Instant::now(), None);
+            if is_current() {
+                reply = Some(
+                    self.request(grain, || self.calls.invoke(Invocation::clone(&call)))
+                        .await?,
+                );
+                self.parts().metrics.watch_evaluations.inc();
+            }
+            // After a deploy the arguments may mean something else. The watchers then open the read again, unless a
+            // rollback comes first.
+            let Some(reply) = reply.filter(|_| is_current()) else {
+                self.with_watch((grain, &key, id), |watch| watch.is_outdated = true)?;
+                tokio::time::sleep(LONGEST_PAUSE).await;
+                continue;
+            };
             let result = match reply.revision {
                 ran if ran == key.revision || ran == Revision(0) => reply.result,
-                // This host is about to learn of the deploy.
-                ran if ran > key.revision => return None,
-                ran => self.check_older(&revisions, ran).await.and(reply.result),
+                ran => self.check_other(&revisions, ran, &key).await.and(reply.result),
             };
             let update = result.and_then(|json| value(&json)).unwrap_or_else(Update::Failed);
             self.with_watch((grain, &key, id), |watch| self.finish(watch, update))?;
             // A slow read gets at most half of its grain's time, but a fail-over must not delay the next one much.
-            tokio::time::sleep(began.elapsed().clamp(PAUSE, 25 * PAUSE)).await;
+            tokio::time::sleep(began.elapsed().clamp(PAUSE, LONGEST_PAUSE)).await;
         }
     }
 
-    /// Refuses the result of a grain that is stuck on an older revision, if that result could be another caller's.
-    async fn check_older(&self, revisions: &TypeRevisions, ran: Revision) -> Result<(), CallFailure> {
-        let older = Box::pin(self.parts().modules.numbered(revisions, ran)).await?;
-        if older.code().imports_caller() && !revisions.current().code().imports_caller() {
-            let detail = format!("the grain could not be upgraded from revision {}, whose values differ by caller", ran.0);
-            return Err(CallFailure::before(Code::UpgradeFailed, detail));
+    /// Refuses the result of a grain that runs another revision, if it would be shared and could depend on the caller.
+    async fn check_other(&self, revisions: &TypeRevisions, ran: Revision, key: &WatchKey) -> Result<(), CallFailure> {
+        if key.identity.is_some()
+            || !Box::pin(self.parts().modules.numbered(revisions, ran))
+                .await?
+                .code()
+                .imports_caller()
+        {
+            return Ok(());
         }
-        Ok(())
+        let detail = format!(
+            "the grain runs revision {} instead of {}, with values that differ by caller",
+            ran.0, key.revision.0
+        );
+        Err(CallFailure::before(Code::UpgradeFailed, detail))
     }
 
     fn finish(&self, watch: &mut Watch, update: Update) {
@@ -155,7 +175,11 @@ impl Streams {
     }
 
     /// `None` if the watch has ended. An equal one that has begun since has a task of its own.
-    fn with_watch<T>(&self, (grain, key, id): (GrainId, &WatchKey, u64), act: impl FnOnce(&mut Watch) -> T) -> Option<T> {
+    fn with_watch<T>(
+        &self,
+        (grain, key, id): (GrainId, &WatchKey, u64),
+        act: impl FnOnce(&mut Watch) -> T,
+    ) -> Option<T> {
         let mut state = self.lock();
         let watch = state.feeds.get_mut(&grain)?.watches.get_mut(key)?;
         (watch.id == id).then(|| act(watch))

@@ -187,6 +187,7 @@ impl World {
             draining: std::sync::atomic::AtomicBool::new(false),
             handed_over: Arc::default(),
             records: Arc::new(Records::new()),
+            hub: Default::default(),
             spans: Spans::new(None, &metrics),
             waits: Arc::new(Mutex::new(WaitGraph::new())),
             clock: Clock::started_before(UPTIME),

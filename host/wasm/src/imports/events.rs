@@ -60,6 +60,9 @@ fn cursor(mut caller: Guest<'_>, ptr: u32, len: u32, result: u32) -> wasmtime::R
     let topic = GuestMemory::new(memory).text(ptr, len, PART_LIMIT, "a topic's name");
     let turn = state.free_turn()?;
     let cursor = turn.host.cursor(topic.map_err(raise)?).to_string();
-    turn.reply = Some(Reply::of(result, Returned::new(8, 4).with_buffer(0, cursor.into_bytes())));
+    turn.reply = Some(Reply::of(
+        result,
+        Returned::new(8, 4).with_buffer(0, cursor.into_bytes()),
+    ));
     Ok(())
 }

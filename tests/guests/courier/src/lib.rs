@@ -1,4 +1,5 @@
-//! Uses every function of the `effects` interface, for the host's tests. Imports neither `http` nor `config`.
+//! Uses every function of the `effects` and `events` interfaces, for the host's tests. Imports neither `http` nor
+//! `config`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -42,7 +43,62 @@ pub enum When {
 }
 
 #[grain]
+#[topic("news", users(hook = admits))]
 impl Courier {
+    /// Publishes a value.
+    pub fn publish(&mut self, ctx: &Context, value: Value, topic: Option<String>) -> Result<(), Refused> {
+        Ok(ctx.publish(topic.as_deref().unwrap_or("news"), &value)?)
+    }
+
+    /// Publishes a value, and then records it, which traps while the grain is broken.
+    #[users(hook = admits)]
+    pub fn announce(&mut self, ctx: &Context, value: Value) -> Result<(), Refused> {
+        ctx.publish("news", &value)?;
+        self.record(ctx, value);
+        Ok(())
+    }
+
+    /// Publishes `count` strings of `bytes` each.
+    pub fn publish_many(&mut self, ctx: &Context, count: u32, bytes: usize) -> Result<(), Refused> {
+        Ok((0..count).try_for_each(|_| ctx.publish("news", &"x".repeat(bytes)))?)
+    }
+
+    /// Publishes from a read, where only an ephemeral event is allowed.
+    #[read]
+    pub fn point(&self, ctx: &Context, value: Value, durable: Option<bool>) -> Result<(), Refused> {
+        Ok(match durable {
+            Some(true) => ctx.publish("news", &value),
+            _ => ctx.publish_ephemeral("news", &value),
+        }?)
+    }
+
+    /// The recorded values, the cursor that continues them, and the user who asks.
+    #[read]
+    #[users(hook = admits)]
+    pub fn snapshot(&self, ctx: &Context) -> Value {
+        json!({"received": self.received, "cursor": ctx.cursor("news"), "user": ctx.user().map(|user| user.subject)})
+    }
+
+    /// Admits all users but those for whom `{"ban": USER}` has been recorded.
+    #[read]
+    #[internal]
+    pub fn admits(&self, ctx: &Context) -> bool {
+        ctx.user()
+            .is_some_and(|user| !self.received.contains(&json!({"ban": user.subject})))
+    }
+
+    /// Records `{"joined": USER}`.
+    #[on_join]
+    pub fn joined(&mut self, ctx: &Context, user: String) {
+        self.record(ctx, json!({"joined": user}));
+    }
+
+    /// Records `{"left": USER}`.
+    #[on_leave]
+    pub fn left(&mut self, ctx: &Context, user: String) {
+        self.record(ctx, json!({"left": user}));
+    }
+
     /// Sends any message. `args` is an array by position or an object by name.
     pub fn send(
         &mut self,

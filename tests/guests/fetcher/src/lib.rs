@@ -34,6 +34,7 @@ pub struct Plan {
     timeout_ms: Option<u64>,
     #[serde(default)]
     at_most_once: bool,
+    stream_to: Option<String>,
 }
 
 /// What a callback received.
@@ -65,6 +66,7 @@ impl From<EffectError> for Refused {
 }
 
 #[grain]
+#[topic("chunks")]
 impl Fetcher {
     /// Makes a request, whose outcome is recorded with `tag`, and returns its id.
     pub fn fetch(&mut self, ctx: &Context, request: Plan, tag: Option<Value>) -> Result<RequestId, Refused> {
@@ -152,6 +154,7 @@ impl Plan {
         if let Some(ms) = self.timeout_ms {
             request = request.timeout(Duration::from_millis(ms));
         }
+        request.stream_to = self.stream_to;
         if self.at_most_once {
             request = request.at_most_once();
         }

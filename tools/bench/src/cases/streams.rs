@@ -54,7 +54,14 @@ pub(super) fn idle(effort: Effort) -> Outcome<Found> {
 }
 
 fn kib_each(count: usize, open: impl Fn(&Server, std::ops::Range<usize>) -> Outcome<Vec<TcpStream>>) -> Outcome<f64> {
-    let flags = ["--idle-timeout", "1s", "--max-resident", "100", "--http-peer-streams", "100000"];
+    let flags = [
+        "--idle-timeout",
+        "1s",
+        "--max-resident",
+        "100",
+        "--http-peer-streams",
+        "100000",
+    ];
     let server = Server::granary_with(&["courier"], &flags)?;
     let at_rest = || {
         while server.metric("granary_activations")? > 0.0 {
@@ -94,7 +101,10 @@ pub(super) fn room(effort: Effort) -> Outcome<Found> {
     };
     let rates = (0..effort.rounds()).map(|_| sockets::run(room.deliveries_per_second()));
     let row = Row {
-        case: format!("One room, {} subscribers, durable events", thousands(room.subscribers as f64)),
+        case: format!(
+            "One room, {} subscribers, durable events",
+            thousands(room.subscribers as f64)
+        ),
         ours: format!("{} deliveries/s", thousands(median(rates.collect::<Outcome<_>>()?))),
         ..Row::default()
     };

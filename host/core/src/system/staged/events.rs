@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::TurnEffects;
 use crate::api::{CallFailure, Code};
 use crate::rng::Rng;
-use crate::system::events::{Cursor, EVENT_LIMIT, Run, TOPIC_LIMIT, check_topic, event_cost};
+use crate::system::events::{Cursor, EVENT_LIMIT, Run, TOPIC_LIMIT, event_cost};
 
 /// Bytes of one turn's events. They reach each subscriber's queue at once, and must fit into it.
 const TURN_BYTE_LIMIT: usize = 4 << 20;
@@ -62,7 +62,6 @@ impl TurnEffects {
 
     /// Returns the event's cost.
     fn check_event(&self, topic: &str, event: &str) -> Result<usize, CallFailure> {
-        check_topic(topic)?;
         if event.len() > EVENT_LIMIT {
             let detail = format!("the event has {} bytes: at most {EVENT_LIMIT} are allowed", event.len());
             return Err(CallFailure::before(Code::TooLarge, detail));

@@ -53,9 +53,19 @@ impl Calls {
         self.ids.contains(&id)
     }
 
-    pub(super) fn start<H: Backend>(&mut self, api: &Arc<Api<H>>, caller: &Caller, id: u64, call: (Target, CallOptions)) {
+    pub(super) fn start<H: Backend>(
+        &mut self,
+        api: &Arc<Api<H>>,
+        caller: &Caller,
+        id: u64,
+        call: (Target, CallOptions),
+    ) {
         let (target, options) = call;
-        let (grain, bytes, (queued, next)) = (target.grain.clone(), target.args.len() + target.method.len(), Queued::new());
+        let (grain, bytes, (queued, next)) = (
+            target.grain.clone(),
+            target.args.len() + target.method.len(),
+            Queued::new(),
+        );
         let before = self.latest.insert(grain.clone(), (id, next)).map(|(_, before)| before);
         let (api, mut caller) = (api.clone(), caller.clone());
         (caller.id, caller.span) = (request_id::fresh(), None);
@@ -84,14 +94,16 @@ impl Calls {
 
     /// The next reply; `None` if no call is in flight.
     pub(super) fn poll_reply(&mut self, cx: &mut Context<'_>) -> Poll<Option<Output>> {
-        Poll::Ready(ready!(self.running.poll_next_unpin(cx)).map(|(id, grain, bytes, output)| {
-            self.ids.remove(&id);
-            self.bytes -= bytes;
-            if self.latest.get(&grain).is_some_and(|(latest, _)| *latest == id) {
-                self.latest.remove(&grain);
-            }
-            output
-        }))
+        Poll::Ready(
+            ready!(self.running.poll_next_unpin(cx)).map(|(id, grain, bytes, output)| {
+                self.ids.remove(&id);
+                self.bytes -= bytes;
+                if self.latest.get(&grain).is_some_and(|(latest, _)| *latest == id) {
+                    self.latest.remove(&grain);
+                }
+                output
+            }),
+        )
     }
 
     /// Gives back the room that a burst took.
@@ -106,8 +118,16 @@ fn request(options: CallOptions, queued: Queued) -> Result<Parts, HttpError> {
     let (mut request, ()) = http::Request::new(()).into_parts();
     (request.method, request.uri) = (Method::POST, Uri::from_static(path::PREFIX));
     request.extensions.insert(queued);
-    for (name, value) in [headers::IDEMPOTENCY_KEY, headers::TIMEOUT, headers::READ].into_iter().zip(options) {
-        let invalid = |_| HttpError::new(Code::BadArguments, format!("the value for {name} has a control character"));
+    for (name, value) in [headers::IDEMPOTENCY_KEY, headers::TIMEOUT, headers::READ]
+        .into_iter()
+        .zip(options)
+    {
+        let invalid = |_| {
+            HttpError::new(
+                Code::BadArguments,
+                format!("the value for {name} has a control character"),
+            )
+        };
         if let Some(value) = value.map(HeaderValue::try_from).transpose().map_err(invalid)? {
             request.headers.insert(name, value);
         }
@@ -124,7 +144,9 @@ async fn answer<H: Backend>(
     api.limit_rate(&caller.by)?;
     let waited = arrived.elapsed();
     if waited >= Duration::from_millis(1) {
-        let left_ms = headers::timeout(&request.headers, &api.config)?.saturating_sub(waited).as_millis();
+        let left_ms = headers::timeout(&request.headers, &api.config)?
+            .saturating_sub(waited)
+            .as_millis();
         if left_ms == 0 {
             return Err(CallFailure::deadline(Committed::No).into());
         }
@@ -142,7 +164,13 @@ async fn answer<H: Backend>(
     }
     let number = |name| head.headers.get(name).map_or(&b"0"[..], HeaderValue::as_bytes);
     let (seq, revision) = (number(headers::SEQ), number(headers::REVISION));
-    let fields = [br#""op":"result","seq":"#, seq, br#","revision":"#, revision, br#","value":"#];
+    let fields = [
+        br#""op":"result","seq":"#,
+        seq,
+        br#","revision":"#,
+        revision,
+        br#","value":"#,
+    ];
     Ok(Output {
         value,
         ..Output::new(None, fields.concat())

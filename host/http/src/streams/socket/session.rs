@@ -77,9 +77,18 @@ pub(super) async fn run<H: Backend>(api: Arc<Api<H>>, caller: Caller, upgraded: 
         .write_buffer_size(WRITE_BUFFER)
         .max_message_size(Some(MESSAGE_LIMIT))
         .max_frame_size(Some(MESSAGE_LIMIT));
-    let socket = Box::pin(WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config))).await;
+    let socket = Box::pin(WebSocketStream::from_raw_socket(
+        TokioIo::new(upgraded),
+        Role::Server,
+        Some(config),
+    ))
+    .await;
     let needs_token = caller.by == Principal::Anybody && api.security.has_tokens();
-    let first_beat = if needs_token { api.config.header_timeout } else { HEARTBEAT };
+    let first_beat = if needs_token {
+        api.config.header_timeout
+    } else {
+        HEARTBEAT
+    };
     let mut session = Session {
         socket,
         needs_token,
@@ -127,7 +136,9 @@ impl<H: Backend> Session<H> {
     /// Returns whether the socket has no further message.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
         loop {
-            if let Some(Poll::Ready((id, found))) = self.authentication.as_mut().map(|running| running.as_mut().poll(cx)) {
+            if let Some(Poll::Ready((id, found))) =
+                self.authentication.as_mut().map(|running| running.as_mut().poll(cx))
+            {
                 self.authentication = None;
                 self.authenticated(id, found?)?;
                 // The new interruption has to be polled.
@@ -161,7 +172,10 @@ impl<H: Backend> Session<H> {
             let detail = format!("the id {id} is still in use; only a live read or subscription can be cancelled");
             return Err(HttpError::new(Code::BadArguments, detail));
         }
-        if let Err(error) = request.map_err(HttpError::from).and_then(|request| self.start(id, request)) {
+        if let Err(error) = request
+            .map_err(HttpError::from)
+            .and_then(|request| self.start(id, request))
+        {
             self.unsent.push_back(Output::error(id, error, self.caller.id));
         }
         Ok(())
@@ -193,7 +207,8 @@ impl<H: Backend> Session<H> {
             let detail = format!("this connection already has {STREAM_LIMIT} live reads and subscriptions");
             return Err(HttpError::new(Code::Quota, detail));
         }
-        self.subscriptions.add(&self.caller, id, Wish { grain, name, source }, None)
+        self.subscriptions
+            .add(&self.caller, id, Wish { grain, name, source }, None)
     }
 
     fn authenticated(&mut self, id: u64, (by, rights): (Principal, Rights)) -> Result<(), HttpError> {
@@ -202,11 +217,16 @@ impl<H: Backend> Session<H> {
             (before, after) => before == after,
         };
         if self.has_begun && !is_same {
-            return Err(HttpError::new(Code::Forbidden, "the token is another caller's: open a new connection for it"));
+            return Err(HttpError::new(
+                Code::Forbidden,
+                "the token is another caller's: open a new connection for it",
+            ));
         }
         // A renewal runs the hooks of all streams.
         self.api.limit_rate(&by)?;
-        let expiry = by.expires_in().map(|left| format!(r#","expires_in_ms":{}"#, left.as_millis()));
+        let expiry = by
+            .expires_in()
+            .map(|left| format!(r#","expires_in_ms":{}"#, left.as_millis()));
         let reply = format!(r#""op":"ok"{}"#, expiry.unwrap_or_default());
         self.unsent.push_back(Output::new(Some(id), reply));
         self.interruption = self.api.streams.interruption(&self.api.draining, &by);
@@ -221,7 +241,10 @@ impl<H: Backend> Session<H> {
             return Err(no_token());
         }
         if self.silent_heartbeats >= SILENT_HEARTBEATS {
-            return Err(HttpError::new(Code::SlowClient, "the client has not answered the host's pings"));
+            return Err(HttpError::new(
+                Code::SlowClient,
+                "the client has not answered the host's pings",
+            ));
         }
         // Its pong may be waiting behind calls that the host is not reading yet.
         self.silent_heartbeats += u8::from(!self.calls.is_full());
@@ -278,7 +301,11 @@ impl<H: Backend> Session<H> {
             reason: code.as_str().into(),
         };
         // A slow client has yet to read all that is on its way.
-        let wait = if code == Code::SlowClient { self.api.config.reply_timeout } else { CLOSE_WAIT };
+        let wait = if code == Code::SlowClient {
+            self.api.config.reply_timeout
+        } else {
+            CLOSE_WAIT
+        };
         let last_words = async {
             poll_fn(|cx| self.poll_write(cx)).await.ok()?;
             self.socket.close(Some(frame)).await.ok()?;
@@ -303,7 +330,9 @@ fn explain(error: Error) -> End {
             Some(HttpError::new(Code::TooLarge, detail))
         }
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => None,
-        Error::Protocol(_) | Error::Utf8(_) => Some(HttpError::new(Code::BadArguments, format!("invalid frame: {error}"))),
+        Error::Protocol(_) | Error::Utf8(_) => {
+            Some(HttpError::new(Code::BadArguments, format!("invalid frame: {error}")))
+        }
         _ => None,
     }
 }

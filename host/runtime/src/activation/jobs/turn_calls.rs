@@ -14,7 +14,8 @@ use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request
 use granary_core::system::{Cursor, TurnEffects};
 use granary_core::time::Time;
 use granary_wasm::{
-    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
+    Replies, TurnHost,
 };
 
 use super::callee_statuses::CalleeStatuses;
@@ -236,7 +237,9 @@ impl TurnHost for TurnCalls {
     }
 
     fn cursor(&self, topic: &str) -> Cursor {
-        self.effects.as_ref().map_or(Cursor::START, |recorder| recorder.cursor(topic))
+        self.effects
+            .as_ref()
+            .map_or(Cursor::START, |recorder| recorder.cursor(topic))
     }
 
     fn config(&self, name: &str) -> Option<String> {

@@ -72,7 +72,9 @@ impl Workload for Streams {
             }
             let Subscriber { seen, resets, .. } = &*subscriber;
             if *resets > 0 || !is_complete(seen, &committed) {
-                problems.push(format!("subscriber {at} had {resets} resets and saw {seen:?} of {committed:?}"));
+                problems.push(format!(
+                    "subscriber {at} had {resets} resets and saw {seen:?} of {committed:?}"
+                ));
             }
             let without_one = seen.get(1..).unwrap_or_default();
             let with_uncommitted = [&[Some(u64::MAX)], without_one].concat();
@@ -80,7 +82,11 @@ impl Workload for Streams {
         }
         Findings {
             counts: *self.counts.lock().unwrap(),
-            verdict: if problems.is_empty() { Verdict::Legal } else { Verdict::Illegal },
+            verdict: if problems.is_empty() {
+                Verdict::Legal
+            } else {
+                Verdict::Illegal
+            },
             rejects_tampering,
             problems,
         }
@@ -96,7 +102,9 @@ impl Subscriber {
         for event in Events::try_open(client, &request).into_iter().flatten() {
             match event.name.as_str() {
                 "" => self.seen.push(event.data.as_u64().or(Some(u64::MAX))),
-                "gap" => self.seen.extend((0..event.data["missed"].as_u64().unwrap()).map(|_| None)),
+                "gap" => self
+                    .seen
+                    .extend((0..event.data["missed"].as_u64().unwrap()).map(|_| None)),
                 "reset" => self.resets += 1,
                 _ => {}
             }

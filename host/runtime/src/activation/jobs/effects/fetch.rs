@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Principal;
-use granary_core::system::{Fetch, check_topic};
+use granary_core::system::Fetch;
 use granary_outgoing::{Failure, Request};
 use granary_wasm::{GuestFetch, Refusal};
 use serde_json::value::RawValue;
@@ -23,7 +23,7 @@ impl Recorder {
     ) -> Result<u64, Refusal> {
         self.check_commits()?;
         let request = Request::parse(fetch.head, Bytes::copy_from_slice(fetch.body)).map_err(refusal)?;
-        request.stream_to().map(check_topic).transpose()?;
+        request.stream_to().map_or(Ok(()), |topic| self.check_topic(topic))?;
         // The sending host checks again, but only here can the guest's caller be told.
         grain
             .parts
