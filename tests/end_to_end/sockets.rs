@@ -80,6 +80,7 @@ fn foreign_origins_bad_frames_and_revoked_tokens_are_refused() {
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(tokens.path(), "app 0123456789abcdef call:counter\n").unwrap();
     let host = Host::start_with(&["--token-file", tokens.path().to_str().unwrap()]);
+    let url = host.url();
     let bearer = ("authorization", "Bearer 0123456789abcdef");
     let open = |headers: &[_]| Socket::try_open(host.address(), headers);
     assert_eq!(open(&[("origin", "https://elsewhere.example")]).err(), Some(403));
@@ -110,7 +111,7 @@ fn foreign_origins_bad_frames_and_revoked_tokens_are_refused() {
     );
 
     // The token's scopes hold for requests that are sent right behind it.
-    let mut socket = open(&[("origin", &host.url())]).unwrap();
+    let mut socket = open(&[("origin", &url)]).unwrap();
     socket.send(&json!({"op": "auth", "id": 1, "token": "0123456789abcdef"}));
     socket.request("subscribe", 2, "courier/a/news", json!({}));
     socket.expect("ok");

@@ -1,7 +1,8 @@
 //! Limits the connections that stay open for streams, apart from the others, and tells them when to end.
 
+use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -18,6 +19,8 @@ use crate::error::HttpError;
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(15);
 /// Live reads and subscriptions per place, on average. A WebSocket may carry many.
 const SUBSCRIPTIONS_PER_PLACE: usize = 10;
+/// Live reads and subscriptions of one user. Stops one user from taking all of them.
+const USER_LIMIT: usize = 2000;
 /// How long a host that stops or restarts waits for its WebSockets to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -28,6 +31,7 @@ pub(crate) struct Places {
     all: Arc<Semaphore>,
     per_ip: PerIpLimit,
     subscriptions: Arc<Semaphore>,
+    per_user: Arc<PerUser>,
     /// The HTTP/1.1 connections that carry an event stream. They do not count towards the limits on connections.
     pub(crate) http1: PerIpLimit,
     /// Each WebSocket holds a receiver. After its upgrade, the listener no longer knows it.
@@ -52,6 +56,16 @@ pub(super) struct Place {
     open: IntGauge,
 }
 
+/// How many live reads and subscriptions each user has.
+type PerUser = Mutex<HashMap<Arc<str>, usize>>;
+
+/// The room for one live read or subscription, given back when dropped.
+#[derive(Debug)]
+pub(super) struct Permit {
+    _of_host: OwnedSemaphorePermit,
+    of_user: Option<(Arc<PerUser>, Arc<str>)>,
+}
+
 impl Places {
     pub(crate) fn new(config: &HttpConfig, open: IntGauge) -> Places {
         let limit = config
@@ -62,6 +76,7 @@ impl Places {
             all: Arc::new(Semaphore::new(limit)),
             per_ip: PerIpLimit::new(config.peer_stream_limit),
             subscriptions: Arc::new(Semaphore::new(limit * SUBSCRIPTIONS_PER_PLACE)),
+            per_user: Arc::default(),
             http1: PerIpLimit::new(usize::MAX),
             sockets: watch::Sender::new(()),
             tokens_changed: watch::Sender::new(()),
@@ -99,10 +114,24 @@ impl Places {
         })
     }
 
-    pub(super) fn subscription(&self) -> Result<OwnedSemaphorePermit, HttpError> {
+    pub(super) fn subscription(&self, by: &Principal) -> Result<Permit, HttpError> {
         let detail = "the host has reached its limit of live reads and subscriptions; retry later";
         let permit = self.subscriptions.clone().try_acquire_owned();
-        permit.map_err(|_| HttpError::new(Code::Overloaded, detail))
+        let mut permit = Permit {
+            _of_host: permit.map_err(|_| HttpError::new(Code::Overloaded, detail))?,
+            of_user: None,
+        };
+        if let Principal::User(user) = by {
+            let mut counts = self.per_user.lock().expect("no panic under this lock");
+            let count = counts.entry(user.subject.clone()).or_default();
+            if *count >= USER_LIMIT {
+                let detail = format!("this user already has {USER_LIMIT} live reads and subscriptions on this host");
+                return Err(HttpError::new(Code::Quota, detail));
+            }
+            *count += 1;
+            permit.of_user = Some((self.per_user.clone(), user.subject.clone()));
+        }
+        Ok(permit)
     }
 
     /// Completes with the reason why a connection of `by` must end.
@@ -131,8 +160,44 @@ pub(super) fn restarting() -> HttpError {
     HttpError::new(Code::Moved, "the host is stopping or restarting: reconnect and resume")
 }
 
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let Some((counts, user)) = &self.of_user else { return };
+        let mut counts = counts.lock().expect("no panic under this lock");
+        match counts.get_mut(user) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(counts.remove(user)),
+        }
+    }
+}
+
 impl Drop for Place {
     fn drop(&mut self) {
         self.open.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use granary_core::identity::User;
+
+    use super::*;
+
+    #[test]
+    fn one_user_cannot_take_all_subscriptions() {
+        let places = Places::new(&HttpConfig::default(), IntGauge::new("open", "open").unwrap());
+        let [ann, bob] = ["ann", "bob"].map(|subject| {
+            Principal::User(Arc::new(User {
+                subject: subject.into(),
+                claims: "{}".into(),
+                expires_ms: 0,
+            }))
+        });
+        let mut permits = Vec::from_iter(std::iter::from_fn(|| places.subscription(&ann).ok()));
+        assert_eq!(permits.len(), USER_LIMIT);
+        permits.pop();
+        assert!(places.subscription(&ann).is_ok() && places.subscription(&bob).is_ok());
+        drop(permits);
+        assert!(places.per_user.lock().unwrap().is_empty());
     }
 }

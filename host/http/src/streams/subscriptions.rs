@@ -17,9 +17,9 @@ use granary_core::system::Cursor;
 use granary_runtime::calls::{Freshness, Invocation};
 use granary_runtime::description::{Action, MethodKind};
 use granary_runtime::streams::{Inbox, Shared, Stream, Update};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
+use super::places::Permit;
 use crate::api::{Api, Caller};
 use crate::arguments::{self, query};
 use crate::backend::Backend;
@@ -89,7 +89,7 @@ struct Entry {
     held: Vec<Arc<Shared>>,
     /// A live read's last result, so that opening it again does not repeat it.
     last: Option<Arc<Shared>>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 /// Authorizes a wish, and converts its arguments for the current revision.
@@ -169,7 +169,7 @@ impl<H: Backend> Subscriptions<H> {
             check: None,
             held: Vec::new(),
             last: None,
-            _permit: self.api.streams.subscription()?,
+            _permit: self.api.streams.subscription(&caller.by)?,
         };
         self.entries.insert(id, Box::new(entry));
         match checked {

@@ -171,6 +171,11 @@ impl Streams {
         })
     }
 
+    /// Charges the memory budget until its next measurement, which then includes whatever is still held.
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.parts().metrics.stream_bytes.get() < HOST_LIMIT && self.parts().budget.take(bytes as u64).is_some()
+    }
+
     pub(super) fn deliver<'a>(&self, updates: Vec<Update>, to: impl IntoIterator<Item = (&'a u64, &'a Subscriber)>) {
         let batch: Vec<_> = updates.into_iter().map(|update| self.share(update)).collect();
         self.deliver_shared(&batch, to);
@@ -188,9 +193,7 @@ impl Streams {
             self.parts(),
             batch.iter().map(|shared| shared.update.cost()).sum::<usize>(),
         );
-        // The charge counts until the next measurement, which then includes whatever is still queued.
-        let has_room = parts.budget.take(bytes as u64).is_some() && parts.metrics.stream_bytes.get() < HOST_LIMIT;
-        let limit = if has_room { BACKLOG_LIMIT } else { TIGHT_BACKLOG_LIMIT };
+        let limit = if self.has_room(bytes) { BACKLOG_LIMIT } else { TIGHT_BACKLOG_LIMIT };
         let mut receivers = 0;
         for (stream, subscriber) in to {
             if subscriber.inbox.push(*stream, batch, limit) {

@@ -18,6 +18,9 @@ use crate::modules::TypeRevisions;
 const PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
+/// Each watch keeps its last value. The limit on streams bounds those up to this size.
+const SMALL_VALUE: usize = 16 << 10;
+
 /// All that a value depends on, besides its grain.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct WatchKey {
@@ -163,7 +166,11 @@ impl Streams {
         Err(CallFailure::before(Code::UpgradeFailed, detail))
     }
 
-    fn finish(&self, watch: &mut Watch, update: Update) {
+    fn finish(&self, watch: &mut Watch, mut update: Update) {
+        if update.cost() > SMALL_VALUE && !self.has_room(update.cost()) {
+            let detail = "the host has no memory available for a live read of this size: retry later";
+            update = Update::Ended(CallFailure::before(Code::Overloaded, detail));
+        }
         let same = watch.last.take().filter(|last| last.update == update);
         let is_new = same.is_none();
         let last = [same.unwrap_or_else(|| self.share(update))];
