@@ -41,6 +41,7 @@ mod stopping;
 mod targets;
 mod traces;
 mod type_config;
+mod users;
 mod verbs;
 mod writers;
 mod zones;

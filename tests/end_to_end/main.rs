@@ -44,6 +44,7 @@ mod settings;
 mod signals;
 mod starts;
 mod testkit;
+mod tls;
 mod traces;
 mod turns;
 mod type_config;

@@ -52,7 +52,15 @@ impl Dev {
     fn start(folder: &Path) -> Dev {
         let mut command = Command::new(built::granary());
         command
-            .args(["dev", "--listen", "127.0.0.1:0", "--allow-origin", ORIGIN])
+            .args([
+                "dev",
+                "--listen",
+                "127.0.0.1:0",
+                "--allow-origin",
+                ORIGIN,
+                "--static",
+                "web",
+            ])
             .current_dir(folder);
         let mut child = command
             .env("CARGO_TARGET_DIR", target())
@@ -84,6 +92,8 @@ impl Drop for Dev {
 fn a_new_crate_is_served_and_each_save_of_it() {
     let folder = TempDir::new().unwrap();
     let counter = new(folder.path(), &["counter"]);
+    fs::create_dir(counter.join("web")).unwrap();
+    fs::write(counter.join("web/index.html"), "a page").unwrap();
     let mut dev = Dev::start(&counter);
     let url = dev.says("granary ready ");
     let call = |words: &[&str]| {
@@ -98,6 +108,16 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     let mut browser = Client::new(url.trim_start_matches("http://").parse().unwrap());
     let allowed = browser.send(&Request::new("GET", "/v1/grains/counter/alice/get").header("origin", ORIGIN));
     assert_eq!(allowed.header("access-control-allow-origin"), Some(ORIGIN));
+    let page = browser.fetch("/");
+    assert_eq!(
+        (&*page.text(), page.header("content-type")),
+        ("a page", Some("text/html"))
+    );
+    assert!(browser.fetch("/dashboard").text().contains("dashboard/main.js"));
+    browser.fetch("/../Cargo.toml").problem(404, "not_found");
+    let token = run(Command::new(built::granary()).args(["user-token", "alice", "name=Alice", "--host", &url]));
+    let as_user = call(&["counter/alice", "get", "--token", token.ok()]);
+    assert!(as_user.expect(1).stderr.contains("this user may not call `get`"));
 
     fs::write(counter.join("src/lib.rs"), "no Rust").unwrap();
     fs::write(

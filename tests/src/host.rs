@@ -156,7 +156,7 @@ impl Host {
             .stderr(log.try_clone().unwrap())
             .spawn()
             .unwrap();
-        let address = ready_address(&mut child, log);
+        let address = ready_address(&mut child, log, self.scheme());
         self.child = Some(child);
         match address {
             Some(address) => {
@@ -274,12 +274,23 @@ impl Host {
 
     /// The host's URL.
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        format!("{}://{}", self.scheme(), self.address)
     }
 
-    /// A client with a new connection.
+    fn scheme(&self) -> &'static str {
+        if self.has_flag("--tls-cert") { "https" } else { "http" }
+    }
+
+    fn has_flag(&self, name: &str) -> bool {
+        self.flags.iter().any(|flag| flag == name)
+    }
+
+    /// A client with a new connection: the owner's, if the port is for TLS or end users.
     pub fn client(&self) -> Client {
-        Client::new(self.address)
+        match self.has_flag("--tls-cert") || self.has_flag("--users-issuer") {
+            true => self.owner(),
+            false => Client::new(self.address),
+        }
     }
 
     /// A client that may do everything.
@@ -409,13 +420,17 @@ fn traced(pid: u32) -> Option<u32> {
 }
 
 /// Waits for the line `granary ready http://ADDR`; `None` when the host ends first.
-fn ready_address(child: &mut Child, mut log: File) -> Option<SocketAddr> {
+fn ready_address(child: &mut Child, mut log: File, scheme: &str) -> Option<SocketAddr> {
+    let scheme = format!("{scheme}://");
     let stdout = child.stdout.take().unwrap();
     let (sender, receiver) = mpsc::sync_channel(1);
     // Reads on until the host is gone: a full pipe would stop it.
     std::thread::spawn(move || {
         for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            match line.strip_prefix("granary ready http://") {
+            match line
+                .strip_prefix("granary ready ")
+                .and_then(|url| url.strip_prefix(&scheme))
+            {
                 Some(address) => drop(sender.try_send(address.trim().parse::<SocketAddr>().unwrap())),
                 None => drop(writeln!(log, "stdout: {line}")),
             }

@@ -8,3 +8,4 @@ mod messages;
 mod names;
 mod requests;
 mod schedules;
+mod users;

@@ -57,6 +57,15 @@ fn a_grain_without_a_mistake_compiles() {
 #[test]
 fn a_mistake_in_a_signature_is_the_only_error() {
     for (function, expect) in [
+        (
+            "#[users(hook = count)] pub fn a(&self) {}",
+            "the hook must be a method of this grain",
+        ),
+        (
+            "#[users(role = \"x\")] pub fn a(&self) {}",
+            "expected `users`, `users(key",
+        ),
+        ("#[users] #[internal] pub fn a(&self) {}", "cannot be open to users"),
         ("pub fn say(&mut self, text: &str) {}", "an argument must be owned"),
         (
             "pub fn say(&mut self, text: Option<&str>) {}",

@@ -20,6 +20,15 @@ pub fn read(path: &Path) -> io::Result<String> {
     text.map_err(|cause| io::Error::new(ErrorKind::InvalidData, cause))
 }
 
+/// [Reads](read) a PEM file, without the indentation that it has when it was pasted from YAML or a web page.
+pub fn read_pem(path: &Path) -> io::Result<String> {
+    let text = read(path).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => io::Error::other(format!("expected PEM text, not DER or PKCS #12 ({error})")),
+        _ => error,
+    })?;
+    Ok(Vec::from_iter(text.lines().map(str::trim)).join("\n"))
+}
+
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark, and turns line endings into LF. The error names the
 /// encoding and the line but none of the contents, which may be secret.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {

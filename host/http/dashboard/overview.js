@@ -72,7 +72,7 @@ function own(member, view, before) {
   return {
     ...member,
     address: view.cluster ? member.address : null,
-    http_address: member.http_address ?? view.address,
+    url: member.url ?? view.url,
     cpu_permille: member.cpu_permille ?? cpu,
     memory_permille: member.memory_permille ?? (1000 * view.memory.taken_bytes) / view.memory.budget_bytes,
     activations: member.activations ?? view.memory.grains_in_memory,
@@ -84,7 +84,7 @@ function hosts(view, before, rates) {
   const members = view.members.map((member) => (member.host === view.host ? own(member, view, before) : member));
   const rows = members.map((member) => [
     element('code', {}, format.host(member.host)),
-    member.http_address,
+    member.url,
     member.address,
     element('span', { class: `state ${member.state ?? 'alive'}` }, member.state ?? 'alive'),
     member.zone,

@@ -93,6 +93,13 @@ impl<'a> Operations<'a> {
         if self.method.kind == MethodKind::Read {
             path["get"] = self.by_query();
         }
+        if let Some(rule) = &self.method.users {
+            let calls = path.as_object_mut().into_iter().flat_map(Map::values_mut);
+            for call in calls.filter(|call| call.is_object()) {
+                call["x-granary-users"] = json!(rule);
+                call["description"] = format!("{}\n\nOpen to {rule}.", self.method.doc).trim_start().into();
+            }
+        }
         path
     }
 

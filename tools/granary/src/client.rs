@@ -9,11 +9,12 @@ use serde::Deserialize;
 use serde_json::Value;
 use ureq::config::Config;
 use ureq::http::{Method, Request, Response, StatusCode};
+use ureq::tls::TlsConfig;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, DefaultConnector};
 
 use crate::early_answer::EarlyAnswer;
-use crate::{Failure, Target, owner};
+use crate::{Failure, Target, owner, tls};
 
 /// Longer than any deadline that a host allows: the host's own answer says more than giving up here would.
 const TIME_LIMIT: Duration = Duration::from_secs(90);
@@ -30,7 +31,8 @@ pub(crate) struct Client {
     target: Target,
     /// Sent with every request.
     pub(crate) idempotency_key: Option<String>,
-    agent: ureq::Agent,
+    /// Or why `--ca-file` is unusable.
+    agent: Result<ureq::Agent, String>,
     /// Sends by the owner's socket, which the command line names, or a host that wants a token.
     as_owner: OnceCell<ureq::Agent>,
     time_limit: Duration,
@@ -44,15 +46,15 @@ pub(crate) struct Answer {
 
 impl Client {
     pub(crate) fn new(target: &Target) -> Client {
-        let by_socket = |data: &PathBuf| OnceCell::from(owner::agent(config(), owner::socket_in(data)));
+        let by_socket =
+            |data: &PathBuf| OnceCell::from(owner::agent(config(TlsConfig::default()), owner::socket_in(data)));
         Client {
             target: target.clone(),
             idempotency_key: None,
-            agent: ureq::Agent::with_parts(
-                config(),
-                DefaultConnector::new().chain(EarlyAnswer),
-                DefaultResolver::default(),
-            ),
+            agent: tls::client_config(&target.host, target.ca_file.as_deref()).map(|tls| {
+                let connector = DefaultConnector::new().chain(EarlyAnswer);
+                ureq::Agent::with_parts(config(tls), connector, DefaultResolver::default())
+            }),
             as_owner: target.data.as_ref().map(by_socket).unwrap_or_default(),
             time_limit: TIME_LIMIT,
         }
@@ -145,11 +147,12 @@ impl Client {
             let sent = agent.run(request(agent, owner::URL)?);
             return sent.map_err(|error| self.unreachable_by_socket(&error));
         }
-        let sent = self.agent.run(request(&self.agent, &self.target.host)?);
+        let agent = self.agent.as_ref().map_err(|why| Failure::Usage(why.clone()))?;
+        let sent = agent.run(request(agent, &self.target.host)?);
         let response = sent.map_err(|error| self.unreachable(&error))?;
         let socket = owner::socket_named(&response, &self.target.host).filter(|_| self.target.token.is_none());
         let Some(socket) = socket else { return Ok(response) };
-        let agent = owner::agent(config(), socket);
+        let agent = owner::agent(config(TlsConfig::default()), socket);
         match agent.run(request(&agent, owner::URL)?) {
             Ok(by_socket) => {
                 // The next request needs no refusal first.
@@ -185,10 +188,8 @@ impl Client {
         if let ureq::Error::BadUri(_) | ureq::Error::Http(_) = error {
             return no_url(&self.target.host, error);
         }
-        Failure::Unreachable(format!(
-            "no response from {}: {error}. Check --host, or start a host with `granary up`",
-            self.target.host
-        ))
+        let advice = tls::advice(error).unwrap_or("Check --host, or start a host with `granary up`");
+        Failure::Unreachable(format!("no response from {}: {error}. {advice}", self.target.host))
     }
 
     fn unreachable_by_socket(&self, error: &ureq::Error) -> Failure {
@@ -211,8 +212,9 @@ fn no_url(host: &str, error: &dyn std::fmt::Display) -> Failure {
     ))
 }
 
-fn config() -> Config {
+fn config(tls: TlsConfig) -> Config {
     ureq::Agent::config_builder()
+        .tls_config(tls)
         .http_status_as_error(false)
         .max_redirects(0)
         .proxy(None)

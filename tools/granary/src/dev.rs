@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
+use granary_host::http::DevKey;
 
 use self::changes::Changes;
 use crate::deploy::Deploy;
@@ -32,6 +33,9 @@ pub(crate) struct Dev {
     /// Origin allowed to make cross-origin (CORS) requests
     #[arg(long, env = "GRANARY_ALLOW_ORIGIN", value_name = "ORIGIN", value_delimiter = ',')]
     allow_origin: Vec<String>,
+    /// Serve the files in this directory at `/`; the dashboard stays at `/dashboard`
+    #[arg(long = "static", env = "GRANARY_STATIC", value_name = "DIR")]
+    static_dir: Option<PathBuf>,
 }
 
 impl Dev {
@@ -44,24 +48,24 @@ impl Dev {
             listen,
             data,
             allow_origin,
+            static_dir,
         } = self;
         let settings = |config_text| {
             let mut settings = Up::alone(&listen, &data)
                 .allowing_origins(allow_origin)
+                .serving_files(static_dir)
                 .settings_with(config_text)?;
             settings.log = Form::Short;
-            if settings.config.secret_key.is_none() {
-                settings.config.secret_key = Some(key::beside(&data)?);
-            }
+            // Never from a configured key, which a host in production may have too.
+            let key = key::beside(&data)?;
+            settings.config.http.dev_key = Some(DevKey(key.derive_key("granary dev user tokens 1")));
+            settings.config.secret_key.get_or_insert(key);
             Ok(settings)
         };
         serving::run(settings, |url| {
             browser::open_at_enter(url);
-            let target = Target {
-                host: url.to_owned(),
-                token: None,
-                data: None,
-            };
+            // The owner's socket needs neither a token nor trust in the host's certificate.
+            let target = Target::of_folder(&data);
             std::thread::spawn(move || follow(changes, &choice, &target));
         })
     }

@@ -17,6 +17,8 @@ use crate::membership::Membership;
 use crate::otlp::Traces;
 use crate::outgoing::Outgoing;
 use crate::sources::Sources;
+use crate::tls::Tls;
+use crate::users::Users;
 use crate::{Failure, toml_error};
 
 /// The settings that may stand in the file. Unknown ones are an error: a misspelt limit must not be silently ignored.
@@ -27,6 +29,9 @@ pub(crate) struct File {
     pub(crate) listen: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) insecure: Option<bool>,
+    pub(crate) ca_file: Option<PathBuf>,
+    #[serde(rename = "static")]
+    pub(crate) static_dir: Option<PathBuf>,
     pub(crate) dashboard: Option<bool>,
     pub(crate) allow_host: Option<Vec<String>>,
     pub(crate) allow_origin: Option<Vec<String>>,
@@ -46,6 +51,8 @@ pub(crate) struct File {
     pub(crate) outgoing: Outgoing,
     pub(crate) cluster: Membership,
     pub(crate) http: HttpLimits,
+    pub(crate) tls: Tls,
+    pub(crate) users: Users,
 }
 
 /// Reads the file that was named, or `granary.toml` in this folder if there is one, and also returns its text. A given

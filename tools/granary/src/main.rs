@@ -17,6 +17,7 @@ mod config;
 mod crate_types;
 mod dead_letters;
 mod deploy;
+mod describe;
 mod dev;
 mod doctor;
 mod drain;
@@ -52,8 +53,10 @@ mod send;
 mod serving;
 mod signals;
 mod sources;
+mod static_dir;
 mod status;
 mod supervisor;
+mod tls;
 mod token;
 mod toml_error;
 mod top;
@@ -61,6 +64,8 @@ mod type_config;
 mod type_name;
 mod units;
 mod up;
+mod user_token;
+mod users;
 mod workspace;
 
 use std::path::{Path, PathBuf};
@@ -118,6 +123,8 @@ enum Verb {
     Query(query::Query),
     /// List grain types, or the keys of one type
     Ls(ls::Ls),
+    /// Show a type's methods and topics, and who may use them
+    Describe(describe::Describe),
     /// Show a grain's status or state
     Inspect(inspect::Inspect),
     /// Show the busiest grains in the cluster
@@ -136,6 +143,8 @@ enum Verb {
     Status(status::Status),
     /// Print a join token for one new host
     Token(token::Token),
+    /// Print a token for an end user; works only with `granary dev`
+    UserToken(user_token::UserToken),
     /// Rotate the cluster's certificate authority
     Authority(authority::Authority),
     /// Move all grains and replicas off a host so that it can be stopped
@@ -155,7 +164,7 @@ const COMPILE_CHILD: &str = "compile-child";
 /// How a host is reached.
 #[derive(Args, Clone, Debug)]
 struct Target {
-    /// Host URL
+    /// Host URL, with a proxy's sub-path if there is one
     #[arg(
         long,
         env = "GRANARY_HOST",
@@ -166,6 +175,9 @@ struct Target {
     /// Access token, if the host requires one
     #[arg(long, env = "GRANARY_TOKEN", value_name = "TOKEN", hide_env_values = true)]
     token: Option<String>,
+    /// PEM certificates to trust for an https:// host, in addition to the system's
+    #[arg(long, env = "GRANARY_CA_FILE", value_name = "FILE")]
+    ca_file: Option<PathBuf>,
     /// Connect through the admin socket in this data directory instead of --host; its owner needs no token
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -177,6 +189,7 @@ impl Target {
         Target {
             host: String::new(),
             token: None,
+            ca_file: None,
             data: Some(data.to_owned()),
         }
     }
@@ -242,6 +255,7 @@ fn main() -> ExitCode {
         Verb::Query(query) => query.run(),
         Verb::Balance(balance) => balance.run(),
         Verb::Ls(ls) => ls.run(),
+        Verb::Describe(describe) => describe.run(),
         Verb::Inspect(inspect) => inspect.run(),
         Verb::Top(top) => top.run(),
         Verb::Logs(logs) => logs.run(),
@@ -251,6 +265,7 @@ fn main() -> ExitCode {
         Verb::Rm(rm) => rm.run(),
         Verb::Status(status) => status.run(),
         Verb::Token(token) => token.run(),
+        Verb::UserToken(user_token) => user_token.run(),
         Verb::Authority(authority) => authority.run(),
         Verb::Drain(drain) => drain.run(),
         Verb::Migrate(migrate) => migrate.run(),

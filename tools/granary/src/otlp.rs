@@ -7,6 +7,7 @@
 
 mod environment;
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -64,10 +65,10 @@ impl Traces {
                 None => Ok(None),
             };
         };
-        let is_http = |uri: Uri| uri.scheme_str() == Some("http") && uri.host().is_some();
+        let is_http = |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
         if !url.parse().is_ok_and(is_http) {
             return Err(format!(
-                "invalid --otlp `{url}`: expected http://HOST:4318; for TLS, forward through a local collector"
+                "invalid --otlp `{url}`: expected a URL such as http://HOST:4318 or https://HOST"
             ));
         }
         let traced_share = share.unwrap_or(1.0);
@@ -102,12 +103,18 @@ pub(crate) struct Exporter {
 
 impl Exporter {
     /// Begins to send. `host` names the host to the collector.
-    pub(crate) fn start(collector: &Collector, spans: Arc<Spans>, host: &str) -> Result<Exporter, String> {
+    pub(crate) fn start(
+        collector: &Collector,
+        ca_file: Option<&Path>,
+        spans: Arc<Spans>,
+        host: &str,
+    ) -> Result<Exporter, String> {
         if let Some(warning) = &collector.warning {
             tracing::warn!("{warning}");
         }
         let agent = ureq::Agent::config_builder()
             .http_status_as_error(false)
+            .tls_config(crate::tls::client_config(&collector.url, ca_file)?)
             .proxy(None)
             .timeout_global(Some(TIME_LIMIT))
             .build()
@@ -276,7 +283,7 @@ mod tests {
     fn nonsense_is_refused_with_what_would_be_right() {
         for (flags, word) in [
             (traces(None, Some(0.1)), "--otlp"),
-            (traces(Some("https://a"), None), "http://HOST:4318"),
+            (traces(Some("grpc://a"), None), "http://HOST:4318"),
             (traces(Some("http://a collector"), None), "http://HOST:4318"),
             (traces(Some("a:4318"), None), "http://HOST:4318"),
             (traces(Some("http://a"), Some(10.0)), "from 0 to 1"),

@@ -96,12 +96,13 @@ async fn serve(
     // Taken before the host says that it's ready: a reader of that line may send a signal at once.
     let (mut terminate, mut interrupt) = (taken(SignalKind::terminate())?, taken(SignalKind::interrupt())?);
     let (mut hangup, mut user_2) = (taken(SignalKind::hangup())?, taken(SignalKind::user_defined2())?);
+    let ca_file = settings.config.http.ca_file.clone();
     let Some(host) = start_unless_stopped(settings.config, &settings.sources, before.clone()).await? else {
         return Ok(());
     };
     before.take();
     let exporter = settings.collector.and_then(|collector| {
-        let started = Exporter::start(&collector, host.spans(), &host.id());
+        let started = Exporter::start(&collector, ca_file.as_deref(), host.spans(), &host.id());
         // No reason to end a host that may have taken over from the program before.
         started
             .inspect_err(|error| tracing::error!(error, "trace export is disabled"))

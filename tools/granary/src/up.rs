@@ -22,7 +22,9 @@ use crate::otlp::Traces;
 use crate::outgoing::Outgoing;
 use crate::serving::{self, Settings};
 use crate::sources::{Given, Sources};
-use crate::{COMPILE_CHILD, Failure, flags, units};
+use crate::tls::{self, Tls};
+use crate::users::Users;
+use crate::{COMPILE_CHILD, Failure, flags, static_dir, units};
 
 /// Start a host
 #[derive(Args, Debug)]
@@ -41,6 +43,16 @@ pub(crate) struct Up {
     /// Allow listening on a non-loopback address without access tokens
     #[arg(long, env = "GRANARY_INSECURE")]
     insecure: bool,
+    #[command(flatten)]
+    tls: Tls,
+    #[command(flatten)]
+    users: Users,
+    /// PEM certificates to trust for the trace collector and the identity provider, in addition to the system's
+    #[arg(long, env = "GRANARY_CA_FILE", value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Serve the files in this directory to anybody, at `/`; the dashboard stays at `/dashboard`
+    #[arg(long = "static", env = "GRANARY_STATIC", value_name = "DIR")]
+    static_dir: Option<PathBuf>,
     /// Disable the dashboard at `/`
     #[arg(long, env = "GRANARY_NO_DASHBOARD")]
     no_dashboard: bool,
@@ -118,6 +130,11 @@ impl Up {
         Up { allow_origin, ..self }
     }
 
+    /// The same flags with this `--static`.
+    pub(crate) fn serving_files(self, static_dir: Option<PathBuf>) -> Up {
+        Up { static_dir, ..self }
+    }
+
     /// These flags, with what the environment says of the others.
     pub(crate) fn of(flags: impl IntoIterator<Item = OsString>) -> Up {
         #[derive(Parser)]
@@ -149,6 +166,14 @@ impl Up {
             .collector(file.traces.clone(), |name| std::env::var(name).ok())
             .map_err(usage)?;
         let mut config = self.config(file).map_err(usage)?;
+        static_dir::check(&config).map_err(usage)?;
+        config
+            .http
+            .ca_file
+            .as_deref()
+            .map(tls::read_roots)
+            .transpose()
+            .map_err(usage)?;
         config.sampling = collector.as_ref().map(|collector| collector.sampling);
         Ok(Settings {
             config,
@@ -184,6 +209,10 @@ impl Up {
         config.http.insecure = self.insecure || file.insecure.unwrap_or(false);
         config.http.dashboard = !self.no_dashboard && file.dashboard.unwrap_or(true);
         self.http.apply(file.http, &mut config.http)?;
+        self.users.apply(file.users, &mut config.http)?;
+        config.http.tls = self.tls.files(file.tls)?;
+        config.http.ca_file = self.ca_file.or(file.ca_file);
+        config.http.static_dir = self.static_dir.or(file.static_dir);
         // Not less than before: modules that were deployed once have to be read at every start.
         config.wasm.module.bytes = config.wasm.module.bytes.max(config.http.module_limit);
         config.http.allow_hosts = one_of(self.allow_host, file.allow_host);

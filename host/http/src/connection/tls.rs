@@ -115,17 +115,8 @@ impl TlsFiles {
     }
 }
 
-fn read_pem(path: &Path) -> Result<String, String> {
-    let text = text_file::read(path).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => format!("expected PEM text, not DER or PKCS #12 ({error})"),
-        _ => error.to_string(),
-    })?;
-    // Text that was pasted from YAML or a web page is often indented.
-    Ok(Vec::from_iter(text.lines().map(str::trim)).join("\n"))
-}
-
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = read_pem(path)?;
+    let text = text_file::read_pem(path).map_err(|error| error.to_string())?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let chain = chain.map_err(|_| "a PEM block is truncated or is not valid base64")?;
     let own = chain.first().ok_or("it has no `-----BEGIN CERTIFICATE-----` block")?;
@@ -135,7 +126,7 @@ fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
 }
 
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    let text = read_pem(path)?;
+    let text = text_file::read_pem(path).map_err(|error| error.to_string())?;
     if text.contains("ENCRYPTED PRIVATE KEY-----") || text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err("the key is encrypted: remove its passphrase with `openssl pkey`".to_owned());
     }

@@ -58,6 +58,7 @@ pub(crate) async fn one<H: Backend>(
             shown["doc"] = json!(description.doc);
             shown["version"] = json!(description.version);
             shown["methods"] = json!(description.methods);
+            shown["topics"] = json!(description.topics);
             shown["upgrade"] = documents::upgrades(&api.backend, std::slice::from_ref(&deployment.kind))
                 .await
                 .remove(0);

@@ -171,7 +171,7 @@ fn contract() -> Arc<Contract> {
                 {"name": "name", "schema": text},
                 {"name": "ids", "schema": {"type": "array", "items": integer}, "required": false},
             ]},
-            {"name": "unit", "kind": "write"},
+            {"name": "unit", "kind": "write", "users": {"key": "sub"}},
             {"name": "fail", "kind": "write"},
             {"name": "full", "kind": "write"},
             {"name": "big", "kind": "write", "params": [{"name": "bytes", "schema": integer}]},

@@ -146,6 +146,11 @@ pub(super) struct Got {
 }
 
 impl Wire {
+    /// The connection's bytes, for another protocol.
+    pub(super) fn into_stream(self) -> DuplexStream {
+        self.stream.into_inner()
+    }
+
     /// Writes bytes as they are.
     pub(super) async fn write(&mut self, bytes: impl AsRef<[u8]>) {
         self.stream.write_all(bytes.as_ref()).await.unwrap();

@@ -3,6 +3,7 @@
 //! **Not here:** running a rule's hook (`calls::authorize`).
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
@@ -85,6 +86,21 @@ impl UserRule {
                     claim => claim.is_some_and(is_key),
                 }
             }
+        }
+    }
+}
+
+/// The users that the rule admits.
+impl fmt::Display for UserRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = self
+            .key
+            .iter()
+            .map(|claim| format!("whose claim `{}` matches the key", claim.escape_debug()));
+        let hook = self.hook.iter().map(|hook| format!("whom `{hook}` admits"));
+        match Vec::from_iter(key.chain(hook)) {
+            conditions if conditions.is_empty() => f.write_str("all signed-in users"),
+            conditions => write!(f, "users {}", conditions.join(" and ")),
         }
     }
 }

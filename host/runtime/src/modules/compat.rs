@@ -46,6 +46,15 @@ pub(crate) fn differences(old: &Contract, new: &Contract) -> Vec<String> {
             Some((_, now)) => of_method(method, now, &mut found),
         }
     }
+    for topic in &old.description.topics {
+        match new.topic(&topic.name) {
+            None => found.push(format!("the topic `{}` was removed", topic.name)),
+            Some(now) if topic.users.is_some() && now.users.is_none() => {
+                found.push(format!("the topic `{}` is no longer open to users", topic.name));
+            }
+            Some(_) => {}
+        }
+    }
     if found.len() > DIFFERENCE_LIMIT {
         let more = found.len() - DIFFERENCE_LIMIT;
         found.truncate(DIFFERENCE_LIMIT);
@@ -66,6 +75,10 @@ fn of_method(old: &Method, new: &Method, found: &mut Vec<String>) {
     let name = &old.name;
     if old.visibility.is_public() && !new.visibility.is_public() {
         found.push(format!("`{name}` became internal: clients can no longer call it"));
+    }
+    // A stricter rule is no breaking change: it must be easy to close a hole.
+    if old.users.is_some() && new.users.is_none() {
+        found.push(format!("`{name}` is no longer open to users"));
     }
     match (old.kind, new.kind) {
         (MethodKind::Read, MethodKind::Write) => {

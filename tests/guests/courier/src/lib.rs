@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use granary_sdk::access::Action;
 use granary_sdk::effects::{EffectError, Schedule};
 use granary_sdk::prelude::*;
 use granary_sdk::serde_json::{Value, json};
@@ -42,6 +43,7 @@ pub enum When {
 }
 
 #[grain]
+#[topic("guests", users(hook = is_invited))]
 impl Courier {
     /// Sends any message. `args` is an array by position or an object by name.
     pub fn send(
@@ -124,6 +126,57 @@ impl Courier {
         ctx.grain::<Self>(to).record_internal(value.clone())?;
         self.record(ctx, value);
         Ok(())
+    }
+
+    /// Records the caller and returns it.
+    #[users]
+    pub fn record_caller(&mut self, ctx: &Context) -> Value {
+        self.record(ctx, self.caller(ctx));
+        self.caller(ctx)
+    }
+
+    /// Runs `record_caller` on another grain by a call and by a message, and here by the schedule `soon`.
+    pub fn call_and_send_record_caller(&mut self, ctx: &Context, to: String) -> Result<(), CallError> {
+        ctx.grain::<Self>(&to).record_caller()?;
+        ctx.send::<Self>(to).record_caller()?;
+        Ok(ctx.schedule::<Self>("soon").after(Duration::ZERO).record_caller()?)
+    }
+
+    /// The caller.
+    #[read(stale_ms = 60_000)]
+    #[users]
+    pub fn caller(&self, ctx: &Context) -> Value {
+        json!(ctx.caller())
+    }
+
+    /// Open to the user whose subject is the key.
+    #[users(key = "sub")]
+    pub fn own(&mut self) {}
+
+    /// Open to the users of the tenant that is the key.
+    #[users(key = "tenant_one")]
+    pub fn tenant(&mut self) {}
+
+    /// Open to invited users.
+    #[users(hook = is_invited)]
+    pub fn as_guest(&mut self) {
+        self.sent += 1;
+    }
+
+    /// Whether `[subject, action]` was recorded, and `"closed"` was not.
+    #[read]
+    #[internal]
+    pub fn is_invited(&self, ctx: &Context, action: Action) -> bool {
+        let invitation = json!([ctx.user().map(|user| user.subject), action]);
+        self.received.contains(&invitation) && !self.received.contains(&json!("closed"))
+    }
+
+    #[check]
+    fn accepts_upgrades(&self) -> Result<(), String> {
+        match self.received.contains(&json!("refuse upgrades")) {
+            true => Err("asked to stay".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// Sets whether `record` traps.

@@ -10,7 +10,7 @@ pub(super) fn open_at_enter(url: &str) {
     if !stdin().is_terminal() {
         return;
     }
-    out!("press Enter to open the dashboard, {url}");
+    out!("press Enter to open {url}");
     let url = url.to_owned();
     std::thread::spawn(move || {
         while stdin().lines().next().is_some_and(|line| line.is_ok()) {

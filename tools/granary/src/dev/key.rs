@@ -1,4 +1,5 @@
-//! The key for secrets under `granary dev`, which creates one so that `granary secret set` works at once.
+//! The key for secrets under `granary dev`, which creates one so that `granary secret set` works at once. It
+//! also signs users' tokens.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

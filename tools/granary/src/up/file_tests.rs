@@ -75,6 +75,20 @@ fn an_error_names_the_key_its_line_and_the_cause() {
         ),
         ("http-calls = 5", "it belongs in section [http] as `calls`"),
         (
+            "[tls]\ncert = 'c'",
+            "tls.cert (granary.toml, line 2) requires --tls-key",
+        ),
+        ("[users]\nissuer = 'i'\njwks = 'k'", "also requires --users-audience"),
+        ("[users]\njwks = 'k'\npublic-key = 'k'", "give only one of users.jwks"),
+        (
+            "ca-file = 'Cargo.toml'",
+            "invalid ca-file (granary.toml, line 1) Cargo.toml: it has no `-----BEGIN",
+        ),
+        (
+            "static = '.'",
+            "invalid static (granary.toml, line 1) .: it would publish granary-data",
+        ),
+        (
             "[http]\nlisten = ''",
             "it belongs before the first section, or in section [cluster]",
         ),
@@ -135,6 +149,11 @@ fn the_sample_has_every_setting_with_its_default() {
     let path = secret.path().to_str().unwrap();
     let text = text.replace("/etc/granary/cluster-secret", path);
     let text = text.replace("/etc/granary/secret-key", path);
+    let text = text
+        .replace("/var/www/app", env!("CARGO_MANIFEST_DIR"))
+        .replace("\"granary-data\"", "'/var/lib/granary'");
+    let text = text.replace("ca-file =", "#").replace("public-key =", "#");
+    let text = text.replace("secret-file = \"/etc/granary/users-secret\"", "");
     // A host enters its cluster by a token or by the secret.
     for left_out in [&["join ="][..], &["secret-file =", "size ="]] {
         let lines = text

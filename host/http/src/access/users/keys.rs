@@ -170,7 +170,11 @@ fn read(source: &KeySource) -> Result<Vec<Key>, String> {
         KeySource::PublicKey(path) => ("--users-public-key", path, public_key),
         KeySource::Secret(path) => ("--users-secret-file", path, secret),
     };
-    let text = text_file::read(path).map_err(|error| error.to_string());
+    let text = match source {
+        KeySource::PublicKey(_) => text_file::read_pem(path),
+        _ => text_file::read(path),
+    };
+    let text = text.map_err(|error| error.to_string());
     let keys = text.and_then(|text| parse(text.trim().as_bytes()));
     keys.map_err(|why| format!("invalid {flag} {}: {why}", path.display()))
 }

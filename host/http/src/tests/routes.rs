@@ -1,0 +1,178 @@
+//! Every route against every kind of caller. A route that has no row in [`ROWS`] fails the test.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::script::Served;
+use super::users::{Provider, token_with};
+use crate::routes;
+
+// Who gets past access control, besides `admin` and the owner. `other` has every scope, but on another type, and
+// `unscoped` is a token that names no scope. `ann` is the user whom the type's rules admit, and `bob` is another.
+const EVERYBODY: &str = "*";
+const ANY_TOKEN: &str = "read call deploy other unscoped ann bob";
+const SERVICES: &str = "read call deploy other unscoped";
+const DESCRIBE: &str = "read call deploy unscoped";
+const READ: &str = "read call unscoped";
+const CALL: &str = "call unscoped";
+const CALL_OR_USER: &str = "call unscoped ann";
+const DEPLOY: &str = "deploy unscoped";
+const WATCH: &str = "read unscoped";
+const ADMIN: &str = "";
+
+/// A row for GET also checks HEAD.
+const ROWS: &[(&str, &str)] = &[
+    ("GET /v1/grains/counter", READ),
+    ("GET /v1/grains/counter/ann", READ),
+    ("GET /v1/grains/counter/ann?state=true", "unscoped"),
+    ("GET /v1/grains/counter/ann?effects=true", "unscoped"),
+    ("DELETE /v1/grains/counter/ann", CALL),
+    ("GET /v1/grains/counter/ann/get", READ),
+    ("POST /v1/grains/counter/ann/get", READ),
+    ("POST /v1/grains/counter/ann/add", CALL),
+    ("POST /v1/grains/counter/ann/unit", CALL_OR_USER),
+    ("POST /v1/grains/counter/ann/absent", READ),
+    ("POST /v1/grains/absent/ann/unit", READ),
+    ("POST /v1/send/counter/ann/unit", CALL),
+    ("POST /v1/query/counter/get", READ),
+    ("GET /v1/dead-letters", SERVICES),
+    ("DELETE /v1/dead-letters/counter/ann", DEPLOY),
+    ("POST /v1/dead-letters/counter/ann/retry", DEPLOY),
+    ("GET /v1/modules", SERVICES),
+    ("GET /v1/modules/counter", DESCRIBE),
+    ("PUT /v1/modules/counter", DEPLOY),
+    ("DELETE /v1/modules/counter", DEPLOY),
+    ("POST /v1/modules/counter/dry-run", DEPLOY),
+    ("POST /v1/modules/counter/rollback", DEPLOY),
+    ("GET /v1/modules/counter/upgrade", DESCRIBE),
+    ("POST /v1/modules/counter/upgrade", DEPLOY),
+    ("GET /v1/modules/counter/openapi.json", DESCRIBE),
+    ("GET /v1/openapi.json", SERVICES),
+    ("GET /v1/config/counter", DEPLOY),
+    ("PUT /v1/config/counter/values/a", ADMIN),
+    ("DELETE /v1/config/counter/values/a", ADMIN),
+    ("GET /v1/cluster", WATCH),
+    ("GET /v1/cluster/balance", WATCH),
+    ("GET /v1/cluster/hosts/cd", WATCH),
+    ("POST /v1/cluster/token", ADMIN),
+    ("POST /v1/cluster/rotate", ADMIN),
+    ("POST /v1/cluster/drain", ADMIN),
+    ("POST /v1/cluster/migrate", ADMIN),
+    ("POST /v1/cluster/move", ADMIN),
+    ("POST /v1/cluster/restart", ADMIN),
+    ("GET /v1/logs", WATCH),
+    ("GET /v1/logs?type=counter&key=ann", READ),
+    ("GET /v1/activity", WATCH),
+    ("POST /v1/tickets", ANY_TOKEN),
+    ("POST /v1/dev/token", SERVICES),
+    ("GET /metrics", WATCH),
+    ("GET /healthz", EVERYBODY),
+    ("GET /readyz", EVERYBODY),
+    ("GET /", EVERYBODY),
+    ("OPTIONS /", EVERYBODY),
+    ("GET /dashboard", EVERYBODY),
+    ("GET /dashboard/", EVERYBODY),
+    ("GET /dashboard/main.js", EVERYBODY),
+];
+
+const SERVICE_TOKENS: [(&str, &str); 6] = [
+    ("read", "read"),
+    ("call", "call"),
+    ("deploy", "deploy"),
+    ("other", "read:x call:x deploy:x"),
+    ("unscoped", ""),
+    ("admin", "admin"),
+];
+
+async fn status(served: &Served, verb: &str, path: &str, token: Option<&str>) -> u16 {
+    let header = token.map(|token| format!("authorization: Bearer {token}\r\n"));
+    let mut wire = served.connect().await;
+    wire.send(verb, path, &header.unwrap_or_default(), "").await;
+    wire.reply(false).await.status
+}
+
+#[tokio::test]
+async fn every_route_admits_exactly_its_callers() {
+    let provider = Provider::new();
+    let secret = |name: &str| format!("{name}-0123456789abcdef");
+    let lines = SERVICE_TOKENS.map(|(name, scopes)| format!("{name} {} {scopes}\n", secret(name)));
+    let mut config = provider.config();
+    (config.token_file, config.user_rate) = (Some(provider.write("tokens", &lines.concat())), u32::MAX);
+    let (served, owners) = (Served::with(config.clone()).await, Served::for_owner(config).await);
+
+    let mut callers = Vec::from(SERVICE_TOKENS.map(|(name, _)| (name, Some(secret(name)), 403)));
+    callers.extend(["ann", "bob"].map(|name| (name, Some(provider.token(json!({"sub": name}))), 403)));
+    let invalid = [
+        ("unknown", secret("unknown")),
+        ("expired", provider.token(json!({"exp": 1}))),
+        (
+            "unsigned",
+            token_with(&json!({"alg": "none"}), json!({}), |_| Vec::new()),
+        ),
+        ("forged", Provider::new().token(json!({}))),
+        ("wrong audience", provider.token(json!({"aud": "another app"}))),
+        ("wrong issuer", provider.token(json!({"iss": "another provider"}))),
+    ];
+    callers.extend(invalid.map(|(name, token)| (name, Some(token), 401)));
+    callers.push(("no token", None, 401));
+
+    let mut wrong = Vec::new();
+    for (route, admitted) in ROWS {
+        let (verb, path) = route.split_once(' ').unwrap();
+        for verb in [verb].into_iter().chain((verb == "GET").then_some("HEAD")) {
+            for (name, token, refusal) in &callers {
+                let is_admitted =
+                    *name == "admin" || admitted.split(' ').any(|word| [*name, EVERYBODY].contains(&word));
+                let got = status(&served, verb, path, token.as_deref()).await;
+                if Some(got).filter(|got| [401, 403].contains(got)) != (!is_admitted).then_some(*refusal) {
+                    wrong.push(format!("{verb} {path} as {name}: {got}"));
+                }
+            }
+            let got = status(&owners, verb, path, None).await;
+            wrong.extend(
+                [401, 403, 405]
+                    .contains(&got)
+                    .then(|| format!("{verb} {path} as the owner: {got}")),
+            );
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[tokio::test]
+async fn every_route_has_a_row() {
+    let served = Served::for_owner(Default::default()).await;
+    // The router shows its paths only in its debug output. Those of grains are dispatched before it.
+    let router = format!("{:?}", routes::table(served.api.clone()));
+    let is_path = |text: &&str| text.starts_with('/') && !text.contains("__private__");
+    let mut templates: BTreeSet<&str> = router.split('"').filter(is_path).collect();
+    templates.extend([
+        "/v1/grains/{type}",
+        "/v1/grains/{type}/{key}",
+        "/v1/grains/{type}/{key}/{method}",
+    ]);
+    let fits = |path: &str, template: &str| {
+        let (path, template) = (path.split('?').next().unwrap().split('/'), template.split('/'));
+        let is_alike = |(part, wanted): (&str, &str)| part == wanted || (wanted.starts_with('{') && !part.is_empty());
+        path.clone().count() == template.clone().count() && path.zip(template).all(is_alike)
+    };
+    let rows = || ROWS.iter().map(|(route, _)| route.split_once(' ').unwrap());
+    for (_, path) in rows() {
+        assert!(
+            templates.iter().any(|template| fits(path, template)),
+            "no route has {path}"
+        );
+    }
+    for template in templates {
+        let of_template: Vec<(&str, &str)> = rows().filter(|(_, path)| fits(path, template)).collect();
+        let (_, path) = of_template.first().unwrap_or_else(|| panic!("add {template} to ROWS"));
+        for verb in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] {
+            let has_row = of_template.iter().any(|(known, _)| *known == verb);
+            assert!(
+                has_row || status(&served, verb, path, None).await == 405,
+                "add {verb} {template} to ROWS"
+            );
+        }
+    }
+}

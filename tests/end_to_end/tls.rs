@@ -1,0 +1,233 @@
+//! HTTPS with real programs: curl, the command line, the trace exporter, and nginx with the shipped recipe.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, thread};
+
+use granary_tests::cli::{granary, run};
+use granary_tests::collector::Collector;
+use granary_tests::host::signal;
+use granary_tests::openssl::{Keys, user_flags};
+use granary_tests::{Client, Host, built, tool, wait};
+use serde_json::{Value, json};
+
+fn curl(keys: &Keys, words: &[&str]) -> Command {
+    let mut command = Command::new("curl");
+    command.args([
+        "-sS",
+        "--noproxy",
+        "*",
+        "--max-time",
+        "60",
+        "--cacert",
+        &keys.path("cert.pem"),
+    ]);
+    command.args(words);
+    command
+}
+
+#[test]
+fn a_host_serves_https_through_a_reload_and_a_restart() {
+    let (keys, next) = (Keys::generate(), Keys::generate());
+    let (certificate, key) = (keys.path("cert.pem"), keys.path("key.pem"));
+    let host = Host::start_with(&["--tls-cert", &certificate, "--tls-key", &key]);
+    assert_eq!(host.view()["url"], host.url());
+    let module = built::module("counter");
+    granary(&host, &["deploy", module.to_str().unwrap(), "--ca-file", &certificate]).ok();
+    let untrusted = granary(&host, &["status"]);
+    assert!(untrusted.expect(3).stderr.contains("--ca-file"), "{untrusted:?}");
+
+    fs::copy(next.path("cert.pem"), &certificate).unwrap();
+    signal(host.pid(), "HUP");
+    host.has_logged("it is not the key of the first certificate");
+    let refused = host.order_restart(None);
+    assert!(refused.expect(400).text().contains("--tls-key"), "{}", refused.text());
+    fs::copy(next.path("key.pem"), &key).unwrap();
+    signal(host.pid(), "HUP");
+    host.has_logged("reloaded the TLS certificate");
+
+    let (is_over, next, host) = (&AtomicBool::new(false), &next, &host);
+    let load = move |(flag, version): (&str, &str)| {
+        let (url, mut made) = (format!("{}/v1/grains/counter/{version}/add#[1-50]", host.url()), 0);
+        while !is_over.load(Ordering::Relaxed) {
+            let ended = run(&mut curl(next, &[flag, "-d", "[1]", "-w", " %{http_version}\n", &url]));
+            let expected = Vec::from_iter((made + 1..=made + 50).map(|count| format!("{count} {version}")));
+            assert_eq!(ended.ok(), expected.join("\n"), "{}", ended.stderr);
+            made += 50;
+        }
+    };
+    thread::scope(|scope| {
+        for protocol in [("--http2", "2"), ("--http1.1", "1.1")] {
+            scope.spawn(move || load(protocol));
+            wait::until("the load has begun", || {
+                let count = host.client().call(&format!("counter/{}/get", protocol.1), "");
+                (count.integer() > 0).then_some(())
+            });
+        }
+        let restarted = scope.spawn(|| {
+            host.order_restart(None).expect(202);
+            wait::until("the next binary serves", || {
+                (host.log().matches(" started").count() > 1).then_some(())
+            });
+        });
+        let restarted = restarted.join();
+        is_over.store(true, Ordering::Relaxed);
+        restarted.unwrap();
+    });
+}
+
+/// nginx with the shipped recipe; ended when dropped.
+struct Nginx {
+    process: Child,
+    address: SocketAddr,
+}
+
+impl Nginx {
+    /// Takes the port of `reserved`. `more` goes into the recipe's `server` block.
+    fn start(keys: &Keys, reserved: TcpListener, upstream: SocketAddr, more: &str) -> Option<Nginx> {
+        let runs = |program: &&str| Command::new(program).arg("-v").output().is_ok();
+        let Some(program) = ["nginx", "/usr/sbin/nginx"].into_iter().find(runs) else {
+            tool::skip("the nginx recipe", "nginx");
+            return None;
+        };
+        let address = reserved.local_addr().unwrap();
+        let recipe = fs::read_to_string(built::repository().join("tools/packaging/nginx.conf")).unwrap();
+        let recipe = recipe
+            .replace("127.0.0.1:7777", &upstream.to_string())
+            .replace("listen 443", &format!("{more} listen {address}"))
+            .replace("/etc/granary/", &keys.path(""));
+        let paths =
+            ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {kind};"));
+        let (paths, file) = (paths.concat(), keys.path("nginx.conf"));
+        let top = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
+        fs::write(&file, format!("{top} http {{ access_log off; {paths}\n{recipe} }}")).unwrap();
+        drop(reserved);
+        let process = Command::new(program).args(["-p", &keys.path(""), "-c", &file]).spawn();
+        let nginx = Nginx {
+            process: process.unwrap(),
+            address,
+        };
+        wait::until("nginx listens", || TcpStream::connect(address).ok());
+        Some(nginx)
+    }
+}
+
+impl Drop for Nginx {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn free_port() -> TcpListener {
+    TcpListener::bind("127.0.0.1:0").unwrap()
+}
+
+#[test]
+fn everything_works_under_a_sub_path_of_nginx() {
+    let (keys, reserved, collector) = (Keys::generate(), free_port(), Collector::start());
+    let (origin, ca_file) = (
+        format!("https://{}", reserved.local_addr().unwrap()),
+        keys.path("cert.pem"),
+    );
+    // The same nginx puts TLS in front of the collector and the identity provider's keys.
+    let (otlp, jwks) = (format!("{origin}/otlp"), format!("{origin}/jwks"));
+    let flags = [
+        &user_flags("--users-jwks", &jwks)[..],
+        &["--otlp", &otlp, "--ca-file", &ca_file],
+    ]
+    .concat();
+    let host = Host::start_with(&flags);
+    let more = format!(
+        "location /otlp/ {{ proxy_pass {}/; }} location /jwks {{ return 200 '{}'; }}",
+        collector.url(),
+        keys.jwks()
+    );
+    let Some(_nginx) = Nginx::start(&keys, reserved, host.address(), &more) else {
+        return;
+    };
+    host.deploy("courier");
+    let (base, token) = (format!("{origin}/granary"), keys.token(json!({"sub": "a/b c%"})));
+    let target = ["--host", &format!("{base}/"), "--ca-file", &ca_file, "--token", &token];
+    let call = |grain: &str| granary(&host, &[&["call", grain, "own"], &target[..]].concat());
+    wait::until_equal("the host has the keys", 0, || call("courier/a/b c%").code);
+    assert!(call("courier/other").expect(1).stderr.contains("forbidden"));
+    wait::until("a trace arrives", || (!collector.spans().is_empty()).then_some(()));
+
+    let get = |path: &str, more: &[&str]| run(curl(&keys, &["-iL", &format!("{base}{path}")]).args(more));
+    for page in ["", "/", "/dashboard", "/dashboard/"] {
+        assert!(get(page, &[]).ok().contains(r#"src="dashboard/main.js""#), "{page}");
+    }
+    let script = get("/dashboard/main.js", &["-H", &format!("origin: {origin}")]);
+    assert!(script.ok().starts_with("HTTP/2 200"), "{script:?}");
+    let anonymous = get("/v1/modules", &[]);
+    assert!(anonymous.ok().starts_with("HTTP/2 401") && !anonymous.ok().contains("owner-socket"));
+    Client::new(host.address())
+        .fetch("/v1/modules")
+        .problem(401, "unauthenticated");
+    let minted = granary(&host, &["user-token", "ann"]);
+    assert!(minted.expect(1).stderr.contains("only `granary dev`"), "{minted:?}");
+
+    let described = granary(&host, &["describe", "courier"]);
+    let line = |name: &str| {
+        described
+            .ok()
+            .lines()
+            .find(|line| line.contains(name))
+            .unwrap()
+            .to_owned()
+    };
+    assert!(line(" own()").ends_with("users whose claim `sub` matches the key"));
+    assert!(line("topic  guests").ends_with("users whom `is_invited` admits"));
+    let paths: Value = host.client().fetch("/v1/openapi.json").value()["paths"].take();
+    let rule = |path: &str| paths[path]["post"]["x-granary-users"].clone();
+    assert_eq!(rule("/v1/grains/courier/{key}/own"), json!({"key": "sub"}));
+    assert_eq!(rule("/v1/send/courier/{key}/own"), Value::Null);
+}
+
+/// The upstream is a script here, so that it can leave out `x-accel-buffering` and wait for the client.
+#[test]
+fn nginx_passes_events_at_once_and_upgrades_connections() {
+    let (keys, upstream) = (Keys::generate(), free_port());
+    let Some(nginx) = Nginx::start(&keys, free_port(), upstream.local_addr().unwrap(), "") else {
+        return;
+    };
+    let (stream, upgrade) = (
+        "200 OK\r\ncontent-type: text/event-stream",
+        "101 OK\r\nupgrade: websocket",
+    );
+    for (header, status) in [("accept: text/event-stream", stream), ("upgrade: websocket", upgrade)] {
+        let mut client = Command::new("openssl");
+        client.args(["s_client", "-quiet", "-connect", &nginx.address.to_string()]);
+        client
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
+        let mut client = client.spawn().unwrap();
+        let mut input = client.stdin.take().unwrap();
+        write!(
+            input,
+            "GET /granary/v1/x?y=%2F HTTP/1.1\r\nhost: localhost:1\r\n{header}\r\n\r\n"
+        )
+        .unwrap();
+        let (mut socket, _) = upstream.accept().unwrap();
+        let mut received = BufReader::new(socket.try_clone().unwrap()).lines().map(Result::unwrap);
+        let head = Vec::from_iter(received.by_ref().take_while(|line| !line.is_empty())).join("\n");
+        assert!(
+            head.starts_with("GET /v1/x?y=%2F HTTP/1.1\nHost: localhost:1"),
+            "{head}"
+        );
+        write!(socket, "HTTP/1.1 {status}\r\n\r\ndata: first\n\n").unwrap();
+        let mut output = BufReader::new(client.stdout.take().unwrap()).lines();
+        assert!(output.any(|line| line.unwrap() == "data: first"));
+        if status == upgrade {
+            assert!(head.contains("Upgrade: websocket\nConnection: upgrade"), "{head}");
+            writeln!(input, "a frame").unwrap();
+            assert_eq!(received.next().unwrap(), "a frame");
+        }
+        client.kill().unwrap();
+        client.wait().unwrap();
+    }
+}

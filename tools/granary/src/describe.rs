@@ -1,0 +1,67 @@
+//! `granary describe`: a type's methods and topics, and who may use them.
+
+use clap::Args;
+use granary_host::description::{Method, MethodKind, Topic, UserRule};
+use serde::Deserialize;
+
+use crate::address::segment;
+use crate::client::Client;
+use crate::output::Format;
+use crate::{Failure, Target};
+
+/// Show a type's methods and topics, and who may use them
+#[derive(Args, Debug)]
+pub(crate) struct Describe {
+    /// Grain type
+    #[arg(value_name = "TYPE")]
+    kind: String,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Deserialize)]
+struct Described {
+    methods: Vec<Method>,
+    #[serde(default)]
+    topics: Vec<Topic>,
+}
+
+impl Describe {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let path = format!("/v1/modules/{}", segment(&self.kind));
+        let answer = Client::new(&self.target).send(ureq::http::Method::GET, &path, Vec::new())?;
+        let described: Described = answer.read()?;
+        self.format.print(&answer.value()?, || table(&described));
+        Ok(())
+    }
+}
+
+fn table(described: &Described) -> String {
+    let callers = |rule: &Option<UserRule>| match rule {
+        Some(rule) => format!("services, and {rule}"),
+        None => "services".to_owned(),
+    };
+    let methods = described.methods.iter().map(|method| {
+        let kind = if method.kind == MethodKind::Read {
+            "read"
+        } else {
+            "write"
+        };
+        let params = Vec::from_iter(method.params.iter().map(|param| param.name.as_str())).join(", ");
+        let callers = match method.visibility.is_public() {
+            true => callers(&method.users),
+            false => "internal".to_owned(),
+        };
+        (kind, format!("{}({params})", method.name), callers)
+    });
+    let topics = described.topics.iter();
+    let topics = topics.map(|topic| ("topic", topic.name.clone(), callers(&topic.users)));
+    let rows: Vec<_> = methods.chain(topics).collect();
+    let width = rows.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
+    let lines = rows
+        .iter()
+        .map(|(kind, name, callers)| format!("{kind:<6} {name:<width$}  {callers}"));
+    Vec::from_iter(lines).join("\n")
+}

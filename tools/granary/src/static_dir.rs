@@ -1,0 +1,38 @@
+//! Checks the directory of `--static`, whose files are served without a token.
+
+use std::path::{Path, PathBuf, absolute};
+
+use granary_host::config::HostConfig;
+use granary_host::http::KeySource;
+
+/// Refuses a directory that is missing, or that would publish the host's data or keys.
+pub(crate) fn check(config: &HostConfig) -> Result<(), String> {
+    let http = &config.http;
+    let Some(directory) = &http.static_dir else {
+        return Ok(());
+    };
+    let invalid = |why: &dyn std::fmt::Display| format!("invalid --static {}: {why}", directory.display());
+    directory.read_dir().map_err(|error| invalid(&error))?;
+    let user_secret = http.users.as_ref().and_then(|users| match &users.keys {
+        KeySource::Secret(path) => Some(path),
+        _ => None,
+    });
+    let tls_key = http.tls.as_ref().map(|tls| &tls.key);
+    let private = [Some(&config.data), http.token_file.as_ref(), tls_key, user_secret];
+    let root = resolved(directory);
+    let overlaps = |path: &&PathBuf| resolved(path).starts_with(&root) || root.starts_with(resolved(path));
+    match private.into_iter().flatten().find(overlaps) {
+        Some(path) => Err(invalid(&format!(
+            "it would publish {}: put the page in a directory of its own",
+            path.display()
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The path without links, as far as it exists yet.
+fn resolved(path: &Path) -> PathBuf {
+    let path = absolute(path).unwrap_or_default();
+    let through = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(path.strip_prefix(ancestor).ok()?));
+    path.ancestors().find_map(through).unwrap_or_default()
+}
