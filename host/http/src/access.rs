@@ -35,4 +35,3 @@ pub use security::SecurityError;
 pub(super) use security::{Principal, Purpose, Security, bearer};
 pub use tokens::TokenFileError;
 pub(super) use trail::{About, Trail};
-pub use users::{DevKey, KeySource, UserConfig};

@@ -1,5 +1,6 @@
 //! Every setting of the HTTP side: its default, its unit, and what it stops.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,7 +8,6 @@ use std::time::Duration;
 use granary_core::admission::Settings;
 use granary_runtime::operations::HttpAddress;
 
-use crate::access::{DevKey, UserConfig};
 use crate::connection::tls::TlsFiles;
 
 /// How this host speaks HTTP.
@@ -131,5 +131,39 @@ impl Default for HttpConfig {
             deadline_limit: Duration::from_secs(60),
             drain_timeout: Duration::from_secs(10),
         }
+    }
+}
+
+/// The identity provider whose tokens a host accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserConfig {
+    /// The required `iss`.
+    pub issuer: String,
+    /// A token's `aud` must contain one of these.
+    pub audiences: Vec<String>,
+    /// Where the keys are.
+    pub keys: KeySource,
+}
+
+/// Where the keys for users' tokens come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    /// A JSON Web Key Set at a URL.
+    JwksUrl(String),
+    /// A JSON Web Key Set in a file.
+    JwksFile(PathBuf),
+    /// A PEM public key in a file.
+    PublicKey(PathBuf),
+    /// An HMAC secret in a file.
+    Secret(PathBuf),
+}
+
+/// The key of the tokens that `granary dev` mints.
+#[derive(Clone)]
+pub struct DevKey(pub [u8; 32]);
+
+impl fmt::Debug for DevKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DevKey")
     }
 }

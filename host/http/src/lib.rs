@@ -53,8 +53,8 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use http_body_util::{Either, Full};
 
-pub use access::{DevKey, KeySource, OwnerSocket, SecurityError, TokenFileError, UserConfig};
-pub use config::HttpConfig;
+pub use access::{OwnerSocket, SecurityError, TokenFileError};
+pub use config::{DevKey, HttpConfig, KeySource, UserConfig};
 pub use connection::Ending;
 pub use connection::tls::TlsFiles;
 pub use facts::HostFacts;

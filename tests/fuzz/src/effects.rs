@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 
+use granary_core::identity::Identity;
 use granary_core::system::{
     Awake, Edit, EffectsChange, Encoding, Listing, Receipt, SystemChange, SystemState, SystemWork,
 };
@@ -12,6 +13,7 @@ pub(crate) fn effects(bytes: &[u8]) {
     round_trip::<Receipt>(bytes);
     round_trip::<Awake>(bytes);
     round_trip::<Listing>(bytes);
+    round_trip::<Identity>(bytes);
     let Some(edits) = round_trip::<Vec<Edit>>(bytes) else {
         return;
     };

@@ -209,3 +209,38 @@ fn a_clock_that_jumps_back_does_not_delay_a_resend() {
     index.set(&grain("a"), sending, 5_000_000);
     assert_eq!(index.wait_ms(1000), Some(2000));
 }
+
+#[test]
+fn a_retried_dead_letter_keeps_its_caller() {
+    use crate::identity::Identity;
+    let service = Identity::Service(Some("ci".into()));
+    for (sender, schedule, on_behalf_of, expected) in [
+        (Some(grain("s")), None, None, Identity::Grain(grain("s"))),
+        (Some(grain("a/b")), None, Some(Arc::new(service.clone())), service),
+        (None, Some("tick".into()), None, Identity::Schedule("tick".into())),
+        (None, None, None, Identity::Callback),
+    ] {
+        let dead = DeadLetter {
+            message: Arc::new(Message {
+                on_behalf_of,
+                ..message(2)
+            }),
+            sender,
+            schedule,
+            code: "trap".into(),
+            detail: "".into(),
+            at_ms: 0,
+        };
+        // The grain delivers a retry to itself.
+        let own = Sender {
+            grain: grain("a/b"),
+            generation: 1,
+        };
+        let task = Task {
+            origin: Origin::Message(own, 1),
+            message: Arc::new(dead.retry()),
+            call: crate::id::CallId([0; 16]),
+        };
+        assert_eq!(task.identity(), expected);
+    }
+}

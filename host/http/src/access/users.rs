@@ -5,8 +5,7 @@
 mod keys;
 mod provider;
 
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde_json::{Map, Value};
 
 use self::keys::KeySet;
+use crate::config::{DevKey, UserConfig};
 use crate::error::HttpError;
 
 /// The longest token. Its claims travel with each of the user's calls.
@@ -28,40 +28,6 @@ const SUBJECT_LIMIT: usize = 1024;
 const CLOCK_SKEW: u64 = 60;
 /// The issuer, audience and key id of `granary dev`'s own tokens.
 const DEV: &str = "granary-dev";
-
-/// The identity provider whose tokens a host accepts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserConfig {
-    /// The required `iss`.
-    pub issuer: String,
-    /// A token's `aud` must contain one of these.
-    pub audiences: Vec<String>,
-    /// Where the keys are.
-    pub keys: KeySource,
-}
-
-/// Where the keys for users' tokens come from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeySource {
-    /// A JSON Web Key Set at a URL.
-    JwksUrl(String),
-    /// A JSON Web Key Set in a file.
-    JwksFile(PathBuf),
-    /// A PEM public key in a file.
-    PublicKey(PathBuf),
-    /// An HMAC secret in a file.
-    Secret(PathBuf),
-}
-
-/// The key of the tokens that `granary dev` mints.
-#[derive(Clone)]
-pub struct DevKey(pub [u8; 32]);
-
-impl fmt::Debug for DevKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DevKey")
-    }
-}
 
 /// The issuers that a host trusts. There may be none.
 #[derive(Debug)]

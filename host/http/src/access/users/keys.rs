@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::KeySource;
+use crate::config::KeySource;
 use crate::error::HttpError;
 
 /// How long a key that the provider has withdrawn may still be accepted.

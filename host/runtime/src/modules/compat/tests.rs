@@ -419,3 +419,22 @@ fn comparing_ends_however_large_the_schemas_are() {
     let found = differences(&contract("committed", json!(many)), &contract("committed", json!([])));
     assert_eq!((found.len(), found[100].as_str()), (101, "and 50 more"));
 }
+
+#[test]
+fn closing_to_users_breaks_callers_and_a_stricter_rule_does_not() {
+    let with = |users: Value| {
+        let methods = json!([{ "name": "do", "kind": "write", "users": users }]);
+        let topics = json!([{ "name": "news", "users": users }]);
+        let document = json!({ "name": "thing", "durability": "committed", "methods": methods, "topics": topics });
+        Contract::of(serde_json::from_value(document).unwrap()).unwrap()
+    };
+    let (open, closed) = (with(json!({})), with(Value::Null));
+    assert_eq!(differences(&open, &with(json!({ "key": "sub" }))), [""; 0]);
+    let expected = [
+        "`do` is no longer open to users",
+        "the topic `news` is no longer open to users",
+    ];
+    assert_eq!(differences(&open, &closed), expected);
+    let without_topic = contract("committed", json!([{ "name": "do", "kind": "write" }]));
+    assert_eq!(differences(&closed, &without_topic), ["the topic `news` was removed"]);
+}
