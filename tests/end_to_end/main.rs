@@ -46,6 +46,7 @@ mod sockets;
 mod starts;
 mod streams;
 mod testkit;
+mod tls;
 mod traces;
 mod turns;
 mod type_config;

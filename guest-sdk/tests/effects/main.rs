@@ -9,3 +9,4 @@ mod messages;
 mod names;
 mod requests;
 mod schedules;
+mod users;

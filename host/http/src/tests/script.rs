@@ -172,12 +172,13 @@ fn contract() -> Arc<Contract> {
                 {"name": "name", "schema": text},
                 {"name": "ids", "schema": {"type": "array", "items": integer}, "required": false},
             ]},
-            {"name": "unit", "kind": "write"},
+            {"name": "unit", "kind": "write", "users": {"key": "sub"}},
             {"name": "fail", "kind": "write"},
             {"name": "full", "kind": "write"},
             {"name": "big", "kind": "write", "params": [{"name": "bytes", "schema": integer}]},
             {"name": "wait", "kind": "write", "params": [{"name": "ms", "schema": integer}]},
         ],
+        "topics": [{"name": "news", "users": {"key": "sub"}}],
     });
     Arc::new(Contract::read(document.to_string().as_bytes()).unwrap())
 }

@@ -193,7 +193,11 @@ impl Streams {
             self.parts(),
             batch.iter().map(|shared| shared.update.cost()).sum::<usize>(),
         );
-        let limit = if self.has_room(bytes) { BACKLOG_LIMIT } else { TIGHT_BACKLOG_LIMIT };
+        let limit = if self.has_room(bytes) {
+            BACKLOG_LIMIT
+        } else {
+            TIGHT_BACKLOG_LIMIT
+        };
         let mut receivers = 0;
         for (stream, subscriber) in to {
             if subscriber.inbox.push(*stream, batch, limit) {
