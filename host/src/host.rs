@@ -114,6 +114,7 @@ pub enum Ended {
 /// A running host.
 pub struct Host {
     address: SocketAddr,
+    url: String,
     /// The configured address for other hosts.
     cluster_listen: Option<SocketAddr>,
     sockets: Sockets,
@@ -166,6 +167,7 @@ impl Host {
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
         let facts = Arc::new(facts(&parts, address));
         let (reloader, reloads) = http::reloader();
+        let url = config.http.url(address).to_string();
         let http = HttpParts {
             calls,
             operations: operations.clone(),
@@ -181,6 +183,7 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
+            url,
             cluster_listen: config.cluster.map(|cluster| cluster.listen),
             sockets: Sockets {
                 port,
@@ -207,7 +210,7 @@ impl Host {
 
     /// Returns the host's URL.
     pub fn url(&self) -> String {
-        format!("http://{}", self.address)
+        self.url.clone()
     }
 
     /// Returns the host's id in hex digits.
@@ -374,6 +377,7 @@ fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()>
     let mut tasks = JoinSet::new();
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
+    tasks.spawn(threads::task("streams", operations.streams().clone().maintain()));
     tasks.spawn(threads::task("vacancies", operations.clone().end_vacancies()));
     tasks.spawn(threads::task("deleted types", operations.clone().sweep_deleted_types()));
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
@@ -478,6 +482,7 @@ async fn open_parts(
         draining: AtomicBool::new(false),
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),
+        hub: Default::default(),
         spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),

@@ -267,6 +267,8 @@ mod tests {
             doc: String::new(),
             kind: MethodKind::Write,
             visibility: Default::default(),
+            users: None,
+            presence: None,
             stale_ms: None,
             params,
             result: serde_json::Value::Null,

@@ -1,7 +1,6 @@
 //! The host behind HTTP: calls, operations and modules in a real one, a script in this module's tests.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, ModuleHash, Revis
 use granary_core::message::Reply;
 use granary_core::placement::Health;
 use granary_core::system::Listing;
-use granary_runtime::calls::{Calls, Deletion, Invocation};
+use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation, Queued};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
 use granary_runtime::operations::{
@@ -19,8 +18,9 @@ use granary_runtime::operations::{
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions};
+use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress};
 use granary_runtime::restart::Checked;
+use granary_runtime::streams::Streams;
 use granary_runtime::type_config::TypeConfigs;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
@@ -35,7 +35,11 @@ pub(super) struct Deployed {
 
 /// The host as HTTP sees it: `Calls`, `Operations` and `Modules` in one, with their meanings.
 pub(super) trait Backend: Send + Sync + 'static {
-    fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send;
+    fn invoke(&self, call: Invocation, queued: Option<&Queued>) -> impl Future<Output = Reply> + Send;
+    fn streams(&self) -> Result<&Arc<Streams>, CallFailure>;
+    fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send;
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure>;
+    fn redeem_ticket(&self, ticket: &str) -> impl Future<Output = Option<String>> + Send;
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send;
     fn post(&self, call: Invocation, delay: Duration) -> impl Future<Output = Reply> + Send;
     fn effects(&self, grain: &GrainName) -> impl Future<Output = Result<Listing, CallFailure>> + Send;
@@ -94,7 +98,7 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn health(&self, _host: HostId) -> Health {
         Health::default()
     }
-    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, HttpAddress>> + Send {
         async { BTreeMap::new() }
     }
     fn ready(&self) -> impl Future<Output = Result<(), &'static str>> + Send;
@@ -137,8 +141,24 @@ pub(super) struct HostBackend {
 }
 
 impl Backend for HostBackend {
-    fn invoke(&self, call: Invocation) -> impl Future<Output = Reply> + Send {
-        self.calls.invoke(call)
+    fn invoke(&self, call: Invocation, queued: Option<&Queued>) -> impl Future<Output = Reply> + Send {
+        self.calls.invoke_in_order(call, queued)
+    }
+
+    fn streams(&self) -> Result<&Arc<Streams>, CallFailure> {
+        Ok(self.operations.streams())
+    }
+
+    fn authorize(&self, asked: Authorization<'_>) -> impl Future<Output = Result<(), CallFailure>> + Send {
+        self.calls.authorize(asked)
+    }
+
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure> {
+        self.operations.issue_ticket(token)
+    }
+
+    fn redeem_ticket(&self, ticket: &str) -> impl Future<Output = Option<String>> + Send {
+        self.operations.redeem_ticket(ticket)
     }
 
     fn delete(&self, deletion: Deletion) -> impl Future<Output = Reply> + Send {
@@ -289,7 +309,7 @@ impl Backend for HostBackend {
         self.operations.health(host)
     }
 
-    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, SocketAddr>> + Send {
+    fn http_addresses(&self) -> impl Future<Output = BTreeMap<HostId, HttpAddress>> + Send {
         self.operations.http_addresses()
     }
 

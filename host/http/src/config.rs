@@ -1,9 +1,14 @@
 //! Every setting of the HTTP side: its default, its unit, and what it stops.
 
+use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use granary_core::admission::Settings;
+use granary_runtime::operations::HttpAddress;
+
+use crate::connection::tls::TlsFiles;
 
 /// How this host speaks HTTP.
 #[derive(Clone, Debug)]
@@ -19,6 +24,18 @@ pub struct HttpConfig {
     pub token_file: Option<PathBuf>,
     /// Lets a listener that isn't loopback start without tokens. False by default.
     pub insecure: bool,
+    /// When given, the port speaks only TLS, and offers HTTP/2.
+    pub tls: Option<TlsFiles>,
+    /// The identity provider of end users. When given, every request needs a token, as with `token_file`.
+    pub users: Option<UserConfig>,
+    /// PEM certificates to trust for the identity provider, in addition to the system's.
+    pub ca_file: Option<PathBuf>,
+    /// Requests per second of one end user to this host. 100: stops one user from taking the host for themselves.
+    pub user_rate: u32,
+    /// Set only by `granary dev`: the host mints users' tokens, and `users` does not make tokens necessary.
+    pub dev_key: Option<DevKey>,
+    /// A directory whose files are served to anybody, at the paths that are not the host's own.
+    pub static_dir: Option<PathBuf>,
     /// The longest request body in bytes, except a module's. 8 MiB: stops one request from filling the host's memory.
     pub body_limit: usize,
     /// The longest module in bytes. 16 MiB.
@@ -38,6 +55,13 @@ pub struct HttpConfig {
     pub connection_limit: usize,
     /// Open connections of one address, or one /64 of IPv6. 8,000: stops one client from taking all of them.
     pub peer_connection_limit: usize,
+    /// Open event streams and WebSockets, which do not count as connections. 50,000: stops clients that never leave from
+    /// using up the host's memory.
+    pub stream_limit: usize,
+    /// Those of one address. 20,000: stops one client from taking all of them.
+    pub peer_stream_limit: usize,
+    /// Connections of all kinds for which the process has file descriptors. The server finds that out.
+    pub descriptor_limit: usize,
     /// Whether `/` shows the dashboard. True: it shows a caller nothing that other paths don't.
     pub dashboard: bool,
     /// Calls and deletions whose replies are waited for. 8,192: what one grain's mailbox bounds for a grain, this
@@ -66,6 +90,12 @@ pub struct HttpConfig {
 }
 
 impl HttpConfig {
+    /// The URL of a host that listens at `socket`.
+    pub fn url(&self, socket: SocketAddr) -> HttpAddress {
+        let is_tls = self.tls.is_some();
+        HttpAddress { socket, is_tls }
+    }
+
     /// The settings of admission control for this many worker threads.
     pub fn admission(&self, threads: usize) -> Settings {
         let nanos = |target: Duration| u64::try_from(target.as_nanos()).unwrap_or(u64::MAX);
@@ -83,6 +113,12 @@ impl Default for HttpConfig {
             allow_origins: Vec::new(),
             token_file: None,
             insecure: false,
+            tls: None,
+            users: None,
+            ca_file: None,
+            user_rate: 100,
+            dev_key: None,
+            static_dir: None,
             body_limit: 8 << 20,
             module_limit: 16 << 20,
             body_memory_limit: 256 << 20,
@@ -91,6 +127,9 @@ impl Default for HttpConfig {
             header_limit: 32 << 10,
             connection_limit: 10_000,
             peer_connection_limit: 8_000,
+            stream_limit: 50_000,
+            peer_stream_limit: 20_000,
+            descriptor_limit: usize::MAX,
             dashboard: true,
             call_limit: 8_192,
             latency_target: None,
@@ -102,5 +141,39 @@ impl Default for HttpConfig {
             deadline_limit: Duration::from_secs(60),
             drain_timeout: Duration::from_secs(10),
         }
+    }
+}
+
+/// The identity provider whose tokens a host accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserConfig {
+    /// The required `iss`.
+    pub issuer: String,
+    /// A token's `aud` must contain one of these.
+    pub audiences: Vec<String>,
+    /// Where the keys are.
+    pub keys: KeySource,
+}
+
+/// Where the keys for users' tokens come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeySource {
+    /// A JSON Web Key Set at a URL.
+    JwksUrl(String),
+    /// A JSON Web Key Set in a file.
+    JwksFile(PathBuf),
+    /// A PEM public key in a file.
+    PublicKey(PathBuf),
+    /// An HMAC secret in a file.
+    Secret(PathBuf),
+}
+
+/// The key of the tokens that `granary dev` mints.
+#[derive(Clone)]
+pub struct DevKey(pub [u8; 32]);
+
+impl fmt::Debug for DevKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("DevKey")
     }
 }

@@ -50,7 +50,7 @@ impl HttpError {
                 ),
             ),
             414 => (Code::TooLarge, format!("the request line is longer than {limit} bytes")),
-            505 => (Code::BadArguments, "HTTP/2 is not supported: use HTTP/1.1".to_owned()),
+            505 => (Code::BadArguments, "HTTP/2 needs TLS: use HTTP/1.1 here".to_owned()),
             _ => (
                 Code::BadArguments,
                 "malformed HTTP/1.1 request: invalid request line, header or content length".to_owned(),
@@ -102,6 +102,11 @@ impl HttpError {
         *response.status_mut() = status;
         self.fill(response.headers_mut());
         response
+    }
+
+    /// The problem document alone.
+    pub(super) fn document(&self, id: RequestId) -> String {
+        String::from_utf8(document(&self.failure, self.status(), id)).expect("JSON is UTF-8")
     }
 
     /// The reply as it goes over a connection that is about to close.
@@ -240,6 +245,8 @@ fn title(code: Code) -> &'static str {
         Code::BadArguments => "Invalid request",
         Code::BadKey => "Invalid key",
         Code::BadSchedule => "Invalid schedule",
+        Code::BadTopic => "Invalid topic",
+        Code::BadCursor => "Invalid cursor",
         Code::Unauthenticated => "Authentication required",
         Code::Forbidden => "Forbidden",
         Code::InternalMethod => "Method is internal",

@@ -6,10 +6,12 @@
 //! | `/v1/grains/{type}/{key}` | GET, DELETE | `grains` |
 //! | `/v1/grains/{type}` | GET | `grains` |
 //! | `/v1/query/{type}/{method}` | POST | `queries` |
+//! | `/v1/watch/...`, `/v1/events/...`, `/v1/socket` | GET | `streams` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../drain`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
+//! | `/v1/tickets`, `/v1/dev/token` | POST | `credentials` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |
 //! | `/v1/logs`, `/v1/activity` | GET | `logs`, `activity` |
 //! | `/v1/openapi.json`, `/v1/modules/{type}/openapi.json` | GET | `openapi` |
@@ -42,6 +44,8 @@ mod openapi;
 mod reload;
 mod routes;
 mod server;
+mod static_files;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod waiting;
@@ -52,8 +56,9 @@ use axum::body::Bytes;
 use http_body_util::{Either, Full};
 
 pub use access::{OwnerSocket, SecurityError, TokenFileError};
-pub use config::HttpConfig;
+pub use config::{DevKey, HttpConfig, KeySource, UserConfig};
 pub use connection::Ending;
+pub use connection::tls::TlsFiles;
 pub use facts::HostFacts;
 pub use reload::reloader;
 pub use reload::{Reloader, Reloads};

@@ -15,8 +15,10 @@ pub(crate) struct Metrics {
     seconds: Histogram,
     pub(crate) in_flight: IntGauge,
     pub(crate) connections: IntGauge,
+    pub(crate) streams: IntGauge,
     pub(crate) connections_refused: IntCounter,
     pub(crate) accept_errors: IntCounter,
+    pub(crate) handshakes_failed: IntCounter,
     pub(crate) slow_readers: IntCounter,
     pub(crate) calls_refused: IntCounter,
     pub(crate) surplus_refused: IntCounter,
@@ -52,6 +54,7 @@ impl Metrics {
             |name: &str, help: &str| IntCounter::new(name, help).and_then(|count| registered(&registry, count));
         let in_flight = gauge("granary_http_requests_in_flight", "Requests in flight")?;
         let connections = gauge("granary_http_connections", "Open connections")?;
+        let streams = gauge("granary_http_streams", "Open event streams and WebSockets")?;
         let connections_refused = counter(
             "granary_http_connections_refused_total",
             "Connections rejected by the total or per-address connection limit",
@@ -60,6 +63,7 @@ impl Metrics {
             "granary_http_accept_errors_total",
             "Connections that could not be accepted for lack of system resources",
         )?;
+        let handshakes_failed = counter("granary_http_tls_handshakes_failed_total", "Failed TLS handshakes")?;
         let slow_readers = counter(
             "granary_http_slow_readers_total",
             "Connections closed because the client did not read responses",
@@ -89,8 +93,10 @@ impl Metrics {
             seconds,
             in_flight,
             connections,
+            streams,
             connections_refused,
             accept_errors,
+            handshakes_failed,
             slow_readers,
             calls_refused,
             surplus_refused,

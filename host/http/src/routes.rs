@@ -9,6 +9,7 @@ mod activity;
 pub(super) mod admin;
 pub(super) mod cluster;
 pub(crate) mod conditions;
+mod credentials;
 mod dead_letters;
 mod delete_type;
 mod documents;
@@ -27,10 +28,12 @@ pub(super) mod upgrades;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::response::Redirect;
 use axum::routing::{delete, get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
+use super::streams::{socket, sse};
 
 /// Routes of everything but grains.
 pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
@@ -69,12 +72,19 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/activity", get(activity::read::<H>))
         .route("/v1/query/{type}/{method}", post(queries::ask::<H>))
         .route("/v1/send/{type}/{key}/{method}", post(send::post::<H>))
+        .route("/v1/watch/{type}/{key}/{method}", get(sse::get::<H>))
+        .route("/v1/events/{type}/{key}/{topic}", get(sse::get::<H>))
+        .route("/v1/socket", get(socket::get::<H>))
         .route("/v1/dead-letters", get(dead_letters::list::<H>))
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
+        .route("/v1/tickets", post(credentials::ticket::<H>))
+        .route("/v1/dev/token", post(credentials::dev_token::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))
+        .route("/dashboard", get(admin::dashboard::<H>))
+        .route("/dashboard/", get(async || Redirect::temporary("../dashboard")))
         .route("/dashboard/{file}", get(admin::dashboard::<H>))
         .fallback(admin::not_found)
         .method_not_allowed_fallback(admin::wrong_verb)

@@ -31,6 +31,7 @@ mod readiness;
 mod restart;
 mod state;
 mod status;
+mod tickets;
 mod upgrade;
 mod vacancies;
 mod views;
@@ -38,7 +39,6 @@ mod wake;
 mod wire;
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -51,11 +51,13 @@ pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOption
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::health::report_health;
+pub use self::http_addresses::HttpAddress;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]
 pub use self::query::fuzz_condition;
 pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
+pub use self::tickets::{TICKET_LIFETIME, TICKET_PREFIX};
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
@@ -66,7 +68,9 @@ pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
 use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;
+use crate::claims::Claims;
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
+use crate::streams::Streams;
 use granary_base::threads::Background;
 pub use granary_cluster::{ClusterView, HostView};
 
@@ -79,12 +83,15 @@ pub struct Operations {
     bulk_upgrades: BulkUpgrades,
     balancing: Balancing,
     fetches: Fetches,
+    claims: Arc<Claims>,
+    streams: Arc<Streams>,
     /// For all queries' reads on this host.
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
     background: Background,
     program: Executable,
-    http_address: OnceLock<SocketAddr>,
+    http_address: OnceLock<HttpAddress>,
+    tickets: tickets::Tickets,
 }
 
 impl Operations {
@@ -95,7 +102,10 @@ impl Operations {
         background: Background,
     ) -> Arc<Operations> {
         let me = calls.catalog.parts.storage.host();
+        let claims = Arc::<Claims>::default();
         Arc::new(Operations {
+            streams: Streams::new(calls.clone(), claims.clone()),
+            claims,
             calls,
             member,
             bulk_upgrades: BulkUpgrades::default(),
@@ -105,6 +115,7 @@ impl Operations {
             background,
             program,
             http_address: OnceLock::new(),
+            tickets: tickets::Tickets::default(),
         })
     }
 
@@ -133,6 +144,11 @@ impl Operations {
     /// Returns the part that takes calls.
     pub fn calls(&self) -> &Arc<Calls> {
         &self.calls
+    }
+
+    /// Returns the part that serves live reads and subscriptions.
+    pub fn streams(&self) -> &Arc<Streams> {
+        &self.streams
     }
 
     /// Returns the grains that are in memory here.

@@ -81,10 +81,12 @@ pub(super) async fn open(
         opened = &mut opening => return opened,
         _ = reason.changed() => {}
     }
-    let server = WaitingServer::bind(config.listen, owner).await.map_err(|error| {
-        let error = format!("{}: {error}; choose another address with --listen", config.listen);
-        MemberError::System("cannot listen for HTTP", std::io::Error::other(error))
-    })?;
+    let server = WaitingServer::bind(config.listen, owner, config.http.tls.as_ref())
+        .await
+        .map_err(|error| {
+            let error = format!("{}: {error}; choose another address with --listen", config.listen);
+            MemberError::System("cannot listen for HTTP", std::io::Error::other(error))
+        })?;
     tokio::spawn(server.serve(reason));
     let opened = opening.await;
     if opened.is_err() {
@@ -183,6 +185,10 @@ impl RpcHandler for Membership {
                 Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
             }
             Topic::Claims => Box::pin(std::future::ready(RpcOutcome::With(self.operations.held_claims()))),
+            Topic::Streams => {
+                let streams = self.operations.streams().clone();
+                Box::pin(async move { answered(streams.handle_rpc(&asked).await) })
+            }
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })

@@ -4,8 +4,10 @@
 //! turn. **Not here:** who answers a call, and what a log record becomes.
 
 mod arguments;
+mod caller;
 mod calls;
 mod effects;
+mod events;
 mod http;
 mod ids;
 mod last_words;
@@ -23,12 +25,15 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::CallId;
+use granary_core::identity::Identity;
+use granary_core::system::Cursor;
 use wasmtime::{Caller, Linker, Memory, ResourceLimiterAsync};
 use wasmtime_wasi::p1::WasiP1Ctx;
 
 pub(super) use self::arguments::Arguments;
 use self::calls::Reply;
 pub use self::effects::{EffectOutcome, GuestEffect};
+pub use self::events::GuestEvent;
 pub use self::http::GuestFetch;
 pub(super) use self::last_words::Words;
 use self::log::LogGate;
@@ -53,6 +58,11 @@ pub trait TurnHost: Send + Sync {
         None
     }
 
+    /// Who has made the turn's call. Queries and reads of a replica are open only to services.
+    fn caller(&self) -> Identity {
+        Identity::default()
+    }
+
     /// Records an effect for the turn's commit. Only a turn that commits can have effects.
     fn effect(&self, _effect: GuestEffect) -> EffectOutcome<'_> {
         let detail = "messages, schedules and self-deletion are only available in a grain's write methods";
@@ -75,6 +85,18 @@ pub trait TurnHost: Send + Sync {
     /// Cancels an HTTP request and returns whether it was pending.
     fn cancel_fetch(&self, _id: u64) -> Result<bool, Refusal> {
         Err(http::not_allowed())
+    }
+
+    /// Records an event for the grain's subscribers.
+    fn publish(&self, _event: GuestEvent<'_>) -> Result<(), CallFailure> {
+        let detail =
+            "events can only be published by a grain's own turns, not by upgrade hooks or reads of a stored copy";
+        Err(CallFailure::before(Code::EffectNotAllowed, detail))
+    }
+
+    /// The position after a topic's last durable event.
+    fn cursor(&self, _topic: &str) -> Cursor {
+        Cursor::START
     }
 
     /// A configuration value of the grain's type.
@@ -313,7 +335,9 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
     })?;
     calls::add_to_linker(linker)?;
     ids::add_to_linker(linker)?;
+    caller::add_to_linker(linker)?;
     effects::add_to_linker(linker)?;
+    events::add_to_linker(linker)?;
     http::add_to_linker(linker)?;
     log::add_to_linker(linker)?;
     wasi::add_to_linker(linker)?;

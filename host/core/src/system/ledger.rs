@@ -2,8 +2,12 @@
 //!
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
+mod events;
 mod fetches;
 mod listing;
+mod presence;
+#[cfg(test)]
+mod stream_tests;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,12 +17,14 @@ use super::edit::Edit;
 use super::effects::{DEAD_LETTER_LIMIT, Effects, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
 use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::events::Publication;
 use super::lanes::{Lanes, Shipment, backoff_ms};
 use super::rules::Rule;
 use super::staged::TurnEffects;
 use super::work::{Awake, Batch, Receipt};
 use crate::api::CallFailure;
 use crate::id::{CallId, GrainName, Lsn};
+use crate::identity::Identity;
 use crate::rng::Rng;
 
 /// A grain that exists keeps this many marks without ever checking them. That makes fan-out cheap.
@@ -41,6 +47,18 @@ pub(crate) struct Task {
     pub(crate) message: Arc<Message>,
     /// The same in every attempt, so that a retried turn does not repeat its synchronous calls.
     pub(crate) call: CallId,
+}
+
+impl Task {
+    /// The caller that the turn sees.
+    pub(crate) fn identity(&self) -> Identity {
+        match (&self.message.on_behalf_of, &self.origin) {
+            (Some(caller), _) => Identity::clone(caller),
+            (None, Origin::Message(sender, _)) => Identity::Grain(sender.grain.clone()),
+            (None, Origin::Schedule(name, _)) => Identity::Schedule(name.clone()),
+            (None, Origin::Fetch(_)) => Identity::Callback,
+        }
+    }
 }
 
 /// The entry that a task's commit consumes.
@@ -68,6 +86,8 @@ pub(crate) struct Ledger {
     pub(crate) lsn: Lsn,
     /// Whether the commit that is being appended has edits.
     is_appending: bool,
+    /// What the turn or request that is ending has for subscribers.
+    publication: Option<Publication>,
     ticket: u64,
     rng: Rng,
     pub(crate) wall_ms: u64,
@@ -86,6 +106,7 @@ impl Ledger {
             listed: 0,
             lsn,
             is_appending: false,
+            publication: None,
             ticket: rng.draw(),
             rng,
             wall_ms: 0,
@@ -190,6 +211,7 @@ impl Ledger {
             wait_ms,
             marks,
             fetches,
+            leases: self.leases(),
         }
     }
 
@@ -210,6 +232,9 @@ impl Ledger {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
         self.accept_fetches(turn.fetches);
+        if let Some(events) = turn.events {
+            self.accept_events(*events);
+        }
         for (name, mut schedule) in turn.schedules {
             if let Some(new) = schedule.as_mut().filter(|schedule| schedule.number == 0) {
                 Arc::make_mut(new).number = self.next_number();
@@ -346,7 +371,7 @@ impl Ledger {
             .flat_map(|state| state.dead_letters.range(range.clone()))
         {
             if retries {
-                turn.send(dead.message.clone(), 0, self.wall_ms)?;
+                turn.send(Arc::new(dead.retry()), 0, self.wall_ms)?;
             }
             ids.push(*id);
         }
@@ -355,9 +380,11 @@ impl Ledger {
         Ok(ids.len() as u64)
     }
 
-    /// Prepares the grain's deletion, which cancels its schedules and HTTP requests.
+    /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
     pub(crate) fn vacate(&mut self) {
         self.remove_fetches();
+        self.remove_topics();
+        self.remove_presence();
         self.remove_acknowledged();
         let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
         for name in names.collect::<Vec<_>>() {
@@ -368,6 +395,7 @@ impl Ledger {
     /// Forgets everything, for a commit that leaves nothing of the grain.
     pub(crate) fn clear(&mut self) {
         *self = Ledger {
+            publication: self.publication.take(),
             wall_ms: self.wall_ms,
             ..Ledger::new(None, self.lsn, self.rng.draw())
         };

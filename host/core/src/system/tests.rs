@@ -19,6 +19,7 @@ fn message(bytes: usize) -> Message {
         revision: Revision(3),
         request: RequestId([4; 16]),
         span: Some(SpanId([5; 8])),
+        on_behalf_of: None,
     }
 }
 
@@ -227,5 +228,40 @@ fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
         assert!(ledger.asleep().is_none(), "a wake-up must commit them");
         assert_eq!(ledger.listing(0).message_count, 0);
         assert!(!ledger.take_change(false).unwrap().header.agenda.is_sending);
+    }
+}
+
+#[test]
+fn a_retried_dead_letter_keeps_its_caller() {
+    use crate::identity::Identity;
+    let service = Identity::Service(Some("ci".into()));
+    for (sender, schedule, on_behalf_of, expected) in [
+        (Some(grain("s")), None, None, Identity::Grain(grain("s"))),
+        (Some(grain("a/b")), None, Some(Arc::new(service.clone())), service),
+        (None, Some("tick".into()), None, Identity::Schedule("tick".into())),
+        (None, None, None, Identity::Callback),
+    ] {
+        let dead = DeadLetter {
+            message: Arc::new(Message {
+                on_behalf_of,
+                ..message(2)
+            }),
+            sender,
+            schedule,
+            code: "trap".into(),
+            detail: "".into(),
+            at_ms: 0,
+        };
+        // The grain delivers a retry to itself.
+        let own = Sender {
+            grain: grain("a/b"),
+            generation: 1,
+        };
+        let task = Task {
+            origin: Origin::Message(own, 1),
+            message: Arc::new(dead.retry()),
+            call: crate::id::CallId([0; 16]),
+        };
+        assert_eq!(task.identity(), expected);
     }
 }

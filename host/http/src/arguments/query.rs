@@ -146,6 +146,8 @@ mod tests {
             doc: String::new(),
             kind: MethodKind::Read,
             visibility: Default::default(),
+            users: None,
+            presence: None,
             stale_ms: None,
             params,
             result: Value::Null,

@@ -117,8 +117,15 @@ impl<H: Backend, S: Stream> Connections<H, S> {
         } else {
             0
         };
-        let room = self.tasks.len() < api.config.connection_limit + extra;
-        let seat = if room { self.per_ip.seat(ends.peer.ip()) } else { None };
+        let (open, (streams, own_streams)) = (
+            self.tasks.len().saturating_sub(extra),
+            api.streams.http1.taken(ends.peer.ip()),
+        );
+        let room = open.saturating_sub(streams) < api.config.connection_limit
+            && open + api.streams.sockets() < api.config.descriptor_limit;
+        let seat = room
+            .then(|| self.per_ip.seat_apart_from(ends.peer.ip(), own_streams))
+            .flatten();
         if let Some(seat) = seat {
             let ending = self.ending.subscribe();
             let answered = connection::run(api.clone(), self.routes.clone(), accepted, ending.clone());
@@ -133,10 +140,9 @@ impl<H: Backend, S: Stream> Connections<H, S> {
             api.metrics.connections_refused.inc();
             let refusal = too_many(&api.config, room);
             if self.turned_away.len() < TURNED_AWAY_LIMIT {
-                let host = api.host.clone();
                 self.turned_away
-                    .spawn(async move { connection::last_words(accepted.stream, refusal, &host).await });
-            } else {
+                    .spawn(connection::turn_away(api.clone(), accepted, refusal));
+            } else if api.tls_for(ends).is_none() {
                 write_at_once(accepted.stream, &refusal.into_bytes(request_id::fresh(), &api.host)).await;
             }
             // Further connections wait in the listen backlog meanwhile.

@@ -14,7 +14,7 @@ use granary_core::message::Reply;
 use granary_core::query::Completeness;
 use granary_core::release::ReleaseNumber;
 use granary_core::system::Listing;
-use granary_runtime::calls::{AdmissionControl, CallTimes, Deletion, Invocation};
+use granary_runtime::calls::{AdmissionControl, Authorization, CallTimes, Deletion, Invocation};
 use granary_runtime::description::Contract;
 use granary_runtime::modules::RevisionSummary;
 use granary_runtime::operations::{
@@ -110,6 +110,7 @@ impl Served {
             spans: Spans::none(),
             followers: followers(),
             queries: queries::places(),
+            streams: crate::streams::places::Places::new(&config, metrics.streams.clone()),
             metrics,
             config,
             stopping: false.into(),
@@ -171,12 +172,13 @@ fn contract() -> Arc<Contract> {
                 {"name": "name", "schema": text},
                 {"name": "ids", "schema": {"type": "array", "items": integer}, "required": false},
             ]},
-            {"name": "unit", "kind": "write"},
+            {"name": "unit", "kind": "write", "users": {"key": "sub"}},
             {"name": "fail", "kind": "write"},
             {"name": "full", "kind": "write"},
             {"name": "big", "kind": "write", "params": [{"name": "bytes", "schema": integer}]},
             {"name": "wait", "kind": "write", "params": [{"name": "ms", "schema": integer}]},
         ],
+        "topics": [{"name": "news", "users": {"key": "sub"}}],
     });
     Arc::new(Contract::read(document.to_string().as_bytes()).unwrap())
 }
@@ -228,7 +230,23 @@ impl Script {
 }
 
 impl Backend for Script {
-    async fn invoke(&self, call: Invocation) -> Reply {
+    async fn authorize(&self, asked: Authorization<'_>) -> Result<(), CallFailure> {
+        contract().admit(asked.user, asked.grain, asked.action).map(drop)
+    }
+
+    fn issue_ticket(&self, token: String) -> Result<String, CallFailure> {
+        Ok(format!("ticket-{token}"))
+    }
+
+    async fn redeem_ticket(&self, ticket: &str) -> Option<String> {
+        ticket.strip_prefix("ticket-").map(str::to_owned)
+    }
+
+    fn streams(&self) -> Result<&Arc<granary_runtime::streams::Streams>, CallFailure> {
+        Err(CallFailure::before(Code::NotImplemented, "the script has no streams"))
+    }
+
+    async fn invoke(&self, call: Invocation, _: Option<&granary_runtime::calls::Queued>) -> Reply {
         let (method, args) = (call.method.clone(), call.args.clone());
         self.calls.lock().unwrap().push(call);
         match method.as_str() {
@@ -255,7 +273,7 @@ impl Backend for Script {
     }
 
     async fn post(&self, call: Invocation, _: Duration) -> Reply {
-        self.invoke(call).await
+        self.invoke(call, None).await
     }
 
     async fn effects(&self, _: &GrainName) -> Result<Listing, CallFailure> {

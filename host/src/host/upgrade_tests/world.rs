@@ -187,6 +187,7 @@ impl World {
             draining: std::sync::atomic::AtomicBool::new(false),
             handed_over: Arc::default(),
             records: Arc::new(Records::new()),
+            hub: Default::default(),
             spans: Spans::new(None, &metrics),
             waits: Arc::new(Mutex::new(WaitGraph::new())),
             clock: Clock::started_before(UPTIME),
@@ -216,6 +217,7 @@ impl World {
 
     pub(super) async fn ask(&self, key: &str, method: &str, args: &str) -> Reply {
         let call = Invocation {
+            identity: Default::default(),
             span: None,
             freshness: Freshness::default(),
             id: RequestId([7; 16]),

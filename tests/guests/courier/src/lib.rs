@@ -1,7 +1,9 @@
-//! Uses every function of the `effects` interface, for the host's tests. Imports neither `http` nor `config`.
+//! Uses every function of the `effects` and `events` interfaces, for the host's tests. Imports neither `http` nor
+//! `config`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use granary_sdk::access::Action;
 use granary_sdk::effects::{EffectError, Schedule};
 use granary_sdk::prelude::*;
 use granary_sdk::serde_json::{Value, json};
@@ -42,7 +44,63 @@ pub enum When {
 }
 
 #[grain]
+#[topic("guests", users(hook = is_invited))]
+#[topic("news", users(hook = admits))]
 impl Courier {
+    /// Publishes a value.
+    pub fn publish(&mut self, ctx: &Context, value: Value, topic: Option<String>) -> Result<(), Refused> {
+        Ok(ctx.publish(topic.as_deref().unwrap_or("news"), &value)?)
+    }
+
+    /// Publishes a value, and then records it, which traps while the grain is broken.
+    #[users(hook = admits)]
+    pub fn announce(&mut self, ctx: &Context, value: Value) -> Result<(), Refused> {
+        ctx.publish("news", &value)?;
+        self.record(ctx, value);
+        Ok(())
+    }
+
+    /// Publishes `count` strings of `bytes` each.
+    pub fn publish_many(&mut self, ctx: &Context, count: u32, bytes: usize) -> Result<(), Refused> {
+        Ok((0..count).try_for_each(|_| ctx.publish("news", &"x".repeat(bytes)))?)
+    }
+
+    /// Publishes from a read, where only an ephemeral event is allowed.
+    #[read]
+    pub fn point(&self, ctx: &Context, value: Value, durable: Option<bool>) -> Result<(), Refused> {
+        Ok(match durable {
+            Some(true) => ctx.publish("news", &value),
+            _ => ctx.publish_ephemeral("news", &value),
+        }?)
+    }
+
+    /// The recorded values, the cursor that continues them, and the user who asks.
+    #[read]
+    #[users(hook = admits)]
+    pub fn snapshot(&self, ctx: &Context) -> Value {
+        json!({"received": self.received, "cursor": ctx.cursor("news"), "user": ctx.user().map(|user| user.subject)})
+    }
+
+    /// Admits all users but those for whom `{"ban": USER}` has been recorded.
+    #[read]
+    #[internal]
+    pub fn admits(&self, ctx: &Context) -> bool {
+        ctx.user()
+            .is_some_and(|user| !self.received.contains(&json!({"ban": user.subject})))
+    }
+
+    /// Records `{"joined": USER}`.
+    #[on_join]
+    pub fn joined(&mut self, ctx: &Context, user: String) {
+        self.record(ctx, json!({"joined": user}));
+    }
+
+    /// Records `{"left": USER}`.
+    #[on_leave]
+    pub fn left(&mut self, ctx: &Context, user: String) {
+        self.record(ctx, json!({"left": user}));
+    }
+
     /// Sends any message. `args` is an array by position or an object by name.
     pub fn send(
         &mut self,
@@ -124,6 +182,57 @@ impl Courier {
         ctx.grain::<Self>(to).record_internal(value.clone())?;
         self.record(ctx, value);
         Ok(())
+    }
+
+    /// Records the caller and returns it.
+    #[users]
+    pub fn record_caller(&mut self, ctx: &Context) -> Value {
+        self.record(ctx, self.caller(ctx));
+        self.caller(ctx)
+    }
+
+    /// Runs `record_caller` on another grain by a call and by a message, and here by the schedule `soon`.
+    pub fn call_and_send_record_caller(&mut self, ctx: &Context, to: String) -> Result<(), CallError> {
+        ctx.grain::<Self>(&to).record_caller()?;
+        ctx.send::<Self>(to).record_caller()?;
+        Ok(ctx.schedule::<Self>("soon").after(Duration::ZERO).record_caller()?)
+    }
+
+    /// The caller.
+    #[read(stale_ms = 60_000)]
+    #[users]
+    pub fn caller(&self, ctx: &Context) -> Value {
+        json!(ctx.caller())
+    }
+
+    /// Open to the user whose subject is the key.
+    #[users(key = "sub")]
+    pub fn own(&mut self) {}
+
+    /// Open to the users of the tenant that is the key.
+    #[users(key = "tenant_one")]
+    pub fn tenant(&mut self) {}
+
+    /// Open to invited users.
+    #[users(hook = is_invited)]
+    pub fn as_guest(&mut self) {
+        self.sent += 1;
+    }
+
+    /// Whether `[subject, action]` was recorded, and `"closed"` was not.
+    #[read]
+    #[internal]
+    pub fn is_invited(&self, ctx: &Context, action: Action) -> bool {
+        let invitation = json!([ctx.user().map(|user| user.subject), action]);
+        self.received.contains(&invitation) && !self.received.contains(&json!("closed"))
+    }
+
+    #[check]
+    fn accepts_upgrades(&self) -> Result<(), String> {
+        match self.received.contains(&json!("refuse upgrades")) {
+            true => Err("asked to stay".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// Sets whether `record` traps.

@@ -9,11 +9,13 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
+use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request};
-use granary_core::system::TurnEffects;
+use granary_core::system::{Cursor, TurnEffects};
 use granary_core::time::Time;
 use granary_wasm::{
-    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
+    EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
+    Replies, TurnHost,
 };
 
 use super::callee_statuses::CalleeStatuses;
@@ -30,6 +32,7 @@ pub(super) struct TurnCalls {
     /// The grain's last commit.
     seq: Seq,
     id: RequestId,
+    caller: Identity,
     deadline: Time,
     /// Grains that wait for this turn.
     waiting: Arc<[GrainId]>,
@@ -59,6 +62,7 @@ impl TurnCalls {
             grain: grain.clone(),
             seq,
             id: request.id,
+            caller: request.identity.clone(),
             deadline: request.deadline,
             waiting: request.chain.clone(),
             chain: OnceLock::new(),
@@ -164,6 +168,7 @@ impl TurnCalls {
             chain: chain.clone(),
             deadline: self.callees_deadline(),
             caller: Some(self.grain.id),
+            identity: Identity::Grain(self.grain.name.clone()),
             max_age: target.max_age,
             stateless: target.stateless,
             span: self.span,
@@ -211,6 +216,10 @@ impl TurnHost for TurnCalls {
         self.call_id
     }
 
+    fn caller(&self) -> Identity {
+        self.caller.clone()
+    }
+
     fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
         Box::pin(async move { self.recorder()?.record(&self.grain, effect).await })
     }
@@ -221,6 +230,16 @@ impl TurnHost for TurnCalls {
 
     fn cancel_fetch(&self, id: u64) -> Result<bool, Refusal> {
         self.recorder()?.cancel_fetch(id)
+    }
+
+    fn publish(&self, event: GuestEvent<'_>) -> Result<(), CallFailure> {
+        self.recorder()?.publish(event)
+    }
+
+    fn cursor(&self, topic: &str) -> Cursor {
+        self.effects
+            .as_ref()
+            .map_or(Cursor::START, |recorder| recorder.cursor(topic))
     }
 
     fn config(&self, name: &str) -> Option<String> {

@@ -366,6 +366,7 @@ impl World {
                 revision: Revision(1),
                 request: RequestId([0; 16]),
                 span: None,
+                on_behalf_of: None,
             };
             let (event, result) = match kind {
                 0 => (
@@ -449,6 +450,7 @@ impl World {
                 active.pending.push_back((order, events));
                 return Some(Input::Appended { lsn, bytes: 100 });
             }
+            Output::Publish(_) => unreachable!("these grains publish nothing"),
             Output::Send(shipment) => self.network.push(Packet::Shipment(id, shipment)),
             Output::Answer { token, reply, .. } => {
                 let Reply { result, rests_on, .. } = reply;

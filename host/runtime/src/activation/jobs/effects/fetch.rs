@@ -23,6 +23,7 @@ impl Recorder {
     ) -> Result<u64, Refusal> {
         self.check_commits()?;
         let request = Request::parse(fetch.head, Bytes::copy_from_slice(fetch.body)).map_err(refusal)?;
+        request.stream_to().map_or(Ok(()), |topic| self.check_topic(topic))?;
         // The sending host checks again, but only here can the guest's caller be told.
         grain
             .parts
