@@ -1,1 +1,54 @@
-//! Backups and the continuous archive on object storage.
+//! Backups and the continuous archive, in a directory or on S3. A backup is an archive with one recovery point.
+//!
+//! [`Archive`] reads: recovery points, a type's grains, one grain's history, and its state at any commit. [`Writer`]
+//! appends [`Batch`]es, compacts them and applies retention. `docs/reference/archive.md` describes the format.
+//!
+//! ```no_run
+//! # use granary_archive::{Archive, ArchiveError, At, Options};
+//! # async fn example(grain: granary_core::id::GrainName) -> Result<(), ArchiveError> {
+//! let archive = Archive::open("s3://bucket/prefix", &Options::from_env()).await?;
+//! for commit in archive.history(&grain, None, 20).await?.commits {
+//!     let rebuilt = archive.rebuild(&grain, At::Position(commit.position)).await?;
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! **Not here:** which commits make a recovery point (`granary_core::archive`), and how hosts collect them (`runtime`).
+
+mod batch;
+mod bucket;
+mod error;
+mod history;
+mod location;
+mod manifest;
+mod reader;
+mod replay;
+mod restore;
+mod run;
+mod seal;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod writer;
+
+pub use self::batch::{Batch, Catalog, Entry, RevisionRecord};
+pub use self::error::ArchiveError;
+pub use self::history::{At, CommitInfo, HistoryPage, Position};
+pub use self::location::{Credentials, Options};
+pub use self::manifest::{Owner, Window};
+pub use self::reader::{Archive, GrainPage, RecoveryPoint};
+pub use self::replay::{Grains, Rebuilt};
+pub use self::restore::{Restored, UNFINISHED};
+pub use self::seal::Key;
+pub use self::verify::Verified;
+#[doc(hidden)]
+pub use self::verify::fuzz_archive;
+pub use self::writer::Writer;
+
+/// Formats Unix milliseconds as RFC 3339 in UTC.
+pub fn format_time(time_ms: u64) -> String {
+    // The formatter panics after the year 9999.
+    let time = std::time::UNIX_EPOCH + std::time::Duration::from_millis(time_ms.min(253_402_300_799_999));
+    humantime::format_rfc3339_millis(time).to_string()
+}

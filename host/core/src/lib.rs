@@ -17,6 +17,7 @@
 //! - which activation may commit ([`replication`]), where an activation is ([`directory`], [`routing`]) and where it
 //!   goes ([`placement`]), and which grains migrate when a host has too much work ([`balance`]);
 //! - who reads what when all grains of a type are asked ([`query`]);
+//! - which commits make a consistent recovery point ([`archive`]);
 //! - one machine of them all ([`cluster`]).
 //!
 //! Nothing here reads a clock, opens a socket or a file, starts a thread or iterates in an order that differs between
@@ -30,6 +31,7 @@
 pub mod activation;
 pub mod admission;
 pub mod api;
+pub mod archive;
 pub mod assignment;
 pub mod balance;
 pub mod child_calls;

@@ -30,7 +30,7 @@ mod version;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use granary_core::commit::{Commit, Delta, Head};
+use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 use granary_core::system::{Agenda, SystemState};
 
@@ -73,6 +73,29 @@ impl Stored {
     /// Whether the grain has no state, only a [`SystemState`].
     pub fn is_vacant(&self) -> bool {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
+    }
+
+    /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.
+    pub fn apply(state: &mut Option<Stored>, commit: Commit, hash: [u8; 16]) {
+        grains::apply(state, commit, hash);
+    }
+
+    /// The whole state as one commit, which replaces whatever a storage has of the grain.
+    pub fn to_commit(&self, grain: &GrainName) -> Commit {
+        let state = (!self.deleted).then(|| grains::merged(&self.parts));
+        Commit {
+            grain: grain.clone(),
+            ballot: self.head.ballot,
+            seq: self.head.seq,
+            prev_hash: NOTHING,
+            module: self.head.module,
+            revision: self.head.revision,
+            change: CommitChange::Whole {
+                hash: self.head.hash,
+                state,
+            },
+            system: self.system.to_change(),
+        }
     }
 
     /// The last commit without the state.

@@ -4,7 +4,7 @@
 //! An empty body is the state of a deleted grain.
 
 use granary_core::codec::DecodeError;
-use granary_core::commit::{Commit, CommitChange, Delta};
+use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainName, Lsn, Seq};
 use granary_core::replication::body::Body;
 use granary_core::replication::messages::GrainState;
@@ -17,23 +17,8 @@ pub(crate) fn state_of(grain: &GrainName, stored: &Stored) -> GrainState {
     let body = if stored.deleted {
         Body::default()
     } else {
-        let parts = &stored.parts;
-        let state = Delta::merge(parts).unwrap_or_default();
-        let copy = Commit {
-            grain: grain.clone(),
-            ballot: head.ballot,
-            seq: head.seq,
-            prev_hash: [0; 16],
-            module: head.module,
-            revision: head.revision,
-            change: CommitChange::Whole {
-                hash: head.hash,
-                state: Some(state),
-            },
-            system: stored.system.to_change(),
-        };
         let mut bytes = Vec::new();
-        copy.encode(&mut bytes);
+        stored.to_commit(grain).encode(&mut bytes);
         bytes.into()
     };
     GrainState {

@@ -1,0 +1,160 @@
+//! Builds a new host's data directory from a recovery point.
+//!
+//! The directory may be a mount point, so it is written in place. A marker keeps hosts from starting on it until it is
+//! complete.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::id::{Ballot, GrainType};
+use granary_storage::{SledStorage, Storage, StorageConfig, StorageError, type_config};
+
+use crate::{Archive, ArchiveError, Catalog, RecoveryPoint};
+
+/// Exists in a data directory while a restore is writing it.
+pub const UNFINISHED: &str = "restoring";
+
+/// What [`Archive::restore`] has written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    /// Grains that exist.
+    pub grains: u64,
+    /// Types with at least one revision.
+    pub types: u64,
+}
+
+/// A target directory that is emptied again unless the restore finishes.
+struct Target {
+    path: PathBuf,
+    was_created: bool,
+    is_finished: bool,
+}
+
+impl Archive {
+    /// Writes a point into the missing or empty directory `data`, as a standalone host with a new identity.
+    /// `type_config` replaces the catalog's. `progress` gets the grains written, the bytes read and their total.
+    ///
+    /// Blocks the calling thread on the disk. After an error, the directory is as before.
+    pub async fn restore(
+        &self,
+        point: &RecoveryPoint,
+        data: &Path,
+        type_config: &[u8],
+        mut progress: impl FnMut(u64, u64, u64),
+    ) -> Result<Restored, ArchiveError> {
+        let catalog = self.catalog(point).await?;
+        let mut grains = self.grains(point, None).await?;
+        let mut target = Target::claim(data)?;
+        let failed = |error: StorageError| ArchiveError::Store(format!("cannot write {}: {error}", data.display()));
+        let storage = SledStorage::open(data, StorageConfig::default()).map_err(failed)?;
+        self.restore_types(&catalog, &storage, failed).await?;
+        type_config::write(data, type_config).map_err(failed)?;
+        let mut restored = Restored {
+            grains: 0,
+            types: catalog.currents.len() as u64,
+        };
+        while let Some(rebuilt) = grains.next().await? {
+            catalog.check(&rebuilt)?;
+            let mut commit = rebuilt.stored.to_commit(&rebuilt.grain);
+            // The old hosts do not exist in the new cluster.
+            commit.ballot = Ballot {
+                host: storage.host(),
+                incarnation: storage.incarnation(),
+                ..commit.ballot
+            };
+            loop {
+                match storage.admit() {
+                    Err(StorageError::Overloaded) => tokio::time::sleep(Duration::from_millis(5)).await,
+                    admitted => break admitted.map_err(failed)?,
+                }
+            }
+            storage.append(&commit);
+            restored.grains += u64::from(rebuilt.stored.exists());
+            let (done, total) = grains.progress();
+            progress(restored.grains, done, total);
+        }
+        storage.close();
+        drop(storage);
+        target.finish().map_err(|error| failed(error.into()))?;
+        Ok(restored)
+    }
+
+    async fn restore_types(
+        &self,
+        catalog: &Catalog,
+        storage: &Arc<SledStorage>,
+        failed: impl Fn(StorageError) -> ArchiveError,
+    ) -> Result<(), ArchiveError> {
+        let invalid = |kind: &str| ArchiveError::damaged("the catalog", format!("invalid type {kind:?}"));
+        for record in &catalog.revisions {
+            storage
+                .put_module(&self.module(&record.module).await?)
+                .map_err(&failed)?;
+            let record = record.to_stored().ok_or_else(|| invalid(&record.kind))?;
+            storage.put_revision(&record).map_err(&failed)?;
+        }
+        for (kind, revision) in &catalog.currents {
+            let kind = GrainType::new(kind).map_err(|_| invalid(kind))?;
+            storage.switch(&kind, *revision).map_err(&failed)?;
+        }
+        Ok(())
+    }
+}
+
+impl Target {
+    fn claim(path: &Path) -> Result<Target, ArchiveError> {
+        let failed = |error| ArchiveError::Invalid(format!("cannot use {}: {error}", path.display()));
+        let was_created = !path.exists();
+        fs::create_dir_all(path).map_err(failed)?;
+        if contents(path).map_err(failed)?.next().is_some() {
+            let message = format!("{} is not empty: restore into a new or empty directory", path.display());
+            return Err(ArchiveError::Invalid(message));
+        }
+        // Fails if another restore has just claimed the directory.
+        fs::File::create_new(path.join(UNFINISHED)).map_err(failed)?;
+        let target = Target {
+            path: path.to_owned(),
+            was_created,
+            is_finished: false,
+        };
+        fs::File::open(path)
+            .and_then(|directory| directory.sync_all())
+            .map_err(failed)?;
+        Ok(target)
+    }
+
+    fn finish(&mut self) -> std::io::Result<()> {
+        fs::remove_file(self.path.join(UNFINISHED))?;
+        fs::File::open(&self.path)?.sync_all()?;
+        self.is_finished = true;
+        Ok(())
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        if self.is_finished {
+            return;
+        }
+        // The marker goes last, and stays if anything else does.
+        let written = contents(&self.path)
+            .into_iter()
+            .flatten()
+            .filter(|path| !path.ends_with(UNFINISHED));
+        let mut written = written.collect::<Vec<_>>().into_iter();
+        if written.all(|path| fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path)).is_ok()) {
+            let _ = fs::remove_file(self.path.join(UNFINISHED));
+        }
+        if self.was_created {
+            let _ = fs::remove_dir(&self.path);
+        }
+    }
+}
+
+/// A directory's entries, without the `lost+found` of a new volume.
+fn contents(path: &Path) -> std::io::Result<impl Iterator<Item = PathBuf>> {
+    let paths = fs::read_dir(path)?.flatten().map(|entry| entry.path());
+    Ok(paths.filter(|path| !path.ends_with("lost+found")))
+}

@@ -1,0 +1,302 @@
+//! Appends recovery points, compacts runs and deletes what retention no longer needs.
+//!
+//! No put is conditional. Objects have unique names or are named by their contents, and every manifest is complete by
+//! itself. If two hosts briefly write at once, the higher manifest wins and the other host finds itself superseded.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use granary_core::commit::Commit;
+use granary_core::id::{GrainName, ModuleHash};
+use tokio::task::JoinSet;
+
+use crate::batch::encode;
+use crate::bucket::Bucket;
+use crate::manifest::{MANIFESTS, Manifest, Segment};
+use crate::reader::{CATALOGS, MODULES};
+use crate::run::{Cursor, Point, RUNS, Record, Run, RunWriter, next_grain};
+use crate::seal::random_id;
+use crate::{ArchiveError, Batch, Entry, Options, Owner, Window};
+
+/// So many runs of one level are merged into one of the next.
+const FAN_IN: usize = if cfg!(test) { 4 } else { 16 };
+/// Old manifests are deleted in batches of this size.
+const OLD_MANIFESTS: usize = 16;
+/// How long an object stays after the manifest has dropped it, so that a restore in progress can finish.
+const GRACE: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// The only writer of an archive. After an error, drop it and open the archive again.
+#[derive(Debug)]
+pub struct Writer {
+    bucket: Bucket,
+    manifest: Manifest,
+    /// The name of the manifest that was last read or written.
+    published: Option<String>,
+    /// The catalog of the last point.
+    catalog: String,
+    /// At most one per level. Each returns the runs that it has merged, and their replacement.
+    compactions: JoinSet<Result<(Vec<Run>, Run), ArchiveError>>,
+    compacting: BTreeSet<u32>,
+    /// Objects that no manifest needs, and since when this writer knows that.
+    garbage: HashMap<String, Instant>,
+}
+
+impl Writer {
+    /// Starts a backup in an empty location.
+    pub async fn create(url: &str, options: &Options) -> Result<Writer, ArchiveError> {
+        let bucket = Bucket::new(url, options, true)?;
+        bucket.create().await?;
+        Ok(Writer::with(bucket, None))
+    }
+
+    /// Continues an archive, or starts one in an empty location. `is_ours` decides whether its history may be extended.
+    pub async fn resume(
+        url: &str,
+        options: &Options,
+        is_ours: impl Fn(&Owner) -> bool,
+    ) -> Result<Writer, ArchiveError> {
+        let bucket = Bucket::new(url, options, true)?;
+        if !bucket.check_header().await? {
+            bucket.create().await?;
+        }
+        let newest = Manifest::newest(&bucket).await?;
+        if newest
+            .iter()
+            .any(|(_, manifest)| !manifest.owner.as_ref().is_some_and(&is_ours))
+        {
+            return Err(ArchiveError::Invalid(format!(
+                "{url} holds a backup or the history of another host or cluster: give --archive a new directory or \
+                 prefix. A restored cluster needs one too"
+            )));
+        }
+        Ok(Writer::with(bucket, newest))
+    }
+
+    fn with(bucket: Bucket, newest: Option<(String, Manifest)>) -> Writer {
+        let (published, manifest) = newest.unzip();
+        Writer {
+            bucket,
+            manifest: manifest.unwrap_or_default(),
+            published,
+            catalog: String::new(),
+            compactions: JoinSet::new(),
+            compacting: BTreeSet::new(),
+            garbage: HashMap::new(),
+        }
+    }
+
+    /// What was last passed to [`Writer::publish`], by any host.
+    pub fn progress(&self) -> &serde_json::Value {
+        &self.manifest.progress
+    }
+
+    /// The periods that can be restored, oldest first.
+    pub fn windows(&self) -> Vec<Window> {
+        self.manifest.windows()
+    }
+
+    /// When the newest base was completed, unless one is in progress.
+    pub fn base_ms(&self) -> Option<u64> {
+        Some(self.manifest.segments.last()?.base?.1)
+    }
+
+    /// The modules that a batch need not bring.
+    pub fn modules(&self) -> BTreeSet<ModuleHash> {
+        let names = self
+            .manifest
+            .segments
+            .last()
+            .into_iter()
+            .flat_map(|segment| &segment.objects);
+        let hashes = names.filter_map(|name| name.strip_prefix(MODULES)?.strip_prefix('/')?.parse().ok());
+        hashes.collect()
+    }
+
+    /// The size of the runs that the archive keeps.
+    pub fn bytes(&self) -> u64 {
+        self.manifest.runs().map(|run| run.bytes).sum()
+    }
+
+    /// The number of requests since the last call.
+    pub fn take_requests(&self) -> u64 {
+        self.bucket.requests.swap(0, Ordering::Relaxed)
+    }
+
+    /// Fails if the archive is unreachable or another host has written to it. Deletes old manifests.
+    pub async fn check(&self) -> Result<(), ArchiveError> {
+        let mut names = self.bucket.list(MANIFESTS).await?;
+        if names.last() != self.published.as_ref() {
+            return Err(ArchiveError::Superseded);
+        }
+        if names.len() >= 2 * OLD_MANIFESTS {
+            names.truncate(names.len() - OLD_MANIFESTS);
+            // A bucket that forbids deletion must not stop the archive.
+            if let Err(error) = self.bucket.delete(names).await {
+                tracing::debug!(%error, "cannot delete old manifests");
+            }
+        }
+        Ok(())
+    }
+
+    /// Uploads a batch. Readers see it after [`Writer::publish`].
+    pub async fn append(&mut self, batch: Batch) -> Result<(), ArchiveError> {
+        let catalog_bytes = encode(&batch.catalog);
+        let catalog = format!("{CATALOGS}/{}", blake3::hash(&catalog_bytes).to_hex());
+        let last = self.manifest.segments.last();
+        // The search for a time needs points in order, even if a clock is set back.
+        let time_ms = batch.time_ms.max(last.map_or(0, |segment| segment.through_ms));
+        if last.is_none_or(|segment| !segment.objects.contains(&catalog)) {
+            self.bucket.put_sealed(&catalog, &catalog_bytes).await?;
+        }
+        for module in &batch.modules {
+            let name = format!("{MODULES}/{}", blake3::hash(module.as_bytes()).to_hex());
+            self.bucket.put_sealed(&name, module.as_bytes()).await?;
+        }
+        let number = self.manifest.number + 1;
+        let has_changes = !batch.entries.is_empty() || batch.starts_base || batch.ends_base || catalog != self.catalog;
+        let point = Point {
+            number,
+            time_ms,
+            catalog: catalog.clone(),
+        };
+        let run = match has_changes {
+            true => Some(write_run(&self.bucket, point, batch.entries).await?),
+            false => None,
+        };
+        if batch.starts_base || self.manifest.segments.is_empty() {
+            self.manifest.segments.push(Segment {
+                follows_gap: batch.follows_gap,
+                ..Segment::default()
+            });
+        }
+        let segment = self.manifest.segments.last_mut().expect("one was just added");
+        let modules = batch
+            .catalog
+            .revisions
+            .iter()
+            .map(|record| format!("{MODULES}/{}", record.module));
+        segment.objects.extend(modules.chain([catalog.clone()]));
+        segment.runs.extend(run);
+        segment.through_ms = time_ms;
+        segment.base = segment.base.or(batch.ends_base.then_some((number, time_ms)));
+        (self.manifest.number, self.catalog) = (number, catalog);
+        Ok(())
+    }
+
+    /// Writes the manifest, which makes all appended batches visible. A backup has no `owner`.
+    pub async fn publish(&mut self, owner: Option<Owner>, progress: serde_json::Value) -> Result<(), ArchiveError> {
+        (self.manifest.owner, self.manifest.progress) = (owner, progress);
+        let name = format!("{MANIFESTS}/{:012}-{}", self.manifest.number, random_id());
+        let bytes = serde_json::to_vec(&self.manifest).expect("a manifest is JSON");
+        self.bucket.put_sealed(&name, &bytes).await?;
+        self.published = Some(name);
+        Ok(())
+    }
+
+    /// Takes over finished compactions and starts new ones in the background. The next manifest has the result.
+    pub fn compact(&mut self) -> Result<(), ArchiveError> {
+        while let Some(done) = self.compactions.try_join_next() {
+            self.replace(done.expect("compaction does not panic")?);
+        }
+        for segment in &self.manifest.segments {
+            for runs in segment.runs.chunk_by(|a, b| a.level == b.level) {
+                if runs.len() >= FAN_IN && self.compacting.insert(runs[0].level) {
+                    self.compactions
+                        .spawn(merge(self.bucket.clone(), runs[..FAN_IN].to_vec()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Compacts until nothing is left to compact.
+    pub async fn finish_compaction(&mut self) -> Result<(), ArchiveError> {
+        self.compact()?;
+        while let Some(done) = self.compactions.join_next().await {
+            self.replace(done.expect("compaction does not panic")?);
+            self.compact()?;
+        }
+        Ok(())
+    }
+
+    fn replace(&mut self, (old, new): (Vec<Run>, Run)) {
+        self.compacting.remove(&old[0].level);
+        for segment in &mut self.manifest.segments {
+            if let Some(at) = segment.runs.iter().position(|run| *run == old[0]) {
+                segment.runs.splice(at..at + old.len(), [new]);
+                return;
+            }
+        }
+    }
+
+    /// Drops from the next manifest what no point from `oldest_ms` on needs.
+    pub fn retain_since(&mut self, oldest_ms: u64) {
+        self.manifest.retain_since(oldest_ms);
+    }
+
+    /// Deletes the objects that have been unused for six hours, or for `retention` if that is shorter. Call it right
+    /// after [`Writer::publish`].
+    pub async fn collect_garbage(&mut self, retention: Duration) -> Result<(), ArchiveError> {
+        let (needed, now) = (self.manifest.objects(), Instant::now());
+        // The output of a running compaction is in no manifest yet. It starts with the same point as its first input.
+        let inputs = self.manifest.runs().filter(|run| self.compacting.contains(&run.level));
+        let outputs: Vec<_> = inputs.map(|run| format!("{RUNS}/{:012}-", run.first_point)).collect();
+        let mut garbage = HashMap::new();
+        for directory in [RUNS, MODULES, CATALOGS] {
+            for name in self.bucket.list(directory).await? {
+                if !needed.contains(&name) && !outputs.iter().any(|prefix| name.starts_with(prefix)) {
+                    let since = self.garbage.get(&name).copied().unwrap_or(now);
+                    garbage.insert(name, since);
+                }
+            }
+        }
+        let expired = garbage.extract_if(|_, since| now - *since >= GRACE.min(retention));
+        let expired = expired.map(|(name, _)| name).collect();
+        self.garbage = garbage;
+        self.bucket.delete(expired).await
+    }
+}
+
+async fn write_run(bucket: &Bucket, point: Point, entries: Vec<Entry>) -> Result<Run, ArchiveError> {
+    let number = point.number;
+    let mut writer = RunWriter::new(bucket, vec![point]);
+    let (mut last, mut ordinal) = (None::<GrainName>, 0);
+    for entry in entries {
+        let invalid = |problem: String| ArchiveError::Invalid(format!("the host sent an invalid batch: {problem}"));
+        let summary = Commit::summary(entry.commit.as_bytes());
+        let grain = summary.map_err(|error| invalid(error.to_string()))?.grain;
+        if last.as_ref() > Some(&grain) {
+            return Err(invalid(format!("{grain} is out of order")));
+        }
+        ordinal = if last.as_ref() == Some(&grain) { ordinal + 1 } else { 0 };
+        let record = Record {
+            point: number,
+            ordinal,
+            entry,
+        };
+        writer.push(&grain, &record).await?;
+        last = Some(grain);
+    }
+    writer.finish(0).await
+}
+
+async fn merge(bucket: Bucket, runs: Vec<Run>) -> Result<(Vec<Run>, Run), ArchiveError> {
+    let (mut cursors, mut points) = (Vec::new(), Vec::new());
+    for run in &runs {
+        let index = Arc::new(run.index(&bucket).await?);
+        points.extend(index.points.iter().cloned());
+        cursors.push(Cursor::new(&bucket, run, index.clone(), 0..index.block_count()));
+    }
+    let mut writer = RunWriter::new(&bucket, points);
+    while let Some(grain) = next_grain(&mut cursors).await? {
+        for cursor in &mut cursors {
+            while let Some((_, record)) = cursor.next_if(|next| *next == grain).await? {
+                writer.push(&grain, &record).await?;
+            }
+        }
+    }
+    let merged = writer.finish(runs[0].level + 1).await?;
+    Ok((runs, merged))
+}
