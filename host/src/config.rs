@@ -10,6 +10,7 @@ use granary_core::activation::Limits;
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
 use granary_http::HttpConfig;
 pub use granary_outgoing::ClientConfig as OutgoingConfig;
+pub use granary_runtime::operations::ArchiveConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
 use granary_wasm::snapshot::SnapshotConfig;
@@ -43,6 +44,8 @@ pub struct HostConfig {
     pub outgoing: OutgoingConfig,
     /// The key that encrypts the types' secrets.
     pub secret_key: Option<Secret>,
+    /// The continuous archive.
+    pub archive: Option<ArchiveConfig>,
     /// The cluster that the host takes part in; `None` for a host that is alone.
     pub cluster: Option<ClusterConfig>,
     /// Which requests are traced. `None` records no spans, not even of requests that their callers trace.
@@ -101,6 +104,7 @@ impl HostConfig {
             memory: MemoryConfig::default(),
             outgoing: OutgoingConfig::default(),
             secret_key: None,
+            archive: None,
             cluster: None,
             sampling: None,
         }

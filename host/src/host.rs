@@ -3,6 +3,7 @@
 //! **Not here:** what any part does.
 
 mod addresses;
+mod archive;
 mod figures;
 mod lag;
 mod load;
@@ -198,6 +199,7 @@ impl Host {
                 operations,
                 storage: parts.storage.clone(),
                 tasks,
+                archiver: None,
                 monitor,
                 member,
                 membership,
@@ -254,6 +256,7 @@ impl Host {
         // Not with the other tasks: before it has joined, a member would activate grains as if it were standalone.
         let wake = threads::task("wake", operations.clone().wake_due_grains());
         running.tasks.spawn(wake);
+        running.start_archiver();
         let catalog = operations.catalog().clone();
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);
@@ -337,6 +340,7 @@ fn check(config: &HostConfig) -> Result<u64, StartError> {
         return Err(StartError::Refused(detail));
     }
     granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?;
+    archive::check(config).map_err(StartError::Refused)?;
     check_member(config)?;
     Ok(memory_bytes)
 }
@@ -371,6 +375,7 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
 /// Starts the tasks that run as long as the host does.
 fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()> {
     let (catalog, parts) = (operations.catalog().clone(), operations.parts());
+    archive::configure(config, operations);
     let mut tasks = JoinSet::new();
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));

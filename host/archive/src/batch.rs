@@ -32,7 +32,7 @@ pub struct Batch {
 pub struct Entry {
     /// When a host stored the commit. Only a label, because clocks differ.
     pub time_ms: u64,
-    /// In a cluster, the rank of the grain's last entry in the batch. Entries below an earlier one are duplicates.
+    /// In a cluster, the rank of the last entry of its chain in the batch. Entries below an earlier one are duplicates.
     pub rank: Option<Rank>,
     /// An encoded `Commit`.
     pub commit: Body,

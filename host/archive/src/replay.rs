@@ -39,15 +39,16 @@ pub(crate) struct Replay {
 impl Replay {
     pub(crate) fn apply(&mut self, grain: &GrainName, record: &Record) -> Result<(), ArchiveError> {
         let (entry, bytes) = (&record.entry, record.entry.commit.as_bytes());
-        // A replica that lags reports commits that an earlier point has passed.
-        if entry.rank.is_some() && entry.rank < self.rank {
-            return Ok(());
-        }
-        self.rank = entry.rank;
         let commit = Commit::decode(bytes).map_err(|error| ArchiveError::damaged(grain, error))?;
         let hash = commit.head(Commit::hash(bytes)).hash;
+        let is_repeat = self.last.is_some_and(|(last, ..)| last == hash);
+        // A replica that lags reports commits that an earlier point has passed.
+        if entry.rank.is_some() && entry.rank < self.rank && !is_repeat {
+            return Ok(());
+        }
+        self.rank = entry.rank.max(self.rank);
         let is_image = matches!(commit.change, CommitChange::Whole { .. });
-        if !is_image || self.last.is_none_or(|(last, ..)| last != hash) {
+        if !is_image || !is_repeat {
             self.last = Some((hash, Position::of(record), entry.time_ms));
         }
         if is_image || commit.prev_hash == NOTHING || commit.change.deletes() {

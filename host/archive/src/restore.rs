@@ -8,9 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainType};
+use granary_core::system::Edit;
 use granary_storage::{SledStorage, Storage, StorageConfig, StorageError, type_config};
 
+use crate::seal::random;
 use crate::{Archive, ArchiveError, Catalog, RecoveryPoint};
 
 /// Exists in a data directory while a restore is writing it.
@@ -55,6 +58,7 @@ impl Archive {
             grains: 0,
             types: catalog.currents.len() as u64,
         };
+        let skipped = (1 << 40) + u128::from_le_bytes(random()) as u64 % (1 << 44);
         while let Some(rebuilt) = grains.next().await? {
             catalog.check(&rebuilt)?;
             let mut commit = rebuilt.stored.to_commit(&rebuilt.grain);
@@ -64,6 +68,7 @@ impl Archive {
                 incarnation: storage.incarnation(),
                 ..commit.ballot
             };
+            skip_numbers(&mut commit, skipped);
             loop {
                 match storage.admit() {
                     Err(StorageError::Overloaded) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -100,6 +105,16 @@ impl Archive {
             storage.switch(&kind, *revision).map_err(&failed)?;
         }
         Ok(())
+    }
+}
+
+/// The old hosts went on numbering messages and HTTP requests after the recovery point. Using those numbers again would
+/// repeat idempotency keys that remote servers have seen.
+fn skip_numbers(image: &mut Commit, count: u64) {
+    for edit in image.system.effects.iter_mut().flat_map(|effects| &mut effects.edits) {
+        if let Edit::Counters(counters) = edit {
+            counters.last_number = counters.last_number.saturating_add(count);
+        }
     }
 }
 

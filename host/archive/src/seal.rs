@@ -87,7 +87,7 @@ fn checksum(label: &str, body: &[u8]) -> [u8; 16] {
     sum
 }
 
-fn random() -> [u8; 16] {
+pub(crate) fn random() -> [u8; 16] {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("the operating system has random bytes");
     bytes

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use granary_core::cluster::{self as machine, Input};
 pub use granary_core::cluster::{ActivationEvent, Edited};
@@ -117,7 +118,30 @@ pub(super) enum ClusterCommand {
     Look(oneshot::Sender<TaskStatus>),
     Loads(oneshot::Sender<Vec<(HostId, LoadReport)>>),
     Ping(oneshot::Sender<()>),
+    Accepted {
+        grains: Vec<GrainId>,
+        reply: oneshot::Sender<Vec<Option<Accepted>>>,
+    },
+    Freeze(Hold),
     Stop,
+}
+
+/// An order to take no commands for a moment.
+pub(super) struct Hold {
+    pub(super) limit: Duration,
+    pub(super) stopped: oneshot::Sender<()>,
+    /// Brings the channel on which the task confirms that it has waited until then.
+    pub(super) released: oneshot::Receiver<oneshot::Sender<()>>,
+}
+
+impl Hold {
+    pub(super) async fn wait(self) {
+        if self.stopped.send(()).is_ok()
+            && let Ok(Ok(confirm)) = tokio::time::timeout(self.limit, self.released).await
+        {
+            let _ = confirm.send(());
+        }
+    }
 }
 
 /// Counters of the cluster task's backlog.

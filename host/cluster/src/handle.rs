@@ -1,5 +1,6 @@
 //! The cluster as the rest of the host sees it: requests are commands to the cluster task, answers come back.
 
+mod freeze;
 mod health;
 
 use std::collections::BTreeSet;
@@ -28,6 +29,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+pub use self::freeze::Frozen;
 use super::commands::{ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, TaskStatus};
 use super::config::ClusterConfig;
 use super::persistence::copies::stored_of;

@@ -35,7 +35,7 @@ pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opene
 pub use config::ClusterConfig;
 pub use entry::{check_journal_format, was_cluster_member};
 pub use error::MemberError;
-pub use handle::{Handle, Inbox, channel_to_task};
+pub use handle::{Frozen, Handle, Inbox, channel_to_task};
 pub use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
 pub use secret::{Secret, fuzz_secret};

@@ -24,6 +24,7 @@ use granary_core::id::{GrainId, GrainName, HostId};
 use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::routing;
+use granary_core::slot::Slot;
 use granary_core::time::Time;
 use tokio::runtime;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -34,7 +35,7 @@ pub(super) use self::codec::Codec;
 use self::codec::Job;
 use self::frames::LARGE_BYTES;
 use super::commands::Counts;
-use super::commands::{ActivationListener, ClusterCommand, Edit, OpenError, Route, TaskStatus};
+use super::commands::{ActivationListener, ClusterCommand, Edit, Hold, OpenError, Route, TaskStatus};
 use super::persistence::files::Files;
 use super::persistence::reader::Reader;
 use super::transport::Transport;
@@ -88,6 +89,8 @@ pub(super) struct ClusterTask {
     mail: BTreeMap<HostId, Vec<PeerMessage>>,
     /// Empty between steps; kept to save allocations.
     outputs: Vec<Output>,
+    /// Takes effect at the end of the round.
+    hold: Option<Hold>,
 }
 
 impl ClusterTask {
@@ -115,6 +118,7 @@ impl ClusterTask {
             tokens: 0,
             mail: BTreeMap::new(),
             outputs: Vec::new(),
+            hold: None,
         }
     }
 
@@ -128,11 +132,16 @@ impl ClusterTask {
         let mut alarm = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             commands.extend(received.drain(..));
-            let rest = {
+            let (rest, hold) = {
                 let _inside = workers.enter();
-                this.lock().expect("a panic here ends the host").round(&mut commands)
+                let mut this = this.lock().expect("a panic here ends the host");
+                (this.round(&mut commands), this.hold.take())
             };
             let Some(rest) = rest else { return };
+            if let Some(hold) = hold {
+                hold.wait().await;
+                continue;
+            }
             // An alarm that is too early costs a round, and setting it anew would cost each round.
             let due = Instant::now() + rest;
             if alarm.is_elapsed() || due + ALARM_STEP < alarm.deadline() {
@@ -234,6 +243,12 @@ impl ClusterTask {
                 self.step(now, Input::Loaded { grain, state });
             }
             ClusterCommand::Stop => {}
+            ClusterCommand::Freeze(hold) => self.hold = Some(hold),
+            ClusterCommand::Accepted { grains, reply } => {
+                let replicas = self.cluster.protocols().replicas();
+                let accepted = |grain| replicas.replica(Slot::of(grain))?.register(grain).1;
+                let _ = reply.send(grains.into_iter().map(accepted).collect());
+            }
             asked => self.take_ask(now, asked),
         }
     }
@@ -297,6 +312,8 @@ impl ClusterTask {
             | ClusterCommand::Durable
             | ClusterCommand::Tell(_)
             | ClusterCommand::Loaded { .. }
+            | ClusterCommand::Accepted { .. }
+            | ClusterCommand::Freeze(_)
             | ClusterCommand::Stop => {}
         }
     }

@@ -48,6 +48,8 @@ pub enum Topic {
     TypeConfig = 6,
     /// The outgoing HTTP requests that a host is sending.
     Claims = 7,
+    /// The tapes from which backups and the archive are made.
+    Tapes = 16,
 }
 
 /// Encodes a question on a topic.
@@ -65,6 +67,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         5 => Topic::Format,
         6 => Topic::TypeConfig,
         7 => Topic::Claims,
+        16 => Topic::Tapes,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

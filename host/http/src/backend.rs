@@ -77,6 +77,10 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn delete_type(&self, kind: &GrainType) -> impl Future<Output = Result<bool, CallFailure>> + Send;
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary>;
     fn configs(&self) -> &Arc<TypeConfigs>;
+    /// For backups and the archive, whose reader is [`Operations::archive`]. Scripted backends have none.
+    fn operations(&self) -> Option<&Arc<Operations>> {
+        None
+    }
     fn upgrade(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
     fn upgrade_status(&self, kind: &GrainType) -> impl Future<Output = Result<UpgradeStatus, CallFailure>> + Send;
     fn upgrade_statuses(
@@ -229,6 +233,10 @@ impl Backend for HostBackend {
 
     fn history(&self, kind: &GrainType) -> Vec<RevisionSummary> {
         self.modules.history(kind)
+    }
+
+    fn operations(&self) -> Option<&Arc<Operations>> {
+        Some(&self.operations)
     }
 
     fn configs(&self) -> &Arc<TypeConfigs> {

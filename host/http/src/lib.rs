@@ -10,6 +10,7 @@
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../drain`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
+//! | `/v1/cluster/backup`, `/v1/cluster/resume` | POST | `backup` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |
 //! | `/v1/logs`, `/v1/activity` | GET | `logs`, `activity` |
 //! | `/v1/openapi.json`, `/v1/modules/{type}/openapi.json` | GET | `openapi` |

@@ -7,6 +7,7 @@
 
 mod activity;
 pub(super) mod admin;
+mod backup;
 pub(super) mod cluster;
 pub(crate) mod conditions;
 mod dead_letters;
@@ -57,6 +58,8 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/cluster/token", post(cluster::token::<H>))
         .route("/v1/cluster/rotate", post(cluster::rotate::<H>))
         .route("/v1/cluster/drain", post(cluster::drain::<H>))
+        .route("/v1/cluster/backup", post(backup::batch::<H>))
+        .route("/v1/cluster/resume", post(backup::resume::<H>))
         .route("/v1/cluster/migrate", post(cluster::migrate::<H>))
         .route("/v1/cluster/balance", get(cluster::balance::<H>))
         .route("/v1/cluster/hosts/{host}", get(cluster::host::<H>))

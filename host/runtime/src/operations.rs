@@ -4,12 +4,13 @@
 //! Migrating grains to other hosts: `migrate` one, `drain` all, `balance` some when this host has more work than others
 //! (`migrations` says which). Upgrading grains to their type's current revision: `upgrade` on all hosts, each of which
 //! does its share by `bulk_upgrade`; `dry_run` tries it on copies. Cleaning up: `vacancies`. Schedules and messages: `wake` and `effects`. Replacing a host's program: `restart`. Asking other hosts:
-//! `peers`, who `answer`.
+//! `peers`, who `answer`. Backups and the continuous archive: `archive`.
 //!
 //! **Not here:** calls (`calls`), deploys (`modules`).
 
 mod activity;
 mod answer;
+mod archive;
 mod balance;
 mod bulk_upgrade;
 mod delete_type;
@@ -45,6 +46,8 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::query::Pace;
 
+use self::archive::Archiving;
+pub use self::archive::{ArchiveConfig, ArchiveStatus, Archiver, BackupCursor};
 use self::balance::Balancing;
 use self::bulk_upgrade::BulkUpgrades;
 pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOptions};
@@ -79,6 +82,9 @@ pub struct Operations {
     bulk_upgrades: BulkUpgrades,
     balancing: Balancing,
     fetches: Fetches,
+    archiving: Archiving,
+    /// Rung when a grain leaves the due index during the pause after a restore.
+    woken_paused: tokio::sync::Notify,
     /// For all queries' reads on this host.
     query_pace: Mutex<Pace>,
     /// Threads for what queries ask of this host.
@@ -101,6 +107,8 @@ impl Operations {
             bulk_upgrades: BulkUpgrades::default(),
             balancing: Balancing::new(me),
             fetches: Fetches::default(),
+            archiving: Archiving::default(),
+            woken_paused: tokio::sync::Notify::new(),
             query_pace: Mutex::default(),
             background,
             program,

@@ -5,6 +5,7 @@
 //!
 //! **Not here:** the table's rules (`table`), encryption (`secrets`), replication (`replicated`).
 
+mod pause;
 mod replicated;
 mod secrets;
 mod table;
@@ -91,6 +92,10 @@ impl TypeConfigs {
     /// Applies a change durably. The type need not be deployed yet.
     pub async fn change(self: &Arc<Self>, kind: GrainType, change: Change) -> Result<(), CallFailure> {
         let edit = self.edit_of(&kind, change)?;
+        self.apply(kind, edit).await
+    }
+
+    async fn apply(self: &Arc<Self>, kind: GrainType, edit: Edit) -> Result<(), CallFailure> {
         let this = self.clone();
         // In a task of its own, so that a client that disconnects cannot leave the file ahead of memory.
         let changed = tokio::spawn(async move {

@@ -183,6 +183,10 @@ impl RpcHandler for Membership {
                 Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
             }
             Topic::Claims => Box::pin(std::future::ready(RpcOutcome::With(self.operations.held_claims()))),
+            Topic::Tapes => {
+                let operations = self.operations.clone();
+                Box::pin(async move { answered(operations.handle_tape_rpc(&asked).await) })
+            }
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })

@@ -9,7 +9,7 @@ use granary_cluster::ClusterMember;
 use granary_core::resident::EncodedGrain;
 use granary_core::stopping::ShutdownStatus;
 use granary_runtime::activation::MemoryMonitor;
-use granary_runtime::operations::Operations;
+use granary_runtime::operations::{Archiver, Operations};
 use granary_storage::Storage;
 use tokio::task::JoinSet;
 
@@ -22,12 +22,20 @@ pub(super) struct Running {
     pub(super) operations: Arc<Operations>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) tasks: JoinSet<()>,
+    pub(super) archiver: Option<Archiver>,
     pub(super) monitor: MemoryMonitor,
     pub(super) member: Option<Arc<ClusterMember>>,
     pub(super) membership: Option<Arc<Membership>>,
 }
 
 impl Running {
+    pub(super) fn start_archiver(&mut self) {
+        self.archiver = self.operations.start_archiver().unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot start the archive; exiting");
+            granary_base::threads::exit_on_fault()
+        });
+    }
+
     /// Stops for good while `requests` end.
     pub(super) async fn exit(self, requests: impl Future<Output = ()>) {
         tracing::info!(restarts = false, "stopping");
@@ -54,10 +62,15 @@ impl Running {
         }
     }
 
-    async fn stop(self, requests: impl Future<Output = ()>, purpose: Purpose) {
+    async fn stop(mut self, requests: impl Future<Output = ()>, purpose: Purpose) {
         let began = Instant::now();
         let leaver = Leaver::new(&self.operations, self.member.as_ref(), purpose);
         let report = leaver.leave(requests).await;
+        // In a cluster, another host archives this one's last commits.
+        let is_last = matches!(purpose, Purpose::Exit) && self.operations.parts().cluster().is_none();
+        if let Some(archiver) = self.archiver.take().filter(|_| is_last) {
+            archiver.finish().await;
+        }
         let storage = self.end(report.is_answered).await;
         let close = tokio::task::spawn_blocking(move || match purpose {
             // Callers wait: the next program reads a longer log sooner than this one could write what makes it short.
@@ -103,6 +116,7 @@ impl Running {
     /// Ends everything but storage, which is returned.
     async fn end(mut self, is_answered: bool) -> Arc<dyn Storage> {
         self.operations.parts().engine.stop_compiling();
+        drop(self.archiver);
         self.tasks.shutdown().await;
         if let Some(membership) = self.membership {
             membership.stop().await;

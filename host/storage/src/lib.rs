@@ -23,6 +23,7 @@ mod log;
 mod memory;
 mod repair;
 mod store;
+mod tape;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -43,6 +44,7 @@ pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::store::SledStorage;
+pub use self::tape::{Tape, TapeRecord};
 pub use self::version::NewerFormat;
 
 /// The snapshot store's folder.
@@ -282,6 +284,9 @@ pub trait Storage: Send + Sync {
     /// The due index. Every append updates it; grains from before the start are added with [`DueGrains::hint`].
     fn due(&self) -> &DueGrains;
 
+    /// The copy of recent appends that backups and the archive read.
+    fn tape(&self) -> &Tape;
+
     /// The place up to which all is durable now.
     fn durable(&self) -> Lsn;
 
@@ -313,6 +318,10 @@ pub trait Storage: Send + Sync {
         after: Option<&GrainKey>,
         limit: usize,
     ) -> Result<Listing, StorageError>;
+
+    /// Like [`Storage::list`] without a prefix, but with tombstones and vacancies, and possibly keys of which nothing is
+    /// left. It misses no grain that is stored throughout the call.
+    fn list_stored(&self, kind: &GrainType, after: Option<&GrainKey>, limit: usize) -> Result<Listing, StorageError>;
 
     /// Visits all grains that have committed, deleted ones too, in no order, with their last commits. For a start: the
     /// visit may miss commits that are appended meanwhile.

@@ -17,10 +17,10 @@ const FIRST_KEY: &str = "\0";
 pub(crate) fn list(
     index: &Index,
     heads: &dyn Heads,
-    kind: &GrainType,
-    prefix: &str,
+    (kind, prefix): (&GrainType, &str),
     after: Option<&GrainKey>,
     limit: usize,
+    with_deleted: bool,
 ) -> Result<Listing, StorageError> {
     let start = GrainKey::new(if prefix.is_empty() { FIRST_KEY } else { prefix });
     // No key is that long, so none starts with it.
@@ -40,7 +40,7 @@ pub(crate) fn list(
         // store is read.
         let (indexed, upto) = index.list(kind, from.as_ref(), prefix, most);
         let window = (from.as_ref(), upto.as_ref());
-        keys.extend(merge(indexed, heads, (kind, prefix), window, most)?);
+        keys.extend(merge(indexed, heads, (kind, prefix), window, most, with_deleted)?);
         let Some(upto) = upto else { break };
         from = Bound::Excluded(upto);
     }
@@ -57,8 +57,12 @@ fn merge(
     (kind, prefix): (&GrainType, &str),
     (from, upto): (Bound<&GrainKey>, Option<&GrainKey>),
     most: usize,
+    with_deleted: bool,
 ) -> Result<impl Iterator<Item = GrainKey> + use<>, StorageError> {
-    let mut exists: BTreeMap<GrainKey, bool> = indexed.into_iter().map(|found| (found.key, found.exists)).collect();
+    let mut exists: BTreeMap<GrainKey, bool> = indexed
+        .into_iter()
+        .map(|found| (found.key, found.exists || with_deleted))
+        .collect();
     let mut found = 0;
     let lower = from.map(|key| type_key(Table::Grain, kind, key.as_str()));
     let within = type_key(Table::Grain, kind, prefix);
@@ -72,7 +76,7 @@ fn merge(
             return false;
         }
         exists.entry(grain.key).or_insert_with(|| {
-            let alive = HeadValue::exists(value);
+            let alive = with_deleted || HeadValue::exists(value);
             found += usize::from(alive);
             alive
         });

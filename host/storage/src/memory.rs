@@ -13,6 +13,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, 
 
 use super::due::DueGrains;
 use super::grains::{apply, merged};
+use super::tape::Tape;
 use super::{
     Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
 };
@@ -25,6 +26,7 @@ const UNPOISONED: &str = "no thread panics while it holds the memory storage's l
 pub struct MemoryStorage {
     shared: Arc<Shared>,
     due: DueGrains,
+    tape: Tape,
     teller: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -58,6 +60,7 @@ impl MemoryStorage {
         Arc::new(MemoryStorage {
             shared,
             due: DueGrains::default(),
+            tape: Tape::default(),
             teller: Mutex::new(Some(teller)),
         })
     }
@@ -123,6 +126,7 @@ impl Storage for MemoryStorage {
         }
         let lsn = Lsn(state.last.0 + 1);
         state.last = lsn;
+        self.tape.record(commit, &encoded, hash);
         state.bytes += encoded.len() as u64;
         state.grains.remove(&commit.grain);
         match apply(&mut stored, commit.clone(), hash) {
@@ -154,6 +158,10 @@ impl Storage for MemoryStorage {
 
     fn due(&self) -> &DueGrains {
         &self.due
+    }
+
+    fn tape(&self) -> &Tape {
+        &self.tape
     }
 
     fn durable(&self) -> Lsn {
@@ -213,6 +221,18 @@ impl Storage for MemoryStorage {
         let mut keys = names
             .filter(|(_, stored)| stored.exists())
             .map(|(name, _)| name.key.clone());
+        let page: Vec<_> = keys.by_ref().take(limit).collect();
+        let more = keys.next().is_some();
+        Ok(Listing { keys: page, more })
+    }
+
+    fn list_stored(&self, kind: &GrainType, after: Option<&GrainKey>, limit: usize) -> Result<Listing, StorageError> {
+        let state = self.shared.lock();
+        let names = state
+            .grains
+            .keys()
+            .filter(|name| name.kind == *kind && Some(&name.key) > after);
+        let mut keys = names.map(|name| name.key.clone());
         let page: Vec<_> = keys.by_ref().take(limit).collect();
         let more = keys.next().is_some();
         Ok(Listing { keys: page, more })

@@ -53,6 +53,7 @@ use super::repair::opening;
 use super::repair::opening::is_empty;
 use super::repair::panics::Serving;
 use super::repair::reserve_file::ReserveFile;
+use super::tape::Tape;
 use super::{
     Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
 };
@@ -79,6 +80,7 @@ pub struct SledStorage {
     room: Arc<Room>,
     checkpointer: Arc<Checkpointer>,
     due: DueGrains,
+    tape: Tape,
     appends: AtomicU64,
     append_bytes: AtomicU64,
     /// Empty once closed.
@@ -181,6 +183,7 @@ impl SledStorage {
             room,
             checkpointer,
             due: DueGrains::default(),
+            tape: Tape::default(),
             appends: AtomicU64::new(0),
             append_bytes: AtomicU64::new(0),
             threads: Mutex::default(),
@@ -304,8 +307,14 @@ impl Storage for SledStorage {
             head: commit.head(hash),
             agenda: commit.system.header().map(|header| header.agenda),
         };
+        // Before the index, so that an image on the tape never precedes its commit.
+        let is_recorded = self.tape.record(commit, encoded, hash);
         let pushed = self.index.push(&commit.grain, entry, link);
         drop(placed.hold);
+        if !is_recorded {
+            // A reader that has come in between may have read the grain without this commit.
+            self.tape.record(commit, encoded, hash);
+        }
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
         self.due.appended(commit);
         self.appends.fetch_add(1, Ordering::Relaxed);
@@ -333,6 +342,10 @@ impl Storage for SledStorage {
 
     fn due(&self) -> &DueGrains {
         &self.due
+    }
+
+    fn tape(&self) -> &Tape {
+        &self.tape
     }
 
     fn durable(&self) -> Lsn {
@@ -370,7 +383,11 @@ impl Storage for SledStorage {
         after: Option<&GrainKey>,
         limit: usize,
     ) -> Result<Listing, StorageError> {
-        listing::list(&self.index, &*self.heads, kind, prefix, after, limit)
+        listing::list(&self.index, &*self.heads, (kind, prefix), after, limit, false)
+    }
+
+    fn list_stored(&self, kind: &GrainType, after: Option<&GrainKey>, limit: usize) -> Result<Listing, StorageError> {
+        listing::list(&self.index, &*self.heads, (kind, ""), after, limit, true)
     }
 
     fn each(&self, visit: &mut dyn FnMut(GrainName, StoredHead)) -> Result<(), StorageError> {

@@ -12,6 +12,7 @@ use toml::de::{DeTable, Deserializer};
 
 use self::document::Document;
 use self::keys::{Keys, TOP};
+use crate::archive_flags::ArchiveSection;
 use crate::http_limits::HttpLimits;
 use crate::membership::Membership;
 use crate::otlp::Traces;
@@ -44,6 +45,7 @@ pub(crate) struct File {
     pub(crate) function_limit: Option<String>,
     pub(crate) traces: Traces,
     pub(crate) outgoing: Outgoing,
+    pub(crate) archive: ArchiveSection,
     pub(crate) cluster: Membership,
     pub(crate) http: HttpLimits,
 }

@@ -5,7 +5,10 @@
 #![warn(clippy::print_stderr)]
 
 mod address;
+mod archive;
+mod archive_flags;
 mod authority;
+mod backup;
 mod balance;
 mod bench;
 mod build;
@@ -43,6 +46,8 @@ mod progress;
 mod query;
 mod repair;
 mod restart;
+mod restore;
+mod resume;
 mod rm;
 mod rollback;
 mod rollout;
@@ -126,6 +131,15 @@ enum Verb {
     Logs(logs::Logs),
     /// Check and repair the data directory of a stopped host
     Repair(repair::Repair),
+    /// Take a consistent backup of a running host or cluster
+    Backup(backup::Backup),
+    /// Make a new host from a backup or archive
+    Restore(restore::Restore),
+    /// Resume the schedules and outgoing HTTP of a restored cluster
+    Resume(resume::Resume),
+    /// Show or verify a backup or archive
+    #[command(subcommand)]
+    Archive(archive::Archive),
     /// Restart a host with a new binary or settings, keeping grains in memory
     Restart(restart::Restart),
     /// Restart the cluster one host at a time, stopping at the first failure
@@ -246,6 +260,10 @@ fn main() -> ExitCode {
         Verb::Top(top) => top.run(),
         Verb::Logs(logs) => logs.run(),
         Verb::Repair(repair) => repair.run(),
+        Verb::Backup(backup) => backup.run(),
+        Verb::Restore(restore) => restore.run(),
+        Verb::Resume(resume) => resume.run(),
+        Verb::Archive(archive) => archive.run(),
         Verb::Restart(restart) => restart.run(),
         Verb::Rollout(rollout) => rollout.run(),
         Verb::Rm(rm) => rm.run(),

@@ -29,7 +29,12 @@ impl Status {
             return Ok(());
         }
         let modules = modules.as_array().into_iter().flatten();
-        let parts = [host(&view), cluster(&view), modules.map(module).collect()];
+        let parts = [
+            host(&view),
+            cluster(&view),
+            recovery(&view),
+            modules.map(module).collect(),
+        ];
         let parts: Vec<String> = parts
             .into_iter()
             .filter(|part| !part.is_empty())
@@ -100,6 +105,39 @@ fn cluster(view: &Value) -> Vec<String> {
             .flatten()
             .map(broken_link),
     );
+    lines
+}
+
+/// Lines about the archive, and about the pause after a restore.
+fn recovery(view: &Value) -> Vec<String> {
+    let (mut lines, archive) = (Vec::new(), &view["archive"]);
+    if !archive.is_null() {
+        let age = units::span(Duration::from_millis(
+            archive["recovery_point_age_ms"].as_u64().unwrap_or(0),
+        ));
+        let point = match archive["recovery_point"].as_str() {
+            Some(time) => format!("recovery point {time} ({age} ago)"),
+            None => "no recovery point is known yet".to_owned(),
+        };
+        let images = if archive["writing_images"] == true {
+            ", writing images"
+        } else {
+            ""
+        };
+        let gaps = archive["gaps"].as_u64().filter(|gaps| *gaps > 0);
+        let gaps = gaps.map_or_else(String::new, |gaps| format!(", gaps in its history: {gaps}"));
+        lines.push(format!("archive {}: {point}{images}{gaps}", word(archive, "url")));
+        lines.extend(
+            archive["error"]
+                .as_str()
+                .map(|error| format!("        failing: {error}")),
+        );
+    }
+    if let Some(time) = view["paused"]["restored_to"].as_str() {
+        lines.push(format!(
+            "paused  schedules and outgoing HTTP, since the restore to {time}; continue with `granary resume`"
+        ));
+    }
     lines
 }
 

@@ -14,6 +14,7 @@ use granary_host::config::HostConfig;
 use granary_host::snapshot::Choice;
 use granary_host::wasm::{CompilerPlace, ModuleLimits};
 
+use crate::archive_flags::ArchiveFlags;
 use crate::file::{self, File};
 use crate::http_limits::HttpLimits;
 use crate::logging::Form;
@@ -97,6 +98,8 @@ pub(crate) struct Up {
     http: Box<HttpLimits>,
     #[command(flatten)]
     outgoing: Outgoing,
+    #[command(flatten)]
+    archive: Box<ArchiveFlags>,
     /// Host configuration file [default: granary.toml, if it exists]
     #[arg(long, env = "GRANARY_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
@@ -216,6 +219,7 @@ impl Up {
             config.limits.mailbox_bytes = units::bytes_of("--mailbox-bytes", &limit)?;
         }
         self.outgoing.apply(file.outgoing, &mut config)?;
+        config.archive = self.archive.config(file.archive)?;
         config.cluster = self.cluster.settings(file.cluster, config.listen)?;
         Ok(config)
     }

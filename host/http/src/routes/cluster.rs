@@ -52,6 +52,9 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
         "dirty_tracking_reason": facts.dirty_tracking_reason,
         "memory": memory(&api.backend.memory()),
     });
+    if let Some(operations) = api.backend.operations() {
+        super::backup::add_status(operations, &mut shown);
+    }
     match api.backend.cluster().await {
         None => shown["members"] = json!([{ "host": host, "address": facts.address.to_string() }]),
         Some(view) => {

@@ -9,7 +9,7 @@ use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, ModuleHash, Revision};
-use granary_storage::StorageError;
+use granary_storage::{ModuleRecord, StorageError};
 use tokio::sync::MutexGuard;
 
 use super::table::{Consensus, Table};
@@ -32,6 +32,33 @@ impl Modules {
     pub fn format_level(&self) -> FormatLevel {
         let cluster = self.shared.agreement.get();
         cluster.map_or(FormatLevel::NEWEST, |cluster| cluster.format_level())
+    }
+
+    /// All types' revisions and the current ones: the cluster's as far as this host knows, or from a quorum if
+    /// `is_fresh`. They include old revisions that only other hosts keep.
+    pub(crate) async fn agreed_revisions(
+        &self,
+        is_fresh: bool,
+    ) -> Result<(Vec<ModuleRecord>, Vec<(GrainType, Revision)>), CallFailure> {
+        if let Some(by) = self.shared.agreement.get().filter(|_| is_fresh || self.adopted() == 0) {
+            self.shared.hear(by.read().await?);
+        }
+        let mut table = self.shared.newest().table.clone();
+        if table.is_empty() {
+            table = (self.table()).map_err(|error| CallFailure::before(Code::Internal, error.to_string()))?;
+        }
+        let (mut records, mut currents) = (Vec::new(), Vec::new());
+        for kind in table.kinds() {
+            let (row, current) = table.row(&kind);
+            records.extend(row);
+            currents.push((kind, current));
+        }
+        Ok((records, currents))
+    }
+
+    /// A module's bytes, from another host if this one lacks them.
+    pub(crate) async fn any_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
+        self.shared.pull(module).await
     }
 
     /// This host's revisions, as a table.

@@ -12,7 +12,7 @@ use granary_base::clock::wall_millis;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::slot::Slot;
-use granary_core::system::{Agenda, Awake, Sender, SystemWork};
+use granary_core::system::{Agenda, Awake, Listing, Sender, SystemWork};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -26,11 +26,24 @@ const PROBES: usize = 16;
 const SLEEP_MOST_MS: u64 = 1000;
 /// The pause after a failed wake-up.
 const RETRY_MS: u64 = 1000;
+/// How often a paused host looks whether it has been resumed.
+const PAUSE_POLL: Duration = Duration::from_millis(100);
 
 impl Operations {
     /// Wakes due grains until the task is dropped. A cluster member must have joined its cluster before.
     pub async fn wake_due_grains(self: Arc<Self>) {
-        tokio::join!(self.rebuild_due_index(), self.keep_waking());
+        tokio::join!(self.fill_due_index(), self.keep_waking());
+    }
+
+    /// Fills the index at the start, and again when the pause after a restore ends.
+    async fn fill_due_index(&self) {
+        loop {
+            self.rebuild_due_index().await;
+            self.woken_paused.notified().await;
+            while self.parts().configs.paused_since_ms().is_some() {
+                tokio::time::sleep(PAUSE_POLL).await;
+            }
+        }
     }
 
     async fn rebuild_due_index(&self) {
@@ -106,7 +119,10 @@ impl Operations {
 
     async fn wake(self: Arc<Self>, grain: GrainName) -> GrainName {
         self.parts().metrics.wakeups.inc();
-        let awake: Result<Awake, CallFailure> = self.calls.system(&grain, SystemWork::Wake).await;
+        let awake: Result<Awake, CallFailure> = match self.parts().configs.paused_since_ms() {
+            None => self.calls.system(&grain, SystemWork::Wake).await,
+            Some(_) => self.wake_paused(&grain).await,
+        };
         let Awake {
             wait_ms,
             marks,
@@ -125,6 +141,18 @@ impl Operations {
             tokio::spawn(self.clone().sweep_marks(grain.clone(), marks));
         }
         grain
+    }
+
+    /// Activates a grain, which sends its pending messages, without running what is due.
+    async fn wake_paused(&self, grain: &GrainName) -> Result<Awake, CallFailure> {
+        self.woken_paused.notify_one();
+        let listing: Listing = self.calls.system(grain, SystemWork::List { after: u64::MAX }).await?;
+        let is_sending = listing.messages.iter().any(|(due_ms, _)| due_ms.is_none());
+        Ok(if is_sending {
+            Awake::after(RETRY_MS)
+        } else {
+            Awake::default()
+        })
     }
 
     /// Drops those of a grain's marks that their senders no longer need. The next sweep makes up for any failure.

@@ -23,6 +23,8 @@ pub(super) struct ConfigTable {
     /// Counts changes. It is part of the table so that it keeps rising when a standalone host founds a cluster.
     pub(super) version: u64,
     types: BTreeMap<String, Arc<TypeConfig>>,
+    /// Set by a restore, to the time of its recovery point.
+    pub(super) paused_since_ms: Option<u64>,
 }
 
 /// One version of one type's configuration.
@@ -54,6 +56,8 @@ pub(super) enum Edit {
     },
     Origin(String, bool),
     Remove(Section, String),
+    /// Ends the pause after a restore, for all types.
+    Resume,
 }
 
 impl ConfigTable {
@@ -85,6 +89,13 @@ impl ConfigTable {
             Edit::Remove(Section::Values, name) => _ = config.values.remove(&name),
             Edit::Remove(Section::Secrets, name) => _ = config.secrets.remove(&name),
             Edit::Remove(Section::Origins, origin) => _ = config.origins.remove(&origin),
+            Edit::Resume => {
+                return Ok(self.paused_since_ms.map(|_| ConfigTable {
+                    version: self.version + 1,
+                    paused_since_ms: None,
+                    ..self.clone()
+                }));
+            }
         }
         if config == *before {
             return Ok(None);

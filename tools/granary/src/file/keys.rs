@@ -67,12 +67,14 @@ impl Keys {
     }
 }
 
-/// The flag that corresponds to a key: `--http-calls` for `calls` in `[http]`, `--zone` for `zone` in `[cluster]`, and
-/// `--no-dashboard` for `dashboard`.
+/// The flag that corresponds to a key: `--http-calls` for `calls` in `[http]`, `--zone` for `zone` in `[cluster]`,
+/// `--no-dashboard` for `dashboard`, and `--archive` for `url` in `[archive]`.
 pub(crate) fn flag_of<'a>(flags: &'a Command, section: &str, key: &str) -> Option<&'a Arg> {
     let find = |long: String| flags.get_arguments().find(|arg| arg.get_long() == Some(&long));
+    let own = (key == "url").then(|| section.to_owned());
     [format!("{section}-{key}"), key.to_owned(), format!("no-{key}")]
         .into_iter()
+        .chain(own)
         .find_map(find)
 }
 

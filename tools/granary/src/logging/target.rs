@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 /// Module path prefixes and the targets they are logged under. The first match wins.
-const PREFIXES: [(&str, &str); 8] = [
+const PREFIXES: [(&str, &str); 9] = [
+    ("granary_archive", "granary_host::archive"),
     ("granary_base", "granary_host"),
     ("granary_cluster", "granary_host::cluster"),
     ("granary_http", "granary_host::http"),

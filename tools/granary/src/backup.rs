@@ -1,0 +1,102 @@
+//! `granary backup`: fetches a recovery point from a running host, batch by batch, and writes it as an archive.
+
+use std::io::Read;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use granary_host::archive::{Batch, Writer, format_time};
+use granary_host::operations::BackupCursor;
+use serde_json::{Value, json};
+
+use crate::archive::block_on;
+use crate::archive_flags::ArchiveAccess;
+use crate::client::Client;
+use crate::output::Format;
+use crate::progress::Progress;
+use crate::{Failure, Target, units};
+
+/// How long a batch is retried while the cluster cannot make one, as during a fail-over.
+const RETRY_FOR: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(500);
+/// How often a backup may start over, because hosts restarted or it fell too far behind the commits.
+const STARTS: u32 = 3;
+
+/// Take a consistent backup of a running host or cluster
+#[derive(Args, Debug)]
+pub(crate) struct Backup {
+    /// A new or empty directory on this machine, or s3://BUCKET/PREFIX
+    dest: String,
+    #[command(flatten)]
+    access: ArchiveAccess,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Backup {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let options = self.access.options().map_err(Failure::Usage)?;
+        options.check(&self.dest)?;
+        let client = Client::new(&self.target).waiting_longer(Duration::from_secs(600));
+        let progress = Progress::new("backing up");
+        // Before the destination is touched, so that a wrong --host or token leaves nothing behind.
+        let (mut batch, mut cursor) = next_batch(&client, &BackupCursor::default())?;
+        let (time_ms, bytes) = block_on(async {
+            let mut writer = Writer::create(&self.dest, &options).await?;
+            let (mut starts, mut entries) = (0, 0);
+            loop {
+                let (time_ms, is_last) = (batch.time_ms, batch.ends_base);
+                (starts, entries) = (starts + u32::from(batch.starts_base), entries + batch.entries.len());
+                writer.append(batch).await?;
+                if is_last {
+                    writer.retain_since(u64::MAX);
+                    writer.finish_compaction().await?;
+                    writer.publish(None, Value::Null).await?;
+                    // Only compaction's inputs are left, and credentials that cannot delete are no reason to fail.
+                    let _ = writer.collect_garbage(Duration::ZERO).await;
+                    return Ok((time_ms, writer.bytes()));
+                }
+                if starts > STARTS {
+                    return Err(Failure::Refused(format!(
+                        "the backup had to start over {STARTS} times, because hosts restarted or committed faster than \
+                         it could follow. {} holds no usable backup",
+                        self.dest
+                    )));
+                }
+                writer.compact()?;
+                progress.say(format!(
+                    "backing up: {entries} images and commits, {}",
+                    units::size(writer.bytes())
+                ));
+                cursor.modules = writer.modules();
+                (batch, cursor) = next_batch(&client, &cursor)?;
+            }
+        })?;
+        drop(progress);
+        let (time, size) = (format_time(time_ms), units::size(bytes));
+        let shown = json!({ "recovery_point": time, "bytes": bytes });
+        let words = || format!("backed up to {} ({size} of grains), as of {time}", self.dest);
+        self.format.print(shown, words);
+        Ok(())
+    }
+}
+
+fn next_batch(client: &Client, cursor: &BackupCursor) -> Result<(Batch, BackupCursor), Failure> {
+    let limit = Instant::now() + RETRY_FOR;
+    let mut response = loop {
+        match client.lines("/v1/cluster/backup", json!(cursor).to_string().into_bytes()) {
+            Err(Failure::NotNow(_)) if Instant::now() < limit => std::thread::sleep(PAUSE),
+            response => break response?,
+        }
+    };
+    let mut bytes = Vec::new();
+    let read = response.read_to_end(&mut bytes);
+    read.map_err(|error| Failure::Unreachable(format!("the backup was interrupted: {error}")))?;
+    let decoded = bytes.iter().position(|byte| *byte == b'\n').and_then(|at| {
+        let cursor = serde_json::from_slice(&bytes[..at]).ok()?;
+        Some((Batch::decode(&bytes[at + 1..])?, cursor))
+    });
+    decoded
+        .ok_or_else(|| Failure::Refused("cannot read the host's backup: use the same release as the host".to_owned()))
+}

@@ -1,0 +1,122 @@
+//! `granary restore`: makes a new host's data directory from a backup or archive.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use granary_host::archive::{Archive, format_time};
+use granary_host::clock::wall_millis;
+use granary_host::type_config::TypeConfigs;
+use serde_json::json;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::archive::{block_on, share, throttled};
+use crate::archive_flags::ArchiveAccess;
+use crate::output::{Format, note};
+use crate::progress::Progress;
+use crate::{Failure, units};
+
+/// Make a new host from a backup or archive
+#[derive(Args, Debug)]
+pub(crate) struct Restore {
+    /// A directory, or s3://BUCKET/PREFIX
+    source: String,
+    /// The new host's data directory, which must be missing or empty
+    #[arg(long, value_name = "DIR")]
+    data: PathBuf,
+    /// Use the last recovery point at or before this time, such as 2026-03-01T12:00:00Z, or 10m for ten minutes ago
+    /// [default: the newest]
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    #[command(flatten)]
+    access: ArchiveAccess,
+    #[command(flatten)]
+    format: Format,
+}
+
+impl Restore {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let at_ms = self.at.as_deref().map(|text| time_of("--at", text)).transpose();
+        let at_ms = at_ms.map_err(Failure::Usage)?;
+        let options = self.access.options().map_err(Failure::Usage)?;
+        block_on(async {
+            let archive = Archive::open(&self.source, &options).await?;
+            restore_all(&archive, at_ms, &self.data, self.format).await
+        })
+    }
+}
+
+async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format: Format) -> Result<(), Failure> {
+    let point = archive.recovery_point(at_ms).await?;
+    let time = format_time(point.time_ms);
+    let is_covered = |at_ms| {
+        archive
+            .windows()
+            .iter()
+            .any(|it| (it.from_ms..=it.through_ms).contains(&at_ms))
+    };
+    if let Some(at_ms) = at_ms.filter(|at_ms| !is_covered(*at_ms)) {
+        note!(
+            "the archive does not cover {}; using its last point before, {time}",
+            format_time(at_ms)
+        );
+    }
+    let catalog = archive.catalog(&point).await?;
+    let config = TypeConfigs::restored(catalog.type_config.as_bytes(), point.time_ms);
+    let (config, secrets) =
+        config.ok_or_else(|| Failure::Refused("cannot read the archived configuration".to_owned()))?;
+    let progress = Progress::new("restoring");
+    let say =
+        throttled(|(grains, done, total)| progress.say(format!("restoring: {grains} grains, {}", share(done, total))));
+    let restored = archive.restore(&point, data, &config, |grains, done, total| say((grains, done, total)));
+    let restored = restored.await?;
+    drop(say);
+    drop(progress);
+    let (grains, types, data) = (restored.grains, restored.types, data.display());
+    let shown = json!({ "recovery_point": time, "grains": grains, "types": types, "secrets": secrets, "paused": true });
+    format.print(shown, || {
+        let key = match secrets {
+            0 => "",
+            _ => " --secret-key-file FILE\nThe secrets are encrypted: FILE must hold the old hosts' key.",
+        };
+        format!(
+            "restored {grains} grains of {types} types as of {time}\n\
+             Start the new host: granary up --data {data}{key}\n\
+             Schedules and outgoing HTTP are paused. Once the old hosts are stopped, run: granary resume"
+        )
+    });
+    Ok(())
+}
+
+/// Parses a time in RFC 3339, or a duration that says how long ago, into Unix milliseconds.
+pub(crate) fn time_of(flag: &str, text: &str) -> Result<u64, String> {
+    let trimmed = text.trim();
+    if let Ok(time) = OffsetDateTime::parse(&trimmed.replacen(' ', "T", 1), &Rfc3339) {
+        return Ok(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(0));
+    }
+    let ago = units::duration(trimmed.trim_end_matches("ago").trim_end()).map_err(|_| {
+        let expected = "expected a time with its zone, such as 2026-03-01T12:00:00Z, or how long ago, such as 10m";
+        units::invalid(flag, text, expected)
+    })?;
+    Ok(Duration::from_millis(wall_millis()).saturating_sub(ago).as_millis() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_has_a_zone_or_says_how_long_ago() {
+        for text in ["1970-01-01T00:01:00.5Z", " 1970-01-01 01:01:00.500+01:00"] {
+            assert_eq!(time_of("--at", text), Ok(60_500), "{text}");
+        }
+        for text in ["10m", "10m ago"] {
+            let (before, time, after) = (wall_millis(), time_of("--at", text).unwrap(), wall_millis());
+            assert!((before..=after).contains(&(time + 600_000)), "{text}");
+        }
+        for text in ["", "yesterday", "2026-03-01", "2026-03-01T12:00:00", "1772366400"] {
+            assert!(time_of("--at", text).unwrap_err().contains("with its zone"), "{text}");
+        }
+    }
+}
