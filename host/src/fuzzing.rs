@@ -3,6 +3,7 @@
 //!
 //! **Not here:** anything that a host uses.
 
+pub use granary_archive::fuzz_archive;
 pub use granary_cluster::fuzz_secret;
 pub use granary_http::fuzzing::{http_arguments, settings};
 pub use granary_outgoing::fuzz_request;

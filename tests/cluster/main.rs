@@ -7,6 +7,7 @@
 
 mod applications;
 mod authority;
+mod backups;
 mod balance;
 mod bankers;
 mod bootstrap;

@@ -8,6 +8,7 @@
 mod admin;
 mod applications;
 mod arguments;
+mod backups;
 mod bank;
 mod bench;
 mod builds;

@@ -174,7 +174,7 @@ impl Host {
     }
 
     /// Gives the host the guests' machine code, as if it knew these modules.
-    fn take_machine_code(&self) {
+    pub fn take_machine_code(&self) {
         if let Some(made) = built::compiled() {
             self.copy_machine_code(&made);
         }

@@ -8,6 +8,7 @@
     reason = "a panic is how a test fails, and a skip is told on stdout"
 )]
 
+pub mod bucket;
 pub mod built;
 pub mod cli;
 pub mod client;
@@ -25,6 +26,7 @@ pub mod occupied;
 pub mod port;
 pub mod procfs;
 pub mod query;
+pub mod recovery;
 pub mod releases;
 pub mod secrets;
 pub mod seed;

@@ -133,6 +133,17 @@ impl Archive {
         let Some((last, start)) = found.zip(start) else {
             return Ok(None);
         };
+        // The entry at `start` may be a lagging replica's duplicate, which later commits do not follow.
+        for start in [start, 0] {
+            if let Ok(rebuilt) = self.replay(grain, start, last).await?.finish(grain.clone()) {
+                return Ok(rebuilt);
+            }
+        }
+        let message = format!("commit {last} of {grain} is older than the archive's first image of that grain");
+        Err(ArchiveError::NotFound(message))
+    }
+
+    async fn replay(&self, grain: &GrainName, start: u64, last: Position) -> Result<Replay, ArchiveError> {
         let mut replay = Replay::default();
         let runs: Vec<_> = self
             .manifest
@@ -149,10 +160,7 @@ impl Archive {
                 }
             }
         }
-        replay.finish(grain.clone()).map_err(|grain| {
-            let message = format!("commit {last} of {grain} is older than the archive's first image of that grain");
-            ArchiveError::NotFound(message)
-        })
+        Ok(replay)
     }
 
     async fn visit_backwards(

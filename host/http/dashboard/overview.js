@@ -58,11 +58,23 @@ function problems(view, activity, modules) {
   if (cut > 0) found.push(`${format.count(cut)} grains on this host cannot reach a quorum of their replicas: check for a network partition.`);
   const alive = activity.silent.filter((silent) => view.members.some(({ host, state }) => host === silent && state === 'alive'));
   for (const silent of alive) found.push(`Host ${format.host(silent)} is not responding.`);
+  if (view.archive?.error) found.push(`The archive is failing: ${view.archive.error}`);
+  if (view.paused) found.push(`Schedules and outgoing HTTP are paused since the restore to ${view.paused.restored_to}. Run “granary resume” to continue.`);
   for (const module of modules.modules) {
     const stuck = module.upgrade?.stuck ?? 0;
     if (stuck > 0) found.push(element('a', { href: `#/types/${module.type}` }, `${format.count(stuck)} grains of ${module.type} could not be upgraded.`));
   }
   return found;
+}
+
+function archive({ url, recovery_point: newest, recovery_point_age_ms: age, oldest_recovery_point: oldest, gaps, bytes }) {
+  return facts([
+    ['Archive', url],
+    ['Recovery point', newest ? `${newest} (${format.ago(age)})` : 'none yet'],
+    ['Restorable from', oldest ?? '-'],
+    ['Gaps', format.count(gaps)],
+    ['Size', format.bytes(bytes)],
+  ]);
 }
 
 /** A host without peers has no load report, so its load comes from its own counters, now and at the last poll. */
@@ -114,7 +126,7 @@ export function render(place, signal) {
     const wrong = problems(view, activity, modules);
     show(parts[0], wrong.length > 0
       ? element('ul', { class: 'problems' }, wrong.map((problem) => element('li', {}, problem)))
-      : element('p', { class: 'fine' }, 'All hosts are healthy and no upgrades are stuck.'));
+      : element('p', { class: 'fine' }, 'All hosts are healthy and no upgrades are stuck.'), ...(view.archive ? [archive(view.archive)] : []));
     const since = before && between(before, activity);
     before = activity;
     if (since) {

@@ -15,6 +15,7 @@ pub type Target = fn(&[u8]);
 
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
+    ("archive", fuzzing::fuzz_archive),
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
     ("effects", effects::effects),

@@ -3,6 +3,7 @@
 //! A rate is a ratio to the limit's (`reference`) in the same run. The two alternate, so that a machine that becomes
 //! slower changes nothing. Times are absolute and goals for a quiet machine.
 
+mod archive;
 mod compared;
 mod crash;
 mod effects;
@@ -77,4 +78,6 @@ pub(crate) const ALL: &[Case] = &[
     ("three", three_hosts::measure),
     ("overload", overload::measure),
     ("growth", growth::measure),
+    ("archive", archive::calls),
+    ("backup", archive::backup),
 ];

@@ -219,7 +219,7 @@ fn spawn(command: &mut Command) -> Outcome<(Child, SocketAddr)> {
 }
 
 /// The program of a host.
-fn binary() -> Outcome<PathBuf> {
+pub(crate) fn binary() -> Outcome<PathBuf> {
     Ok(std::env::var_os("GRANARY_BIN").map_or(release_folder()?.join("granary"), PathBuf::from))
 }
 
@@ -232,7 +232,7 @@ pub(crate) fn module(name: &str) -> Outcome<Vec<u8>> {
 }
 
 /// The folder that this program is in.
-fn release_folder() -> Outcome<PathBuf> {
+pub(crate) fn release_folder() -> Outcome<PathBuf> {
     let program = std::env::current_exe()?;
     Ok(program.parent().ok_or("this program is nowhere")?.to_owned())
 }

@@ -172,3 +172,23 @@ groups:
           description: >-
             The host is partitioned or is no longer a member. Compare `granary status` on this host and its peers, and check its log. If the
             job covers several clusters, add a `cluster` label to the targets.
+
+      # Archive and restore
+      - alert: GranaryArchiveBehind
+        expr: max by (job, cluster) (granary_archive_recovery_point_age_seconds) > 60
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive's newest recovery point is {{ $value | humanizeDuration }} old"
+          description: >-
+            Later commits cannot be restored. `granary status` shows the cause: the bucket may be unreachable or refuse the credentials, or
+            images are still being written after a gap.
+
+      - alert: GranaryRestorePaused
+        expr: max by (job, cluster) (granary_restore_paused) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Schedules and outgoing HTTP are paused after a restore"
+          description: >-
+            If this cluster replaces the original, stop the old hosts and run `granary resume`.

@@ -168,3 +168,20 @@ tests:
               ALERTS{alertname="GranaryNoQuorum", alertstate="firing", job="granary",
               instance="a", cluster="one", code="no_quorum", severity="critical"}
             value: 1
+
+  - name: a restored cluster whose bucket is down
+    interval: 30s
+    input_series:
+      - { series: 'granary_archive_recovery_point_age_seconds{job="granary", instance="a", cluster="one"}', values: "5x10 5+30x70" }
+      - { series: 'granary_restore_paused{job="granary", instance="a", cluster="one"}', values: "1x80" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 35m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryArchiveBehind", alertstate="firing", job="granary", cluster="one", severity="critical"}'
+            value: 1
+          - labels: 'ALERTS{alertname="GranaryRestorePaused", alertstate="firing", job="granary", cluster="one", severity="warning"}'
+            value: 1

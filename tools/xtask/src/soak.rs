@@ -56,6 +56,10 @@ const SHIPPED: [&str; 4] = ["--test", "faults", "--test", "cluster"];
 const UPGRADE: &str = "--test cluster compatibility::rolling_upgrade";
 const PREVIOUS_BIN: &str = "GRANARY_PREVIOUS_BIN";
 
+/// Tests of the archive. The first runs on SeaweedFS here, and the second lasts five minutes.
+const LOST_DISKS: &str = "--test cluster backups::the_bank_survives";
+const BUCKET_OUTAGE: &str = "--test cluster backups::an_outage";
+
 /// Runs all parts, and fails when any found something.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     if let ["--faults", rest @ ..] = args {
@@ -85,6 +89,10 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     };
     soak.test(&workspace, UPGRADE, &[(PREVIOUS_BIN, &previous)]);
     soak.covered.push(format!("rolling upgrade from {previous}"));
+    soak.test(&workspace, LOST_DISKS, &[("GRANARY_SEAWEEDFS", "1")]);
+    soak.test(&workspace, BUCKET_OUTAGE, &[]);
+    soak.covered
+        .push("a restore from SeaweedFS, and a bucket outage of five minutes".to_owned());
     soak.faults(&workspace, time * FAULTS_PERCENT / 100);
     soak.chaos(&workspace, time * CHAOS_PERCENT / 100);
     soak.lifetimes(&workspace, time * LIFETIMES_PERCENT / 100);

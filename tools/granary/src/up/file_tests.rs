@@ -135,6 +135,7 @@ fn the_sample_has_every_setting_with_its_default() {
     let path = secret.path().to_str().unwrap();
     let text = text.replace("/etc/granary/cluster-secret", path);
     let text = text.replace("/etc/granary/secret-key", path);
+    let text = text.replace("/etc/granary/archive-key", path);
     // A host enters its cluster by a token or by the secret.
     for left_out in [&["join ="][..], &["secret-file =", "size ="]] {
         let lines = text
