@@ -195,15 +195,7 @@ impl Host {
             reloader,
             restarter,
             restarts,
-            running: Running {
-                operations,
-                storage: parts.storage.clone(),
-                tasks,
-                archiver: None,
-                monitor,
-                member,
-                membership,
-            },
+            running: Running::new(operations, tasks, monitor, member, membership),
         })
     }
 

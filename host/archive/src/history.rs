@@ -1,25 +1,14 @@
 //! One grain's commits, and its state after any of them. Only the blocks that may hold the grain are read.
 
-use std::fmt;
 use std::ops::ControlFlow;
-use std::str::FromStr;
 
 use granary_core::archive::Rank;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainName, ModuleHash, Revision, Seq};
 
 use crate::replay::Replay;
-use crate::run::{Cursor, Record, Summarized};
-use crate::{Archive, ArchiveError, Rebuilt};
-
-/// Identifies one of a grain's commits for as long as it is in the archive. Written as `POINT.ORDINAL`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Position {
-    /// The first recovery point that includes the commit.
-    pub point: u64,
-    /// Counts the grain's commits at that point.
-    pub ordinal: u32,
-}
+use crate::run::{Cursor, Summarized};
+use crate::{Archive, ArchiveError, Position, Rebuilt};
 
 /// Selects one of a grain's commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,33 +200,5 @@ impl CommitInfo {
             is_system_only: summary.is_system_only,
             is_image: summary.copies.is_some(),
         }
-    }
-}
-
-impl Position {
-    pub(crate) fn of(record: &Record) -> Position {
-        Position {
-            point: record.point,
-            ordinal: record.ordinal,
-        }
-    }
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.point, self.ordinal)
-    }
-}
-
-impl FromStr for Position {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Position, String> {
-        let numbers = text
-            .split_once('.')
-            .and_then(|(point, ordinal)| point.parse().ok().zip(ordinal.parse().ok()));
-        let (point, ordinal) =
-            numbers.ok_or_else(|| format!("invalid position `{text}`: expected two numbers, as in 12.0"))?;
-        Ok(Position { point, ordinal })
     }
 }

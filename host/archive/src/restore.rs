@@ -93,7 +93,8 @@ impl Archive {
         failed: impl Fn(StorageError) -> ArchiveError,
     ) -> Result<(), ArchiveError> {
         let invalid = |kind: &str| ArchiveError::damaged("the catalog", format!("invalid type {kind:?}"));
-        for record in &catalog.revisions {
+        // Newest first, because storage prunes unused revisions when a newer one comes, and no grain is there yet.
+        for record in catalog.revisions.iter().rev() {
             storage
                 .put_module(&self.module(&record.module).await?)
                 .map_err(&failed)?;

@@ -245,8 +245,7 @@ async fn any_of_a_hundred_thousand_commits_is_rebuilt_with_few_requests() {
     assert!(requests < 200 * 40, "{requests} requests");
 }
 
-#[tokio::test]
-async fn points_histories_and_listings_match_the_model_across_bases_and_gaps() {
+async fn three_bases() -> Model {
     let mut model = Model::new(Some(Key::new([3; 32]))).await;
     model.base(true, 20).await;
     for round in 0..18 {
@@ -256,6 +255,12 @@ async fn points_histories_and_listings_match_the_model_across_bases_and_gaps() {
             model.base(false, 20).await;
         }
     }
+    model
+}
+
+#[tokio::test]
+async fn a_history_lists_each_commit_once_and_each_can_be_rebuilt() {
+    let model = three_bases().await;
     let (archive, name) = (model.open().await, grain("b", 3));
     let (mut listed, mut before) = (Vec::new(), None);
     loop {
@@ -279,8 +284,12 @@ async fn points_histories_and_listings_match_the_model_across_bases_and_gaps() {
         assert_eq!(digest(&rebuilt.unwrap().stored), *expected);
     }
     assert!(archive.rebuild(&grain("b", 99), At::Latest).await.unwrap().is_none());
+}
 
-    let before_gap = model.time_ms;
+#[tokio::test]
+async fn points_and_listings_match_the_model_across_bases_gaps_and_retention() {
+    let mut model = three_bases().await;
+    let (archive, before_gap) = (model.open().await, model.time_ms);
     model.commit(50, 20);
     model.pending.clear();
     model.base(true, 20).await;
@@ -337,11 +346,8 @@ async fn a_lagging_replica_does_not_take_a_grain_back() {
             .map(move |entry| Entry { rank, ..entry.clone() })
     };
     let last = commits.len();
-    for (number, entries) in [ranked(last - 1).skip(0), ranked(1).skip(0), ranked(last).skip(last - 1)]
-        .into_iter()
-        .enumerate()
-    {
-        model.pending = [(name.clone(), entries.collect())].into();
+    for (number, (from, to)) in [(0, last - 1), (0, 1), (last - 1, last)].into_iter().enumerate() {
+        model.pending = [(name.clone(), ranked(to).skip(from).collect())].into();
         let flags = Batch {
             ends_base: number == 0,
             ..Batch::default()

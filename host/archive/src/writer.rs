@@ -198,7 +198,10 @@ impl Writer {
     /// Takes over finished compactions and starts new ones in the background. The next manifest has the result.
     pub fn compact(&mut self) -> Result<(), ArchiveError> {
         while let Some(done) = self.compactions.try_join_next() {
-            self.replace(done.expect("compaction does not panic")?);
+            let merged = done.expect("compaction does not panic").inspect_err(|_| {
+                (self.compactions, self.compacting) = Default::default();
+            });
+            self.replace(merged?);
         }
         for segment in &self.manifest.segments {
             for runs in segment.runs.chunk_by(|a, b| a.level == b.level) {

@@ -29,6 +29,24 @@ pub(super) struct Running {
 }
 
 impl Running {
+    pub(super) fn new(
+        operations: Arc<Operations>,
+        tasks: JoinSet<()>,
+        monitor: MemoryMonitor,
+        member: Option<Arc<ClusterMember>>,
+        membership: Option<Arc<Membership>>,
+    ) -> Running {
+        Running {
+            storage: operations.parts().storage.clone(),
+            operations,
+            tasks,
+            archiver: None,
+            monitor,
+            member,
+            membership,
+        }
+    }
+
     pub(super) fn start_archiver(&mut self) {
         self.archiver = self.operations.start_archiver().unwrap_or_else(|error| {
             tracing::error!(%error, "cannot start the archive; exiting");

@@ -80,7 +80,12 @@ impl Operations {
     /// Whether no lower host has an archive. If one has, takes over its status.
     async fn is_archive_writer(&self) -> bool {
         let (me, mut lower) = (self.parts().storage.host(), self.live_holders());
-        lower.retain(|host| *host < me && self.parts().format_level() >= FormatLevel::EFFECTS);
+        // The others do not ask a host that is joining or was drained, so it must not write.
+        let config = self.cluster().map(|cluster| cluster.config());
+        let is_member = config.is_none_or(|config| config.is_some_and(|config| config.holders().contains(&me)));
+        lower.retain(|host| {
+            (*host < me || !is_member) && *host != me && self.parts().format_level() >= FormatLevel::EFFECTS
+        });
         let mut responses = self.ask_tapes(lower.into_iter().map(|host| (host, TapeRequest::Status)), 2 * PAUSE);
         let mut statuses = Vec::new();
         while let Some(response) = responses.next().await {
@@ -89,7 +94,7 @@ impl Operations {
             }
         }
         let Some((_, status)) = statuses.into_iter().min_by_key(|(host, _)| *host) else {
-            return true;
+            return is_member;
         };
         // A host that has just started knows less than this one.
         if status.writer.is_some() {

@@ -355,8 +355,8 @@ impl<'a> Round<'a> {
         let deadline = Instant::now() + 2 * QUICK;
         for grains in grains.chunks(ACTIVATIONS) {
             let mut tasks = tokio::task::JoinSet::new();
-            for grain in grains.iter().cloned() {
-                let calls = self.operations.calls.clone();
+            for grain in grains {
+                let (calls, grain) = (self.operations.calls.clone(), grain.clone());
                 let look = async move {
                     calls
                         .peek::<Listing>(&grain, SystemWork::List { after: u64::MAX })
