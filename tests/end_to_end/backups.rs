@@ -6,7 +6,7 @@ use std::process::Command;
 use granary_tests::bucket::{self, BUCKET, Bucket, READER, WRITER, text};
 use granary_tests::cli::{Ended, granary, run};
 use granary_tests::fetcher::{fetch, results};
-use granary_tests::recovery::{archive, next_point, now, start_restored};
+use granary_tests::recovery::{archive, next_point, start_restored};
 use granary_tests::secrets::{self, Key, SECRET};
 use granary_tests::web_server::WebServer;
 use granary_tests::{Host, Request, built, tool, wait};
@@ -119,7 +119,10 @@ fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
     assert!(granary(&new, &["resume"]).ok().starts_with("resumed"));
     assert_eq!(results(&new, "f", 1)[0]["status"], 200);
     assert_eq!(server.received("/pay")[2].headers["authorization"], SECRET);
-    wait::until("both standing orders run", || (balance(&new, "c") > paid).then_some(()));
+    wait::until("both standing orders run", || {
+        let passed_on = balance(&new, "c");
+        (passed_on > 0 && passed_on + balance(&new, "b") > paid).then_some(())
+    });
     fetch(&new, "f", request);
     let keys = server.keys("/pay", 4);
     assert!(keys[2] == old_keys[0] && !old_keys.contains(&keys[3]), "{keys:?}");
@@ -136,8 +139,7 @@ fn an_archive_restores_any_time_and_belongs_to_one_history() {
     let mut times = Vec::new();
     for amount in [1, 10] {
         call(&old, "bank/a/deposit", json!([amount]));
-        next_point(&old);
-        times.push(now());
+        times.push(next_point(&old));
     }
     assert!(granary(&old, &["status"]).ok().contains("recovery point 20"));
     old.kill();

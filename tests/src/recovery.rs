@@ -13,7 +13,7 @@ pub fn archive(host: &Host) -> Value {
 }
 
 /// The present time as the archive writes it. Such texts sort by time.
-pub fn now() -> String {
+fn now() -> String {
     run(Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%S.%3NZ"]))
         .ok()
         .to_owned()
