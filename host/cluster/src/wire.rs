@@ -50,6 +50,8 @@ pub enum Topic {
     Claims = 7,
     /// The sessions of hosts that follow grains. Sent only at format level 2.
     Streams = 8,
+    /// The tapes from which backups and the archive are made.
+    Tapes = 16,
 }
 
 /// Encodes a question on a topic.
@@ -68,6 +70,7 @@ pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
         6 => Topic::TypeConfig,
         7 => Topic::Claims,
         8 => Topic::Streams,
+        16 => Topic::Tapes,
         _ => return None,
     };
     Some((topic, question.slice(1..)))

@@ -18,6 +18,7 @@
 //!   goes ([`placement`]), and which grains migrate when a host has too much work ([`balance`]);
 //! - how hosts follow grains for live reads and subscriptions ([`stream`]);
 //! - who reads what when all grains of a type are asked ([`query`]);
+//! - which commits make a consistent recovery point ([`archive`]);
 //! - one machine of them all ([`cluster`]).
 //!
 //! Nothing here reads a clock, opens a socket or a file, starts a thread or iterates in an order that differs between
@@ -31,6 +32,7 @@
 pub mod activation;
 pub mod admission;
 pub mod api;
+pub mod archive;
 pub mod assignment;
 pub mod balance;
 pub mod child_calls;

@@ -189,6 +189,10 @@ impl RpcHandler for Membership {
                 let streams = self.operations.streams().clone();
                 Box::pin(async move { answered(streams.handle_rpc(&asked).await) })
             }
+            Topic::Tapes => {
+                let operations = self.operations.clone();
+                Box::pin(async move { answered(operations.handle_tape_rpc(&asked).await) })
+            }
             Topic::Views => {
                 let operations = self.operations.clone();
                 Box::pin(async move { answered(operations.handle_rpc(&asked).await) })

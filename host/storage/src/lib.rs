@@ -23,6 +23,7 @@ mod log;
 mod memory;
 mod repair;
 mod store;
+mod tape;
 #[cfg(test)]
 mod tests;
 mod version;
@@ -30,7 +31,7 @@ mod version;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use granary_core::commit::{Commit, Delta, Head};
+use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 use granary_core::system::{Agenda, SystemState};
 
@@ -43,6 +44,7 @@ pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::store::SledStorage;
+pub use self::tape::{Tape, TapeRecord};
 pub use self::version::NewerFormat;
 
 /// The snapshot store's folder.
@@ -73,6 +75,29 @@ impl Stored {
     /// Whether the grain has no state, only a [`SystemState`].
     pub fn is_vacant(&self) -> bool {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
+    }
+
+    /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.
+    pub fn apply(state: &mut Option<Stored>, commit: Commit, hash: [u8; 16]) {
+        grains::apply(state, commit, hash);
+    }
+
+    /// The whole state as one commit, which replaces whatever a storage has of the grain.
+    pub fn to_commit(&self, grain: &GrainName) -> Commit {
+        let state = (!self.deleted).then(|| grains::merged(&self.parts));
+        Commit {
+            grain: grain.clone(),
+            ballot: self.head.ballot,
+            seq: self.head.seq,
+            prev_hash: NOTHING,
+            module: self.head.module,
+            revision: self.head.revision,
+            change: CommitChange::Whole {
+                hash: self.head.hash,
+                state,
+            },
+            system: self.system.to_change(),
+        }
     }
 
     /// The last commit without the state.
@@ -259,6 +284,9 @@ pub trait Storage: Send + Sync {
     /// The due index. Every append updates it; grains from before the start are added with [`DueGrains::hint`].
     fn due(&self) -> &DueGrains;
 
+    /// The copy of recent appends that backups and the archive read.
+    fn tape(&self) -> &Tape;
+
     /// The place up to which all is durable now.
     fn durable(&self) -> Lsn;
 
@@ -290,6 +318,10 @@ pub trait Storage: Send + Sync {
         after: Option<&GrainKey>,
         limit: usize,
     ) -> Result<Listing, StorageError>;
+
+    /// Like [`Storage::list`] without a prefix, but with tombstones and vacancies, and possibly keys of which nothing is
+    /// left. It misses no grain that is stored throughout the call.
+    fn list_stored(&self, kind: &GrainType, after: Option<&GrainKey>, limit: usize) -> Result<Listing, StorageError>;
 
     /// Visits all grains that have committed, deleted ones too, in no order, with their last commits. For a start: the
     /// visit may miss commits that are appended meanwhile.
