@@ -20,6 +20,7 @@ mod dead_threads;
 mod deaths;
 mod deletions;
 mod deploys;
+mod exports;
 mod format_level;
 mod joining;
 mod lifetimes;

@@ -20,6 +20,7 @@ mod deploys;
 mod doctor;
 mod dry_runs;
 mod errors;
+mod exports;
 mod grains;
 mod idempotency;
 mod logs;

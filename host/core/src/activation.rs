@@ -40,6 +40,7 @@ mod effects;
 mod event;
 mod leaving;
 mod mailbox;
+mod memory;
 mod ousting;
 mod pipeline;
 mod precondition;
@@ -391,6 +392,9 @@ impl Activation {
                 continue;
             }
             self.postponed = false;
+            if request.is_for_memory() {
+                return self.start_memory_work(now, request, out);
+            }
             if matches!(request.work, Work::System(_)) {
                 match self.start_system(now, request, out) {
                     true => return,

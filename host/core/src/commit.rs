@@ -10,8 +10,8 @@ use crate::system::{Encoding, Header, SystemChange};
 /// A grain's first commit and an image lie over the module's base image, other deltas over the commit before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// The linear memory's length in bytes, a multiple of 64 KiB. Never shrinks. 0 in a [vacancy](Delta::vacancy) only:
-    /// every turn leaves its result in memory.
+    /// The linear memory's length in bytes, a multiple of 64 KiB. No turn shrinks it, see [`Delta::discards`]. 0 in a
+    /// [vacancy](Delta::vacancy) only: every turn leaves its result in memory.
     pub memory_len: u64,
     /// All mutable globals in the module's order, as raw bits.
     pub globals: Vec<u128>,
@@ -31,13 +31,18 @@ impl Delta {
         self.memory_len == 0
     }
 
+    /// Whether this delta leaves nothing of the memory after `before`, and lies over the base image instead. That is
+    /// so if its memory is shorter: a vacancy, or a replacement by a smaller image.
+    pub fn discards(&self, before: &Delta) -> bool {
+        self.memory_len < before.memory_len
+    }
+
     /// Merges deltas into one that lies over the same state as the first. `None` when there are none.
     pub fn merge<'a>(deltas: impl IntoIterator<Item = &'a Delta>) -> Option<Delta> {
         let mut merge = PatchMerge::new();
         let mut last = None;
         for delta in deltas {
-            if delta.is_vacancy() {
-                // A vacancy leaves nothing of the deltas before.
+            if last.is_some_and(|last| delta.discards(last)) {
                 merge = PatchMerge::new();
             }
             merge.add(&delta.patches);

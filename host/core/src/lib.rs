@@ -43,6 +43,7 @@ pub mod format_level;
 pub mod founding;
 pub mod id;
 pub mod idempotency;
+pub mod image;
 pub mod membership;
 pub mod message;
 pub mod page;

@@ -4,6 +4,8 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::reply_table::Outcome;
@@ -58,13 +60,16 @@ impl Envelope {
             _ if !self.chain.is_empty() => Principal::Grain,
             Work::Call { .. } | Work::Delete | Work::DeleteIf(_) => Principal::Client,
             Work::System(work) if matches!(**work, SystemWork::Post { .. }) => Principal::Client,
-            Work::System(_) | Work::Expire | Work::Upgrade => Principal::Host,
+            Work::System(_) | Work::Expire | Work::Upgrade | Work::Memory(_) => Principal::Host,
         }
     }
 
-    /// Whether the request calls a `#[read]` method.
+    /// Whether the request calls a `#[read]` method or takes a snapshot.
     pub fn is_read(&self) -> bool {
-        matches!(self.work, Work::Call { read: true, .. })
+        match &self.work {
+            Work::Memory(work) => **work == MemoryWork::Snapshot,
+            work => matches!(work, Work::Call { read: true, .. }),
+        }
     }
 
     /// Whether an earlier request with the same call id may have committed.
@@ -162,6 +167,22 @@ pub enum Work {
     Upgrade,
     /// Deliver messages, run schedules, or inspect or change the grain's effects.
     System(Arc<SystemWork>),
+    /// Copy or replace the grain's memory.
+    Memory(Arc<MemoryWork>),
+}
+
+/// A request for a grain's memory as a whole. It runs no guest code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemoryWork {
+    /// Replies with an encoded [`Image`](crate::image::Image), or with nothing if the grain does not exist.
+    Snapshot,
+    /// Commits another memory, durably whatever the type promises. The system state stays as it is.
+    Replace {
+        /// An encoded [`Image`](crate::image::Image) of the type's current module.
+        image: Bytes,
+        /// If false, a grain that exists refuses with `precondition_failed`.
+        overwrites: bool,
+    },
 }
 
 /// What a conditional deletion expects of its grain.
@@ -198,9 +219,16 @@ impl Request {
             Work::Call { method, args, .. } => method.len() + args.len(),
             Work::DeleteIf(Precondition::AtSeq(seqs)) => size_of_val(&seqs[..]),
             Work::System(work) => work.cost(),
+            // An image may be larger than a mailbox. It is charged to the memory budget instead.
+            Work::Memory(_) => 0,
             Work::Delete | Work::DeleteIf(Precondition::Exists) | Work::Expire | Work::Upgrade => 0,
         };
         size_of::<Request>() + text
+    }
+
+    /// Whether it is a [`Work::Memory`].
+    pub fn is_for_memory(&self) -> bool {
+        matches!(self.work, Work::Memory(_))
     }
 
     /// Whether its turn may commit.

@@ -6,6 +6,7 @@
 pub(super) mod body;
 pub(super) mod depth;
 pub(super) mod encoding;
+pub(super) mod options;
 pub(super) mod path;
 pub(super) mod percent;
 pub(super) mod query;

@@ -54,6 +54,10 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn last_turns(&self, grain: &GrainName) -> impl Future<Output = Result<Vec<TurnRecord>, CallFailure>> + Send;
     fn state(&self, grain: &GrainName) -> impl Future<Output = Result<Option<Vec<u8>>, CallFailure>> + Send;
     fn digest(&self, grain: &GrainName) -> impl Future<Output = Result<Option<String>, CallFailure>> + Send;
+    /// Exports, imports and earlier states. They run guests, so a script has none.
+    fn states(&self) -> Option<&Arc<Operations>> {
+        None
+    }
     fn list(
         &self,
         kind: &GrainType,
@@ -187,6 +191,10 @@ impl Backend for HostBackend {
 
     fn digest(&self, grain: &GrainName) -> impl Future<Output = Result<Option<String>, CallFailure>> + Send {
         self.operations.digest(grain)
+    }
+
+    fn states(&self) -> Option<&Arc<Operations>> {
+        Some(&self.operations)
     }
 
     fn list(

@@ -6,6 +6,7 @@
 //! | `/v1/grains/{type}/{key}` | GET, DELETE | `grains` |
 //! | `/v1/grains/{type}` | GET | `grains` |
 //! | `/v1/query/{type}/{method}` | POST | `queries` |
+//! | `/v1/states/...`, `/v1/history/...`, `/v1/restore/...` | GET, POST, PUT | `states`, `import`, `history`, `restore` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
@@ -42,6 +43,7 @@ mod openapi;
 mod reload;
 mod routes;
 mod server;
+pub mod state_lines;
 #[cfg(test)]
 mod tests;
 mod waiting;

@@ -15,19 +15,21 @@ mod documents;
 mod dry_run;
 mod effects;
 pub(super) mod grains;
+mod import;
 pub(super) mod invoke;
 pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
 mod send;
+mod states;
 mod type_config;
 pub(super) mod upgrades;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::{delete, get, post, put};
+use axum::routing::{any, delete, get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
@@ -72,6 +74,7 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/dead-letters", get(dead_letters::list::<H>))
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
+        .route("/v1/states/{*rest}", any(states::answer::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))

@@ -38,15 +38,21 @@ pub use jobs::WriteStall;
 pub(crate) use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::effects::message_to;
 pub use jobs::effects::schedule_json;
+pub use jobs::image::{GrainImage, SavedState, StateFormat};
+pub(crate) use jobs::image::{read_image, save_image};
 pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]
+pub use jobs::unrepresentable::fuzz_unrepresentable;
+#[doc(hidden)]
 pub use jobs::upgrade::floats::fuzz_floats;
+pub(crate) use jobs::upgrade::imported::{load_image, upgrade_image};
 pub(crate) use jobs::upgrade::trial::{Trial, try_upgrade};
 pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, MemoryUsage, Meter, default_budget};
 pub use memory::growth::GrowthGate;
 pub use memory::monitor::MemoryMonitor;
+pub(crate) use memory::reservation::of_bytes as reserve_bytes;
 pub use parts::Parts;
 pub use records::LEVELS;
 pub use records::{LogFilter, LogRecord};

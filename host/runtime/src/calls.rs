@@ -22,6 +22,7 @@ mod effects;
 mod envelope;
 mod forward;
 mod graph;
+mod images;
 mod in_place;
 mod local;
 mod migrating;
@@ -51,6 +52,7 @@ pub use self::call_times::CallCounts;
 pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
 use self::effects::Deliveries;
+use self::images::HeldImages;
 use self::local::Pending;
 pub use self::migrating::Migrations;
 use self::read_cache::{Lookup, Reads};
@@ -70,6 +72,7 @@ pub struct Calls {
     /// Calls between this host and others that are waited for.
     remote_calls: RemoteCalls,
     deliveries: Deliveries,
+    held_images: HeldImages,
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
     /// Replies of reads whose method allows old ones.
@@ -90,6 +93,7 @@ impl Calls {
             migrations: Migrations::default(),
             remote_calls: RemoteCalls::default(),
             deliveries: Deliveries::new(),
+            held_images: HeldImages::default(),
             graph,
             read_cache: read_cache::new(),
             alone: RwLock::default(),

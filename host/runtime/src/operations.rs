@@ -20,7 +20,9 @@ mod dry_run_report;
 mod effects;
 mod fetch;
 mod health;
+mod history;
 mod http_addresses;
+mod images;
 mod list;
 mod logs;
 mod migrate;
@@ -51,6 +53,9 @@ pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOption
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::health::report_health;
+pub use self::history::Moment;
+#[doc(hidden)]
+pub use self::images::fuzz_bundle;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]
 pub use self::query::fuzz_condition;
@@ -63,6 +68,7 @@ pub use self::views::{
 pub use crate::activation::LEVELS;
 use crate::activation::{Catalog, Parts};
 pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
+pub use crate::activation::{GrainImage, SavedState, StateFormat};
 use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;

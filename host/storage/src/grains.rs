@@ -388,6 +388,9 @@ pub(crate) fn apply(stored: &mut Option<Stored>, commit: Commit, hash: [u8; 16])
                     parts,
                 });
             }
+            if next.parts.last().is_some_and(|last| delta.discards(last)) {
+                next.parts.clear();
+            }
             next.parts.push(delta);
         }
     }

@@ -15,9 +15,11 @@ pub type Target = fn(&[u8]);
 
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
+    ("bundle", fuzzing::fuzz_bundle),
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
     ("effects", effects::effects),
+    ("export", fuzzing::fuzz_state_line),
     ("floats", fuzzing::fuzz_floats),
     ("head", fuzzing::head_value),
     ("http", fuzzing::http_arguments),
@@ -27,6 +29,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("request", fuzzing::fuzz_request),
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),
+    ("state", fuzzing::fuzz_unrepresentable),
 ];
 
 /// The environment variable that names a fuzzer's target.

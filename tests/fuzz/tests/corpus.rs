@@ -97,6 +97,9 @@ replays! {
     query_conditions: "condition";
     effects: "effects";
     float_states: "floats";
+    bundles: "bundle";
+    export_lines: "export";
+    binary_states: "state";
     head_values: "head";
     http_arguments: "http";
     image_files: "image";

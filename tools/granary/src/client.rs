@@ -84,6 +84,19 @@ impl Client {
         Ok(Answer { status, text })
     }
 
+    /// Fetches a body that may be as large as a grain's state. The inner error is the host's refusal.
+    pub(crate) fn download(&self, path: &str) -> Result<Result<Vec<u8>, Answer>, Failure> {
+        let mut response = self.ask(Method::GET, path, None, Vec::new())?;
+        let status = response.status();
+        let read = response.body_mut().with_config().limit(u64::MAX).read_to_vec();
+        let bytes = read.map_err(|error| self.unreachable(&error))?;
+        if status.is_success() {
+            return Ok(Ok(bytes));
+        }
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        Ok(Err(Answer { status, text }))
+    }
+
     /// The lines of an event stream, as they come: from its beginning, or behind the event with this id.
     pub(crate) fn stream(&self, path: &str, last_id: Option<&str>) -> Result<impl Read + use<>, Failure> {
         self.open(Method::GET, path, last_id, Vec::new())

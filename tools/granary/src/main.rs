@@ -22,10 +22,14 @@ mod doctor;
 mod drain;
 mod dry_run;
 mod early_answer;
+mod export;
 mod file;
 mod flags;
+mod fork;
 mod grain_toml;
+mod history;
 mod http_limits;
+mod import;
 mod inspect;
 mod interrupt;
 mod logging;
@@ -61,6 +65,7 @@ mod type_config;
 mod type_name;
 mod units;
 mod up;
+mod workers;
 mod workspace;
 
 use std::path::{Path, PathBuf};
@@ -120,6 +125,12 @@ enum Verb {
     Ls(ls::Ls),
     /// Show a grain's status or state
     Inspect(inspect::Inspect),
+    /// Write the state of every grain of a type as JSON lines
+    Export(export::Export),
+    /// Create or overwrite grains from JSON lines
+    Import(import::Import),
+    /// Copy a grain's state to a new key or to another host
+    Fork(fork::Fork),
     /// Show the busiest grains in the cluster
     Top(top::Top),
     /// Show guest logs
@@ -243,6 +254,9 @@ fn main() -> ExitCode {
         Verb::Balance(balance) => balance.run(),
         Verb::Ls(ls) => ls.run(),
         Verb::Inspect(inspect) => inspect.run(),
+        Verb::Export(export) => export.run(),
+        Verb::Import(import) => import.run(),
+        Verb::Fork(fork) => fork.run(),
         Verb::Top(top) => top.run(),
         Verb::Logs(logs) => logs.run(),
         Verb::Repair(repair) => repair.run(),

@@ -89,12 +89,15 @@ fn write(to: &mut impl Write, text: Arguments<'_>, end: &str) -> io::Result<()> 
 }
 
 fn end_unless(written: io::Result<()>) {
-    if let Err(error) = written {
-        if error.kind() != ErrorKind::BrokenPipe {
-            note!("granary: cannot write to stdout: {error}");
-        }
-        exit(status(&error));
+    written.unwrap_or_else(end_with);
+}
+
+/// Ends the process because stdout has failed.
+pub(crate) fn end_with<T>(error: io::Error) -> T {
+    if error.kind() != ErrorKind::BrokenPipe {
+        note!("granary: cannot write to stdout: {error}");
     }
+    exit(status(&error));
 }
 
 /// The verb's exit code when stdout fails.

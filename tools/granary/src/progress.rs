@@ -43,6 +43,15 @@ struct Line {
 impl Progress {
     /// Begins with some work, called for example `building counter`.
     pub(crate) fn new(work: impl Into<String>) -> Progress {
+        Progress::start(work, stdout().is_terminal())
+    }
+
+    /// The same for work that streams its result to stdout. The line is shown only if that is redirected.
+    pub(crate) fn beside_output(work: impl Into<String>) -> Progress {
+        Progress::start(work, !stdout().is_terminal())
+    }
+
+    fn start(work: impl Into<String>, is_wanted: bool) -> Progress {
         let line = Arc::new(Line {
             says: Mutex::new(Some(work.into())),
             ended: Condvar::new(),
@@ -50,11 +59,17 @@ impl Progress {
         });
         let written = line.clone();
         // Without a thread the work goes on, and nobody sees how far it is.
-        let writer = is_shown().then(|| std::thread::Builder::new().spawn(move || written.write()));
+        let writer = (is_wanted && is_shown()).then(|| std::thread::Builder::new().spawn(move || written.write()));
         Progress {
             line,
             writer: writer.and_then(Result::ok),
         }
+    }
+
+    /// Writes a line to stderr, above the line of the work.
+    pub(crate) fn note(&self, text: std::fmt::Arguments<'_>) {
+        let _not_rewritten = self.line.says();
+        note_part!("{}{text}\n", if self.writer.is_some() { CLEAR } else { "" });
     }
 
     /// Goes on with other words.
@@ -97,7 +112,7 @@ impl Line {
 
 fn is_shown() -> bool {
     let knows_codes = std::env::var_os("TERM").is_some_and(|term| term != "dumb");
-    knows_codes && !IS_LOGGING.load(Ordering::Relaxed) && stdout().is_terminal() && stderr().is_terminal()
+    knows_codes && !IS_LOGGING.load(Ordering::Relaxed) && stderr().is_terminal()
 }
 
 /// The line's text. What doesn't fit in the terminal's line is cut off there: a second line couldn't be cleared.

@@ -151,6 +151,15 @@ pub enum UpgradeEnd {
         /// Whether the instance is still there, as it was.
         has_instance: bool,
     },
+    /// A [`Work::Memory`](crate::message::Work::Memory) has replaced the instance: commit its memory.
+    Replaced {
+        /// The revision that runs now.
+        upgraded: Upgraded,
+        /// Whether the grain had the memory of another module. A second, empty commit follows then.
+        switches_module: bool,
+    },
+    /// A [`Work::Memory`](crate::message::Work::Memory) has left the instance as it was. Holds the reply.
+    Unchanged(Result<Vec<u8>, CallFailure>),
 }
 
 /// The revision that a grain was upgraded to.
@@ -169,7 +178,7 @@ pub struct Upgraded {
 pub enum Output {
     /// Restore the instance from the last commit; answer with [`Input::Loaded`] or [`Input::LoadFailed`].
     Load,
-    /// Run a turn; answer with [`Input::Ended`].
+    /// Run a turn; answer with [`Input::Ended`], or with [`Input::Upgraded`] if the request is for the memory as a whole.
     Run(Request),
     /// Bring the state to the current revision; answer with [`Input::Upgraded`].
     Upgrade,

@@ -1,11 +1,20 @@
-//! The condition of a conditional deletion, checked when the request reaches the head of the mailbox.
+//! The condition of a conditional deletion or replacement, checked when the request reaches the head of the mailbox.
 
 use super::Activation;
 use crate::api::{CallFailure, Code};
-use crate::message::{Precondition, Request, Work};
+use crate::message::{MemoryWork, Precondition, Request, Work};
 
 impl Activation {
     pub(super) fn check_precondition(&self, request: &Request) -> Result<(), CallFailure> {
+        if let Work::Memory(work) = &request.work
+            && matches!(**work, MemoryWork::Replace { overwrites: false, .. })
+            && self.exists
+        {
+            return Err(CallFailure::before(
+                Code::PreconditionFailed,
+                "the grain already exists",
+            ));
+        }
         let Work::DeleteIf(precondition) = &request.work else {
             return Ok(());
         };

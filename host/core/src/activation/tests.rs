@@ -3,6 +3,7 @@
 mod cancelling;
 mod departing;
 mod exactly_once;
+mod memory;
 mod messages;
 mod ousting;
 mod repeats;

@@ -9,14 +9,16 @@ use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, UpgradeEnd, Upgraded};
 use crate::api::{CallFailure, Code};
 use crate::id::{Lsn, Revision};
-use crate::message::{Caller, Request, RestsOn, Token, Work};
+use crate::message::{Caller, MemoryWork, Request, RestsOn, Token, Work};
 
 /// A begun upgrade to another revision.
 #[derive(Debug)]
 pub(super) struct PendingUpgrade {
-    target: Revision,
-    /// The caller that asked by [`Work::Upgrade`] and still waits.
+    pub(super) target: Revision,
+    /// The caller that asked by [`Work::Upgrade`] or [`Work::Memory`] and still waits.
     pub(super) asked: Option<(Token, Caller)>,
+    /// Whether another commit follows the one that is being appended.
+    pub(super) commits_again: bool,
 }
 
 /// A failed upgrade to another revision.
@@ -37,7 +39,8 @@ impl Activation {
         };
         match &request.work {
             Work::System(work) if !work.runs_turns() => false,
-            Work::Call { .. } | Work::System(_) => is_away && !self.postponed && !has_failed(),
+            Work::Memory(work) if **work == MemoryWork::Snapshot => false,
+            Work::Call { .. } | Work::System(_) | Work::Memory(_) => is_away && !self.postponed && !has_failed(),
             Work::Upgrade => is_away,
             // A deleted grain needs no new form.
             Work::Delete | Work::DeleteIf(_) | Work::Expire => false,
@@ -61,6 +64,7 @@ impl Activation {
         self.phase = Phase::Upgrading(PendingUpgrade {
             target: now.target,
             asked,
+            commits_again: false,
         });
         out.push(Output::Upgrade);
     }
@@ -69,8 +73,15 @@ impl Activation {
         let Phase::Upgrading(order) = std::mem::replace(&mut self.phase, Phase::Idle) else {
             panic!("an upgrade ended that wasn't ordered");
         };
-        self.last_used = now.time;
+        if !matches!(end, UpgradeEnd::Unchanged(_)) {
+            self.last_used = now.time;
+        }
         match end {
+            UpgradeEnd::Replaced {
+                upgraded,
+                switches_module,
+            } => self.replaced(now, order, upgraded, switches_module, out),
+            UpgradeEnd::Unchanged(result) => self.answer_upgrade(now, order, result, out),
             UpgradeEnd::Done(upgraded) => {
                 let replies = self.unsaved_replies();
                 self.order_commit(Makes::Changes, replies, out);
@@ -121,12 +132,17 @@ impl Activation {
     pub(super) fn switched(
         &mut self,
         now: Now,
-        order: PendingUpgrade,
+        mut order: PendingUpgrade,
         upgraded: &Upgraded,
         lsn: Lsn,
         bytes: usize,
         out: &mut Vec<Output>,
     ) {
+        if std::mem::take(&mut order.commits_again) {
+            self.order_commit(Makes::Changes, Vec::new(), out);
+            self.phase = Phase::Switching(order, *upgraded);
+            return;
+        }
         self.adopt(now, upgraded);
         // Replies wait even where the type promises less: the state from before may have been acknowledged as durable.
         // The caller that asked for the upgrade has to hear of one that lasts.

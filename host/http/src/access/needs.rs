@@ -49,6 +49,16 @@ impl Need {
         if let Some(kind) = path.strip_prefix("/v1/dead-letters/").and_then(type_of) {
             return Need::Deploy(kind);
         }
+        // Whoever deploys a type's code could have it write any state. Handlers check the right to see states.
+        let of_states = ["/v1/states/", "/v1/restore/"]
+            .iter()
+            .find_map(|start| path.strip_prefix(start));
+        match of_states.and_then(type_of) {
+            Some(kind) if !sees => return Need::Deploy(kind),
+            Some(_) => return Need::Nothing,
+            None if path.starts_with("/v1/history/") => return Need::Nothing,
+            None => {}
+        }
         match path.strip_prefix("/v1/modules/").and_then(type_of) {
             Some(kind) if sees => Need::Describe(kind),
             Some(kind) => Need::Deploy(kind),
@@ -111,6 +121,11 @@ mod tests {
             ("POST", "/v1/modules/cart/dry-run", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),
+            ("GET", "/v1/states/cart/a", Need::Nothing),
+            ("POST", "/v1/states/cart", Need::Deploy(cart())),
+            ("PUT", "/v1/states/cart/a/image", Need::Deploy(cart())),
+            ("POST", "/v1/restore/cart", Need::Deploy(cart())),
+            ("POST", "/v1/history/cart/a/total", Need::Nothing),
             ("PUT", "/v1/modules/Cart", Need::Watch),
             ("POST", "/v2", Need::Watch),
         ] {

@@ -8,6 +8,7 @@
 
 mod effects;
 mod record;
+mod replace;
 mod state;
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -432,6 +433,7 @@ impl Driver {
                 // Boxed: nearly every turn has a task of its own, which would have room for these.
                 Some(Job::Load) => Box::pin(self.load()).await,
                 Some(Job::Upgrade) => Box::pin(self.upgrade()).await,
+                Some(Job::Run(request)) if request.is_for_memory() => Box::pin(self.memory_work(request)).await,
                 Some(Job::Run(request)) => self.turn(request).await,
             }
             if Background::is_current_thread() {

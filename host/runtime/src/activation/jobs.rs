@@ -13,6 +13,7 @@ mod answer;
 mod callee_statuses;
 pub(super) mod copy_read;
 pub(super) mod effects;
+pub(super) mod image;
 pub(super) mod load;
 mod log_only;
 mod stall;
@@ -20,6 +21,7 @@ pub(super) mod stateless;
 pub(super) mod translate;
 pub(super) mod turn;
 mod turn_calls;
+pub(super) mod unrepresentable;
 pub(super) mod upgrade;
 
 pub use self::stall::WriteStall;

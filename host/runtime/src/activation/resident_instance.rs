@@ -80,6 +80,20 @@ impl ResidentInstance {
         })
     }
 
+    /// The whole memory, over the module's base image.
+    pub(super) fn image(&mut self) -> std::io::Result<Delta> {
+        Ok(Delta {
+            patches: self.tracker.image(&self.instance.span())?,
+            memory_len: self.instance.memory_len(),
+            globals: self.instance.globals(),
+        })
+    }
+
+    /// All pages that earlier deltas may have changed.
+    pub(super) fn changed_pages(&self) -> impl Iterator<Item = u32> {
+        self.tracker.collected()
+    }
+
     /// Gives back the stack and the copies of pages that only turns need. A further call costs nothing.
     pub(super) fn rest(&mut self) -> std::io::Result<()> {
         if !self.is_resting {

@@ -10,7 +10,7 @@ use granary_cluster::{Topic, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
-use granary_core::message::{Envelope, Once, Precondition, Reply, RestsOn, Token, Work};
+use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
 use granary_core::routing::ForwardState;
 use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
@@ -27,6 +27,8 @@ pub(super) enum GrainRequest<T> {
     Cancel(u64),
     /// Serve this request, which has this [`Once::alias`]. Since wire version 6.
     InvokeWithAlias(T, u64),
+    /// Send the chunk of this held image that starts at this offset. Sent only at format level 2.
+    ImageChunk(u64, u64),
 }
 
 impl GrainRequest<&SentEnvelope> {
@@ -97,6 +99,10 @@ enum SentWork {
     DeleteIf(Option<Vec<u64>>),
     /// An encoded [`SystemWork`]. Sent only at format level 2, so no host of wire version 5 receives it.
     System(Vec<u8>),
+    /// Sent only at format level 2.
+    Snapshot,
+    /// An image or its ticket, and whether to overwrite. Sent only at format level 2.
+    Replace(Vec<u8>, bool),
 }
 
 impl SentEnvelope {
@@ -125,6 +131,10 @@ impl SentEnvelope {
                 Work::Upgrade => SentWork::Upgrade,
                 Work::Expire => SentWork::Expire,
                 Work::System(work) => SentWork::System(work.to_bytes()),
+                Work::Memory(work) => match &**work {
+                    MemoryWork::Snapshot => SentWork::Snapshot,
+                    MemoryWork::Replace { image, overwrites } => SentWork::Replace(image.to_vec(), *overwrites),
+                },
             },
             once: envelope.once.map(|once| {
                 let client = once.legacy.map_or(once.client, NonZeroU64::get);
@@ -163,6 +173,11 @@ impl SentEnvelope {
             SentWork::Upgrade => Work::Upgrade,
             SentWork::Expire => Work::Expire,
             SentWork::System(work) => Work::System(Arc::new(SystemWork::from_bytes(&work).ok()?)),
+            SentWork::Snapshot => Work::Memory(Arc::new(MemoryWork::Snapshot)),
+            SentWork::Replace(image, overwrites) => {
+                let image = image.into();
+                Work::Memory(Arc::new(MemoryWork::Replace { image, overwrites }))
+            }
         };
         let has_legacy_id = self.number & LEGACY_ID != 0;
         let once = self.once.map(|(call, fingerprint, client)| Once {

@@ -97,6 +97,9 @@ impl Calls {
             Route::Here => {
                 self.count(envelope, sender, self.parts().storage.host());
                 self.parts().metrics.arrivals.count(forward_state.hops);
+                if let Work::Memory(work) = &envelope.work {
+                    return Attempt::Replied(Box::pin(self.memory_work_here(cluster, envelope, work, sender)).await);
+                }
                 Attempt::Replied(self.serve_here(cluster, envelope, sender).await)
             }
             Route::There(to, forward_state) => {

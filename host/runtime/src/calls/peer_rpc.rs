@@ -27,6 +27,7 @@ impl Calls {
                 let hops = hops.min(HOPS_MOST);
                 return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));
             }
+            GrainRequest::ImageChunk(id, offset) => return Some(self.held_images.chunk(id, offset)),
             GrainRequest::Cancel(number) => {
                 self.cancel(cluster, from, number).await;
                 return Some(encode(&true));

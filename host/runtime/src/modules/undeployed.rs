@@ -7,7 +7,7 @@ use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::ModuleRecord;
 use granary_wasm::{Module, without_save_check};
 
-use super::{Contract, Deployment, Modules, agree, deployment};
+use super::{Contract, Deployment, Modules, TypeRevisions, agree, deployment};
 
 impl Modules {
     /// Validates and compiles a module as [`deploy`](Self::deploy) does, but stores nothing.
@@ -35,6 +35,36 @@ impl Modules {
             follows: Revision(0),
         };
         Ok(Arc::new(deployment(record, code, contract)))
+    }
+
+    /// The code for a memory image from an archive or another cluster. `bytes` is awaited only if the module is not
+    /// loaded. Nothing is stored, and the revision number need not be one of this type's.
+    pub(crate) async fn of_image(
+        &self,
+        revisions: &TypeRevisions,
+        (revision, module): (Revision, ModuleHash),
+        bytes: impl Future<Output = Result<Vec<u8>, CallFailure>>,
+    ) -> Result<Arc<Deployment>, CallFailure> {
+        let current = revisions.current();
+        if current.module == module {
+            return Ok(current);
+        }
+        if let Some(found) = revisions.older().await.find(revision, module) {
+            return Ok(found);
+        }
+        // Without the lock, so that a slow bucket delays no grain that is on an older revision.
+        let (code, contract) = self.shared.prepare(module, bytes.await?, Contract::read).await?;
+        let record = revisions.record(revision).filter(|record| record.module == module);
+        let record = record.unwrap_or(ModuleRecord {
+            kind: revisions.kind().clone(),
+            revision,
+            module,
+            at_ms: 0,
+            follows: Revision(0),
+        });
+        let deployment = Arc::new(deployment(record, code, contract));
+        revisions.older().await.keep(deployment.clone());
+        Ok(deployment)
     }
 
     /// The code of a revision that was built with the SDK of release 8bdc53f, with its round-trip check disabled.

@@ -225,6 +225,24 @@ impl Tracker {
         self.arm_pages(span, &cold)
     }
 
+    /// The memory as patches over the base image, without its dead pages. Nothing changes for the next collection.
+    pub fn image(&self, span: &Span<'_>) -> io::Result<Patches> {
+        let mut pages = self.uncollected(span)?;
+        pages.extend(self.collected());
+        pages.sort_unstable();
+        pages.dedup();
+        let mut image = Patches::new();
+        for index in pages.into_iter().filter(|index| !is_dead(span, *index)) {
+            image.push_changes(index, self.base.page(index), page(span, index));
+        }
+        Ok(image)
+    }
+
+    /// All pages whose collected content may differ from the base image.
+    pub fn collected(&self) -> impl Iterator<Item = u32> {
+        self.known.iter().map(|known| known.index)
+    }
+
     /// How many pages are hot.
     pub fn hot_pages(&self) -> usize {
         self.known.iter().filter(|known| known.quiet.is_some()).count()

@@ -130,7 +130,7 @@ impl DriverState {
         let change = match order.makes {
             Makes::Changes => {
                 let unsaved = self.unsaved_changes.take().map(|unsaved| unsaved.delta());
-                let delta = unsaved.or(self.changes.take());
+                let delta = unsaved.or_else(|| self.changes.take());
                 CommitChange::Delta(delta.expect("a turn that commits has left its changes"))
             }
             Makes::SystemOnly => CommitChange::SystemOnly,

@@ -9,6 +9,7 @@
 //! **Not here:** when a grain is upgraded and what a failure means (the machine), the commit (the driver).
 
 pub(crate) mod floats;
+pub(crate) mod imported;
 mod older_sdks;
 mod saving;
 pub(crate) mod trial;
@@ -21,7 +22,7 @@ use granary_core::commit::Delta;
 use granary_core::id::{GrainName, RequestId};
 use granary_wasm::{Fault, TurnFailure, TurnHost};
 
-pub(super) use self::saving::save_readably;
+pub(super) use self::saving::{save_readably, save_verified};
 use super::admission::admit;
 use super::answer::turn_failure;
 use super::log_only::LogOnly;
@@ -128,7 +129,7 @@ fn go_back(grain: &Grain, target: &Arc<Deployment>, parts: &[Delta]) -> UpgradeO
     }
 }
 
-fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
+pub(super) fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> {
     Arc::new(LogOnly {
         grain: grain.clone(),
         id: REQUEST,

@@ -19,9 +19,14 @@ pub(in crate::activation) const INSTANCE_BYTES: u64 = 192 << 10;
 
 /// Waits for the room of one more instance.
 pub(in crate::activation) async fn of_instance(budget: &Arc<Budget>) -> Result<Charge, CallFailure> {
+    of_bytes(budget, INSTANCE_BYTES).await
+}
+
+/// Waits for so much room.
+pub(crate) async fn of_bytes(budget: &Arc<Budget>, bytes: u64) -> Result<Charge, CallFailure> {
     let until = tokio::time::Instant::now() + budget.patience();
-    let room = budget.reserve(INSTANCE_BYTES, until).await;
-    room.ok_or_else(|| budget.overloaded(INSTANCE_BYTES))
+    let room = budget.reserve(bytes, until).await;
+    room.ok_or_else(|| budget.overloaded(bytes))
 }
 
 /// Charges what the state `parts` takes, twice: as it was read, and as memory. `replies` are the bytes of stored

@@ -71,6 +71,28 @@ pub(in crate::activation) async fn save_readably(
     unverified(saved)
 }
 
+/// Saves the state so that loading it gives the same state, or fails.
+pub(in crate::activation) async fn save_verified(
+    parts: &Parts,
+    (mut copy, from): (Instance, &Deployment),
+    host: &Arc<dyn TurnHost>,
+    is_binary: bool,
+) -> Saved {
+    if is_binary {
+        return save(parts, (copy, from), host, from).await;
+    }
+    if from.contract.description.skip_save_check {
+        return save_readably(parts, (copy, from), host).await;
+    }
+    let mut saved = copy.save_readably(host.clone()).await;
+    for _ in 0..INSPECT_ATTEMPTS {
+        if failed_save_check(&saved) {
+            saved = copy.save_readably(host.clone()).await;
+        }
+    }
+    saved
+}
+
 fn unverified(saved: Saved) -> Saved {
     Ok(saved?.or_else(|fault| match fault {
         Fault {

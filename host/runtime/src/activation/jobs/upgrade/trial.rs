@@ -63,19 +63,27 @@ pub(crate) async fn try_upgrade(
     let host = || -> Arc<dyn TurnHost> { Arc::new(Silent(guest_host(parts, grain))) };
     match convert_in_time(parts, grain, &host, target, old).await {
         UpgradeOutcome::Done(mut new, _) | UpgradeOutcome::Unwritten(mut new) => {
-            let response = new.instance.check(host(), grain.key.as_str(), DROPS_REQUEST).await;
-            let fault = response.ok().and_then(Result::err);
-            let json = fault.filter(|fault| fault.code.as_deref() == Some(DROPS_RESPONSE));
-            let drops = json.and_then(|fault| serde_json::from_slice(&fault.error?).ok());
-            Ok(Trial::Upgraded(drops))
+            Ok(Trial::Upgraded(dropped_fields(&mut new, host(), grain).await))
         }
         UpgradeOutcome::Failed(failure) if failure.code != Code::Internal => Ok(Trial::Failed(from.revision, failure)),
         UpgradeOutcome::Failed(failure) | UpgradeOutcome::Postponed(failure, _) => Err(failure),
     }
 }
 
+/// The declared and the undeclared fields that the instance's `load` dropped, if its module reports them.
+pub(super) async fn dropped_fields(
+    loaded: &mut ResidentInstance,
+    host: Arc<dyn TurnHost>,
+    grain: &GrainName,
+) -> Option<(Vec<String>, Vec<String>)> {
+    let response = loaded.instance.check(host, grain.key.as_str(), DROPS_REQUEST).await;
+    let fault = response.ok().and_then(Result::err);
+    let json = fault.filter(|fault| fault.code.as_deref() == Some(DROPS_RESPONSE));
+    json.and_then(|fault| serde_json::from_slice(&fault.error?).ok())
+}
+
 /// Discards a guest's log records, which would describe an upgrade that did not happen.
-struct Silent(Arc<dyn TurnHost>);
+pub(super) struct Silent(pub(super) Arc<dyn TurnHost>);
 
 impl TurnHost for Silent {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {

@@ -1,0 +1,107 @@
+//! `POST /v1/states/{type}`: imports a batch of [lines](crate::state_lines).
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::Extension;
+use axum::response::{IntoResponse, Response};
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_runtime::operations::{Operations, SavedState};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::access::About;
+use crate::arguments::query;
+use crate::error::HttpError;
+use crate::state_lines::{StateLine, trim};
+
+/// Lines per request. Bounds the response and the time until it is sent.
+const LINE_LIMIT: usize = 1000;
+/// Grains in progress per request: enough to share syncs, and few enough to leave memory for calls.
+const CONCURRENCY: usize = 32;
+
+/// Imports every line that it can. If one is malformed, it imports none.
+pub(super) async fn import(
+    operations: &Arc<Operations>,
+    kind: GrainType,
+    query: &str,
+    body: Bytes,
+) -> Result<Response, HttpError> {
+    let [overwrites, is_dry] = query::flags(query, ["overwrite", "dry_run"], "An import")?;
+    let version = operations.stateful(&kind).await?.contract.description.version;
+    // A line may be hundreds of megabytes long.
+    let lines = tokio::task::spawn_blocking(move || parse(&body, version)).await;
+    let mut lines = lines.map_err(|_| CallFailure::stopped())??.into_iter();
+    let (mut running, mut imported, mut skipped, mut failures) = (JoinSet::new(), 0, 0, Vec::new());
+    loop {
+        for (number, key, state) in lines.by_ref().take(CONCURRENCY - running.len()) {
+            let (operations, grain) = (operations.clone(), GrainName::new(kind.clone(), key));
+            running.spawn(async move {
+                let result = match operations.load_image(&grain, state).await {
+                    Ok(image) if !is_dry => operations.replace(&grain, image, overwrites).await.map(drop),
+                    loaded => loaded.map(drop),
+                };
+                (number, grain.key, result)
+            });
+        }
+        let Some(ended) = running.join_next().await else { break };
+        match ended.map_err(|_| CallFailure::stopped())? {
+            (_, _, Ok(())) => imported += 1,
+            (_, _, Err(failure)) if failure.code == Code::PreconditionFailed => skipped += 1,
+            (number, key, Err(failure)) => failures.push((number, key, failure)),
+        }
+    }
+    failures.sort_by_key(|(number, ..)| *number);
+    let about = json!({
+        "overwrite": overwrites,
+        "dry_run": is_dry,
+        "imported": imported,
+        "skipped": skipped,
+        "failed": failures.len(),
+    });
+    let failures = failures.iter().map(|(number, key, failure)| {
+        let mut shown = grain_failure(key, failure);
+        shown["line"] = json!(number);
+        shown
+    });
+    let report = json!({ "imported": imported, "skipped": skipped, "failures": failures.collect::<Value>() });
+    Ok((Extension(About(about)), Json(report)).into_response())
+}
+
+/// The failure of one grain among many.
+pub(super) fn grain_failure(key: &GrainKey, failure: &CallFailure) -> Value {
+    json!({
+        "key": key.as_str(),
+        "code": failure.code.as_str(),
+        "detail": failure.detail,
+        "retryable": failure.code.is_retryable(),
+    })
+}
+
+/// Returns each line's number, key and state. `version` is for lines that name none.
+fn parse(body: &[u8], version: u32) -> Result<Vec<(usize, GrainKey, SavedState)>, CallFailure> {
+    let (mut lines, mut keys) = (Vec::new(), HashSet::new());
+    for (number, line) in (1..).zip(body.split(|byte| *byte == b'\n')) {
+        if trim(line).is_empty() {
+            continue;
+        }
+        let bad = |cause| CallFailure::before(Code::BadArguments, format!("line {number}: {cause}"));
+        let line = StateLine::parse(line).map_err(bad)?;
+        if !keys.insert(line.key.clone()) {
+            return Err(bad(format!("the key {:?} is given twice", line.key.as_str())));
+        }
+        if lines.len() == LINE_LIMIT {
+            let detail = format!("a request may hold {LINE_LIMIT} grains: split it, or use `granary import`");
+            return Err(CallFailure::before(Code::TooLarge, detail));
+        }
+        let state = SavedState {
+            version: line.version.unwrap_or(version),
+            bytes: line.state.into_owned(),
+        };
+        lines.push((number, line.key, state));
+    }
+    Ok(lines)
+}

@@ -1,0 +1,221 @@
+//! Whole states: `/v1/states/{type}[/{key}[/image|/fork]]`.
+//!
+//! Reading one needs the right to inspect the type. Changing one needs the right to deploy it, and is audited.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::{Extension, Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use granary_core::api::Code;
+use granary_core::id::{GrainKey, GrainName, Seq};
+use granary_runtime::operations::{GrainImage, Operations, StateFormat};
+use serde_json::json;
+
+use super::import;
+use super::invoke::deployed;
+use crate::access::{About, Act};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::body::{self, Limits};
+use crate::arguments::options::Options;
+use crate::arguments::path::{self, Target};
+use crate::backend::Backend;
+use crate::error::HttpError;
+use crate::{headers, state_lines};
+
+const REMEDY: &str = ": start the host with a larger --http-memory";
+
+pub(super) async fn answer<H: Backend>(
+    State(api): State<Arc<Api<H>>>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> Response {
+    let (parts, mut body) = request.into_parts();
+    match route(&api, &caller, &parts, &mut body).await {
+        Ok(mut response) => {
+            headers::not_cached(response.headers_mut());
+            response
+        }
+        Err(refusal) => {
+            if refusal.code() != Code::SlowClient {
+                body::discard(&mut body, &parts.headers, api.config.body_timeout).await;
+            }
+            refuse(refusal, &caller)
+        }
+    }
+}
+
+async fn route<H: Backend>(
+    api: &Api<H>,
+    caller: &Caller,
+    parts: &Parts,
+    body: &mut Body,
+) -> Result<Response, HttpError> {
+    let target = path::parse(parts.uri.path().strip_prefix("/v1/states/").unwrap_or_default())?;
+    let (Target::Type(kind) | Target::Grain(GrainName { kind, .. }) | Target::Method(GrainName { kind, .. }, _)) =
+        &target;
+    caller.may(Act::Inspect(kind))?;
+    if parts.method != Method::PUT {
+        deployed(&api.backend, kind).await?;
+    }
+    let (operations, query) = (operations(api)?, parts.uri.query().unwrap_or_default());
+    let sees = matches!(parts.method, Method::GET | Method::HEAD);
+    let _place = api.place()?;
+    match target {
+        Target::Type(kind) if parts.method == Method::POST => {
+            let read = body::read(body, large_body(api), &api.body_memory).await?;
+            import::import(operations, kind, query, read.bytes).await
+        }
+        Target::Type(_) => Err(HttpError::verb("POST", "use POST to import states")),
+        Target::Grain(grain) if sees => show(api, &grain, query).await,
+        Target::Grain(_) => Err(HttpError::verb("GET, HEAD", "use GET to read a grain's state")),
+        Target::Method(grain, action) => match &*action {
+            "image" if sees => {
+                let options = Options::read(query, &["at_ms", "commit"])?;
+                let (image, _) = existing(operations, &grain, &options).await?;
+                let bundle = keep(api, operations.bundle(image).await?).await?;
+                Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bundle).into_response())
+            }
+            "image" if parts.method == Method::PUT => {
+                let overwrites = Options::read(query, &["overwrite"])?.flag("overwrite")?;
+                let read = body::read(body, large_body(api), &api.body_memory).await?;
+                let image = operations.unbundle(&grain.kind, &read.bytes).await?;
+                create(operations, &grain, (image, None), overwrites).await
+            }
+            "image" => Err(HttpError::verb("GET, HEAD, PUT", "use GET or PUT for an image")),
+            "fork" if parts.method == Method::POST => fork(operations, &grain, query).await,
+            "fork" => Err(HttpError::verb("POST", "use POST to fork a grain")),
+            _ => Err(HttpError::new(
+                Code::NotFound,
+                "expected `image` or `fork` after the key; encode a `/` in a key as %2F",
+            )),
+        },
+    }
+}
+
+pub(super) fn operations<H: Backend>(api: &Api<H>) -> Result<&Arc<Operations>, HttpError> {
+    let missing = || HttpError::new(Code::NotImplemented, "this host gives no access to whole states");
+    api.backend.states().ok_or_else(missing)
+}
+
+/// A state is limited by the grain's memory, not by what a call may carry.
+fn large_body<H>(api: &Api<H>) -> Limits {
+    Limits {
+        bytes: api.config.body_memory_limit,
+        time: api.config.body_timeout,
+        what: "the body",
+        remedy: REMEDY,
+    }
+}
+
+/// Holds a response while it is sent.
+pub(super) async fn keep<H>(api: &Api<H>, mut bytes: Vec<u8>) -> Result<Bytes, HttpError> {
+    let (len, limit) = (bytes.len(), api.config.body_memory_limit);
+    if len > limit {
+        let detail = format!("the response of {len} bytes is larger than the limit of {limit} bytes{REMEDY}");
+        return Err(HttpError::new(Code::TooLarge, detail));
+    }
+    bytes.shrink_to_fit();
+    let full = || {
+        HttpError::new(
+            Code::Overloaded,
+            "the host has no memory available for the response; retry later",
+        )
+    };
+    api.body_memory.keep(bytes).await.ok_or_else(full)
+}
+
+/// The grain's memory now, or at the moment that the options name, with the number of its commit.
+async fn image(
+    operations: &Operations,
+    grain: &GrainName,
+    options: &Options,
+) -> Result<Option<(GrainImage, Seq)>, HttpError> {
+    Ok(match options.moment()? {
+        None => operations.snapshot(grain).await?,
+        Some(moment) => operations.past_image(grain, moment).await?,
+    })
+}
+
+pub(super) async fn existing(
+    operations: &Operations,
+    grain: &GrainName,
+    options: &Options,
+) -> Result<(GrainImage, Seq), HttpError> {
+    let when = if options.moment()?.is_some() {
+        "did not exist then"
+    } else {
+        "does not exist"
+    };
+    let missing = || HttpError::new(Code::NotFound, format!("`{grain}` {when}"));
+    image(operations, grain, options).await?.ok_or_else(missing)
+}
+
+async fn show<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
+    let options = Options::read(query, &["at_ms", "commit", "format", "digest"])?;
+    let format = match options.text("format").unwrap_or("json") {
+        "json" => StateFormat::Json,
+        "readable" => StateFormat::Readable,
+        "binary" => StateFormat::Binary,
+        _ => {
+            return Err(HttpError::new(
+                Code::BadArguments,
+                "`format` must be json, readable or binary",
+            ));
+        }
+    };
+    let (operations, with_digest) = (operations(api)?, options.flag("digest")?);
+    let Some((image, seq)) = image(operations, grain, &options).await? else {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    };
+    let (stamp, digest) = (stamp(&image, seq), with_digest.then(|| image.digest()));
+    let Some(state) = operations.save_image(grain, image, format).await? else {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    };
+    let mut line = state_lines::write(&grain.key, &state, format == StateFormat::Binary);
+    drop(state);
+    if let Some(digest) = digest {
+        line.pop();
+        line.extend(format!(r#","digest":"{digest}"}}"#).bytes());
+    }
+    Ok((stamp, keep(api, line).await?).into_response())
+}
+
+/// The headers of a JSON response that comes from an image.
+pub(super) fn stamp(image: &GrainImage, seq: Seq) -> [(&'static str, String); 3] {
+    [
+        ("content-type", "application/json".to_owned()),
+        ("granary-seq", seq.0.to_string()),
+        ("granary-revision", image.deployment.revision.0.to_string()),
+    ]
+}
+
+async fn fork(operations: &Operations, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
+    let options = Options::read(query, &["to", "at_ms", "commit", "overwrite"])?;
+    let invalid = |error| HttpError::new(Code::BadArguments, format!("`to` must be the new grain's key: {error}"));
+    let key = GrainKey::new(options.text("to").unwrap_or_default()).map_err(invalid)?;
+    let (fork, overwrites) = (GrainName::new(grain.kind.clone(), key), options.flag("overwrite")?);
+    let (image, seq) = existing(operations, grain, &options).await?;
+    create(operations, &fork, (image, Some(seq)), overwrites).await
+}
+
+/// Commits an image, which may be that of another grain's commit `from`.
+async fn create(
+    operations: &Operations,
+    grain: &GrainName,
+    (image, from): (GrainImage, Option<Seq>),
+    overwrites: bool,
+) -> Result<Response, HttpError> {
+    let seq = operations.replace(grain, image, overwrites).await?;
+    let done = json!({
+        "type": grain.kind.as_str(),
+        "key": grain.key.as_str(),
+        "seq": seq.0,
+        "from_seq": from.map(|seq| seq.0),
+        "overwrite": overwrites,
+    });
+    Ok((Extension(About(done.clone())), Json(done)).into_response())
+}

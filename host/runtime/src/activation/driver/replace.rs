@@ -1,0 +1,126 @@
+//! Copies a grain's memory, or swaps its instance for one with another memory.
+//!
+//! **Not here:** when that may happen and when the reply leaves (the machine), running guest code on images
+//! (`jobs::image`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use granary_core::activation::{Input, UpgradeEnd, Upgraded};
+use granary_core::api::{CallFailure, Code};
+use granary_core::commit::Delta;
+use granary_core::image::Image;
+use granary_core::message::{MemoryWork, Request, Work};
+use granary_core::page::Patches;
+
+use super::Driver;
+use crate::activation::grain::Grain;
+use crate::activation::jobs::admission::admit;
+use crate::activation::memory::reservation;
+use crate::activation::resident_instance::ResidentInstance;
+
+impl Driver {
+    pub(super) async fn memory_work(self: &Arc<Self>, request: Request) {
+        let Work::Memory(work) = &request.work else {
+            unreachable!("other requests run as turns");
+        };
+        let (resident, exists) = {
+            let mut state = self.lock();
+            (state.resident.take(), state.machine.exists())
+        };
+        let mut old = resident.expect("a request runs on an instance that was loaded");
+        let result = match &**work {
+            MemoryWork::Snapshot if exists && !self.revisions().was_deleted(old.deployment.revision) => {
+                snapshot(&self.grain, &mut old).await
+            }
+            MemoryWork::Snapshot => Ok(Vec::new()),
+            MemoryWork::Replace { image, .. } => match instantiate(&self.grain, image).await {
+                Ok((new, image)) => return self.swap(Some(old).filter(|_| exists), new, image),
+                Err(failure) => Err(failure),
+            },
+        };
+        let mut state = self.lock();
+        state.put_back(old);
+        self.step(state, Input::Upgraded(UpgradeEnd::Unchanged(result)));
+    }
+
+    /// Commits `image`, which is the memory of `new`. `old` is `None` if the grain has no state.
+    fn swap(self: &Arc<Self>, old: Option<Box<ResidentInstance>>, new: Box<ResidentInstance>, image: Image) {
+        let target = new.deployment.clone();
+        let switches_module = old.as_ref().is_some_and(|old| old.deployment.module != target.module);
+        let mut changed = BTreeSet::new();
+        if let Some(old) = &old {
+            self.note("the state was replaced by an import, a restore or a fork".to_owned());
+            if !switches_module {
+                changed.extend(old.changed_pages());
+                // Storage may still have other content in pages that a volatile grain has changed back.
+                let unsaved = self.lock().unsaved();
+                changed.extend(
+                    unsaved
+                        .iter()
+                        .flat_map(|(_, delta)| delta.patches.iter().map(|patch| patch.index)),
+                );
+            }
+        }
+        drop(old);
+        let delta = image.replacing(changed, |index| target.code().base().page(index));
+        let upgraded = Upgraded {
+            revision: target.revision,
+            durability: target.contract.durability,
+            window: target.contract.window,
+        };
+        let mut state = self.lock();
+        state.memory_bytes = new.memory_bytes();
+        state.adopt(&self.grain, new, target);
+        state.unsaved_changes = None;
+        state.changes = Some(if switches_module {
+            // The first commit takes the unsaved changes, and the second one this empty delta.
+            let empty = Delta {
+                memory_len: delta.memory_len,
+                globals: delta.globals.clone(),
+                patches: Patches::new(),
+            };
+            state.unsaved_changes.get_or_insert_default().add(delta);
+            empty
+        } else {
+            delta
+        });
+        let end = UpgradeEnd::Replaced {
+            upgraded,
+            switches_module,
+        };
+        self.step(state, Input::Upgraded(end));
+    }
+}
+
+async fn snapshot(grain: &Grain, resident: &mut ResidentInstance) -> Result<Vec<u8>, CallFailure> {
+    let _room = reservation::of_bytes(&grain.parts.budget, resident.memory_bytes()).await?;
+    let memory = resident.image().map_err(|error| {
+        tracing::error!(grain = %grain.name, %error, "cannot copy a grain's memory");
+        CallFailure::before(Code::Internal, "cannot copy the grain's memory; see the host's log")
+    })?;
+    let image = Image {
+        revision: resident.deployment.revision,
+        module: resident.deployment.module,
+        memory,
+    };
+    let mut encoded = Vec::new();
+    image.encode(&mut encoded);
+    Ok(encoded)
+}
+
+/// Makes an instance of the current revision from an encoded image, if its commit will be accepted.
+async fn instantiate(grain: &Grain, encoded: &[u8]) -> Result<(Box<ResidentInstance>, Image), CallFailure> {
+    // The decoded image, the instance and the commit.
+    let _room = reservation::of_bytes(&grain.parts.budget, 3 * encoded.len() as u64).await?;
+    let invalid = |error| CallFailure::before(Code::Internal, format!("invalid memory image: {error}"));
+    let image = Image::decode(encoded).map_err(invalid)?;
+    let target = grain.revisions.deployed()?;
+    if target.module != image.module {
+        let detail = "the type's current revision is changing: retry the request";
+        return Err(CallFailure::before(Code::Overloaded, detail));
+    }
+    admit(grain, true)?;
+    let new = ResidentInstance::start(&grain.parts, &grain.name, target, std::slice::from_ref(&image.memory))?;
+    Ok((Box::new(new), image))
+}

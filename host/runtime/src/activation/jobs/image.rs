@@ -1,0 +1,151 @@
+//! Runs guest code on a memory image, in an instance that is dropped afterwards. No grain is touched.
+//!
+//! **Not here:** where images come from (`operations`), making an image of the current module (`upgrade::imported`).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::commit::Delta;
+use granary_core::id::{GrainName, RequestId};
+use granary_core::image::Image;
+use granary_wasm::snapshot::digest;
+use serde_json::value::RawValue;
+
+use super::answer::{result_alone, turn_end, turn_failure};
+use super::log_only::LogOnly;
+use super::unrepresentable;
+use super::upgrade::{guest_host, save_readably, save_verified};
+use crate::activation::Parts;
+use crate::activation::memory::reservation;
+use crate::activation::resident_instance::start_copy;
+use crate::modules::Deployment;
+
+/// A grain's memory with the code that runs it.
+#[derive(Clone)]
+pub struct GrainImage {
+    /// The revision that wrote the memory.
+    pub deployment: Arc<Deployment>,
+    /// Over the module's base image.
+    pub(crate) memory: Delta,
+}
+
+/// A state as a guest serializes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedState {
+    /// The version of the state's type, which selects a migration.
+    pub version: u32,
+    /// JSON, or the module's binary format.
+    pub bytes: Vec<u8>,
+}
+
+/// How to serialize a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFormat {
+    /// JSON for people, even if the type would not read it back as it is.
+    Readable,
+    /// JSON that loads as the same state.
+    Json,
+    /// What the module saves for an upgrade.
+    Binary,
+}
+
+impl GrainImage {
+    /// The same number as in the status of a grain that has this memory.
+    pub fn digest(&self) -> String {
+        let hash = digest(self.deployment.code().base(), self.parts());
+        hash.to_hex().to_string()
+    }
+
+    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+        let image = Image {
+            revision: self.deployment.revision,
+            module: self.deployment.module,
+            memory: self.memory,
+        };
+        image.encode(out);
+    }
+
+    pub(super) fn parts(&self) -> &[Delta] {
+        std::slice::from_ref(&self.memory)
+    }
+}
+
+impl std::fmt::Debug for GrainImage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "GrainImage({:?})", self.deployment)
+    }
+}
+
+/// Serializes an image's state. `None` if the guest never made one, because its `activate` failed.
+pub(crate) async fn save_image(
+    parts: &Parts,
+    grain: &GrainName,
+    image: GrainImage,
+    format: StateFormat,
+) -> Result<Option<SavedState>, CallFailure> {
+    let _one_of_few = parts.upgrades.acquire().await;
+    let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
+    let host = guest_host(parts, grain);
+    let save = async |format| {
+        let copy = (
+            start_copy(parts, grain, &image.deployment, image.parts())?,
+            &*image.deployment,
+        );
+        let saved = match format {
+            StateFormat::Readable => save_readably(parts, copy, &host).await,
+            StateFormat::Json => save_verified(parts, copy, &host, false).await,
+            StateFormat::Binary => save_verified(parts, copy, &host, true).await,
+        };
+        saved.map_err(|failure| turn_failure(&failure))
+    };
+    let bytes = match save(format).await? {
+        Ok(bytes) => bytes,
+        Err(fault) => {
+            let binary = if format == StateFormat::Binary {
+                None
+            } else {
+                save(StateFormat::Binary).await.ok()
+            };
+            let detail = match binary.and_then(|saved| unrepresentable::find(&saved.ok()?)) {
+                Some((path, what)) => format!("JSON cannot represent `{path}` in the state, which is {what}"),
+                None => fault.message,
+            };
+            return Err(CallFailure::before(Code::GuestError, detail));
+        }
+    };
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    if format != StateFormat::Binary && serde_json::from_slice::<&RawValue>(&bytes).is_err() {
+        let detail = "the module does not save its state as JSON";
+        return Err(CallFailure::before(Code::GuestError, detail));
+    }
+    let version = image.deployment.contract.description.version;
+    Ok(Some(SavedState { version, bytes }))
+}
+
+/// Calls a read method of the image's revision. `args` is a JSON array by position.
+pub(crate) async fn read_image(
+    parts: &Parts,
+    (grain, id): (&GrainName, RequestId),
+    image: GrainImage,
+    (method, args): (&str, &[u8]),
+    timeout: Duration,
+) -> Result<Vec<u8>, CallFailure> {
+    let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
+    let mut copy = start_copy(parts, grain, &image.deployment, image.parts())?;
+    drop(image.memory);
+    let host = Arc::new(LogOnly {
+        grain: grain.clone(),
+        id,
+        records: parts.records.clone(),
+        config: parts.configs.of(&grain.kind),
+        until: Instant::now() + timeout,
+        refusal: (Code::Forbidden, "a read of an earlier state cannot call other grains"),
+    });
+    let (exact, id) = (image.deployment.contract.exact_args(method, args), id.to_string());
+    let answer = copy.call(host, grain.key.as_str(), &id, method, exact.as_deref().unwrap_or(args));
+    let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;
+    result_alone(end, false)
+}

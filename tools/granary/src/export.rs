@@ -1,0 +1,191 @@
+//! `granary export`: writes the states of a type's grains as JSON lines.
+//!
+//! The first line is marked, and the last one of a complete export holds the number of lines. So `granary import`
+//! recognizes a file that was cut off anywhere, and every line of a complete one is still a grain.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::Value;
+
+use crate::address::segment;
+use crate::client::Client;
+use crate::output::{self, note};
+use crate::progress::Progress;
+use crate::workers::{in_order, retrying};
+use crate::{Failure, Target};
+
+/// The last line of an export that failed. Without it, one that failed at once would look like an empty type.
+pub(crate) const INCOMPLETE: &[u8] = br#"{"export_incomplete":true}"#;
+
+/// A grain's line, or why this grain cannot be exported.
+type Fetched = Result<Vec<u8>, String>;
+
+/// Write the state of every grain of a type as JSON lines
+#[derive(Args, Debug)]
+pub(crate) struct Export {
+    /// Grain type
+    #[arg(value_name = "TYPE")]
+    kind: String,
+    /// Write to this file instead of stdout; it is replaced only by a complete export
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Export only keys with this prefix
+    #[arg(long, default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Write `state_base64` in the lossless binary format, for states that JSON cannot represent
+    #[arg(long)]
+    binary: bool,
+    /// Number of grains to fetch concurrently
+    #[arg(long, short, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    jobs: u16,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Export {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let Some(path) = self.output.as_deref().filter(|path| *path != Path::new("-")) else {
+            let progress = Progress::beside_output(format!("exporting {}", self.kind));
+            return self.write(io::stdout().lock(), progress, output::end_with);
+        };
+        let unwritable = |error| Failure::Refused(format!("cannot write {}: {error}", path.display()));
+        let progress = Progress::new(format!("exporting {}", self.kind));
+        // Renaming would replace a pipe or a device instead of writing to it.
+        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+            return self.write(File::create(path).map_err(unwritable)?, progress, unwritable);
+        }
+        let partial = path.with_added_extension("partial");
+        let file = File::create(&partial).map_err(unwritable)?;
+        let written = self.write(&file, progress, unwritable);
+        written.inspect_err(|_| note!("granary: the incomplete export is in {}", partial.display()))?;
+        let renamed = file.sync_all().and_then(|()| fs::rename(&partial, path));
+        renamed.map_err(unwritable)
+    }
+
+    fn write(
+        &self,
+        to: impl Write,
+        progress: Progress,
+        unwritable: impl Fn(io::Error) -> Failure,
+    ) -> Result<(), Failure> {
+        let (client, mut lines, mut refused) = (Client::new(&self.target), Lines::new(to), 0_u64);
+        let consume = |(key, fetched): (String, Result<Fetched, Failure>)| {
+            match fetched? {
+                // Deleted since it was listed.
+                Ok(line) if line.is_empty() => {}
+                Ok(line) => lines.add(&line).map_err(&unwritable)?,
+                Err(why) => {
+                    refused += 1;
+                    let why = why.lines().next().unwrap_or_default();
+                    progress.note(format_args!("granary: key {}: {why}", Value::from(key)));
+                }
+            }
+            progress.say(format!("exporting {}: {} grains", self.kind, lines.count));
+            Ok(())
+        };
+        let keys = keys(&client, &self.kind, &self.prefix);
+        let fetch = |client: &Client, key: String| {
+            let line = retrying(|| self.fetch(client, &key));
+            (key, line)
+        };
+        let ended = in_order((&self.target, self.jobs), keys, fetch, consume);
+        drop(progress);
+        let count = lines.count;
+        lines.end(ended.is_ok() && refused == 0).map_err(unwritable)?;
+        ended?;
+        if refused > 0 {
+            let hint = if self.binary {
+                ""
+            } else {
+                ". `--binary` exports states that JSON cannot represent"
+            };
+            let summary = format!("the export is incomplete: {count} grains were written and {refused} refused");
+            return Err(Failure::Refused(summary + hint));
+        }
+        note!("exported {count} grains of {}", self.kind);
+        Ok(())
+    }
+
+    fn fetch(&self, client: &Client, key: &str) -> Result<Fetched, Failure> {
+        let format = if self.binary { "binary" } else { "json" };
+        let path = format!("/v1/states/{}/{}?format={format}", segment(&self.kind), segment(key));
+        let answer = match client.download(&path)? {
+            Ok(line) => return Ok(Ok(line)),
+            Err(answer) => answer,
+        };
+        match answer.status.as_u16() {
+            413 | 422 | 500 => Ok(Err(answer.refusal().to_string())),
+            429 | 504 => Err(Failure::NotNow(answer.refusal().to_string())),
+            // The other grains would fail in the same way.
+            _ => Err(answer.refusal()),
+        }
+    }
+}
+
+/// A type's keys in order, fetched a page at a time.
+fn keys(client: &Client, kind: &str, prefix: &str) -> impl Iterator<Item = Result<String, Failure>> {
+    let first = format!("/v1/grains/{}?limit=1000&prefix={}", segment(kind), segment(prefix));
+    let mut next = Some(first.clone());
+    let pages = std::iter::from_fn(move || {
+        let path = next.take()?;
+        let page = match client.value(&path) {
+            // A wrong --host should fail at once.
+            Err(failure @ Failure::Unreachable(_)) if path == first => Err(failure),
+            Err(_) => retrying(|| client.value(&path)),
+            page => page,
+        };
+        let cursor = page.as_ref().ok().and_then(|page| page["next"].as_str());
+        next = cursor.map(|cursor| format!("{first}&cursor={}", segment(cursor)));
+        Some(page)
+    });
+    pages.flat_map(|page| match page {
+        Ok(page) => {
+            let keys = page["keys"].as_array().into_iter().flatten();
+            keys.filter_map(|key| Some(Ok(key.as_str()?.to_owned()))).collect()
+        }
+        Err(failure) => vec![Err(failure)],
+    })
+}
+
+/// Writes lines, leaving each open until it is known whether it is the last.
+struct Lines<W: Write> {
+    to: BufWriter<W>,
+    count: u64,
+}
+
+impl<W: Write> Lines<W> {
+    fn new(to: W) -> Lines<W> {
+        let to = BufWriter::new(to);
+        Lines { to, count: 0 }
+    }
+
+    fn add(&mut self, line: &[u8]) -> io::Result<()> {
+        let open = line
+            .strip_suffix(b"}")
+            .ok_or_else(|| io::Error::other("the host sent no JSON object"))?;
+        self.count += 1;
+        let (before, after): (&[u8], &[u8]) = match self.count {
+            1 => (b"", br#","export_start":true"#),
+            _ => (b"}\n", b""),
+        };
+        [before, open, after]
+            .iter()
+            .try_for_each(|part| self.to.write_all(part))
+    }
+
+    fn end(mut self, is_complete: bool) -> io::Result<()> {
+        match (self.count, is_complete) {
+            (0, _) => {}
+            (count, true) => writeln!(self.to, r#","export_total":{count}}}"#)?,
+            (_, false) => writeln!(self.to, "}}")?,
+        }
+        if !is_complete {
+            self.to.write_all(INCOMPLETE)?;
+            writeln!(self.to)?;
+        }
+        self.to.flush()
+    }
+}

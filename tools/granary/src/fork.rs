@@ -1,0 +1,70 @@
+//! `granary fork`: copies a grain's memory, as it is or as it was, to a new key or to another host.
+
+use clap::Args;
+use ureq::http::Method;
+
+use crate::address::{Address, segment};
+use crate::client::Client;
+use crate::history::When;
+use crate::output::Format;
+use crate::{Failure, Target};
+
+/// Copy a grain's state to a new key or to another host
+#[derive(Args, Debug)]
+pub(crate) struct Fork {
+    /// Grain address, as TYPE/KEY
+    grain: Address,
+    /// Key of the copy; with --to-host, the grain's own key by default
+    #[arg(required_unless_present = "to_host")]
+    new_key: Option<String>,
+    #[command(flatten)]
+    when: When,
+    /// Create the copy on this host, such as a local `granary dev`; the grain's module is deployed there if the type is missing
+    #[arg(long, value_name = "URL")]
+    to_host: Option<String>,
+    /// Access token for --to-host
+    #[arg(long, env = "GRANARY_TO_TOKEN", value_name = "TOKEN", hide_env_values = true)]
+    to_token: Option<String>,
+    /// Replace the copy's state if that grain already exists
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Fork {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let (client, (kind, key)) = (Client::new(&self.target), self.grain.parts());
+        let (from, when) = (format!("/v1/states/{}", self.grain.segments()), self.when.query());
+        let (key, overwrite) = (self.new_key.as_deref().unwrap_or(key), self.overwrite);
+        let answer = match self.to_host {
+            None => {
+                let path = format!("{from}/fork?to={}&overwrite={overwrite}{when}", segment(key));
+                client.answer(Method::POST, &path, Vec::new())?
+            }
+            Some(host) => {
+                let image = client.download(&format!("{from}/image?{when}"))?;
+                let image = image.map_err(|answer| answer.refusal())?;
+                let (token, data) = (self.to_token, None);
+                let path = format!(
+                    "/v1/states/{}/{}/image?overwrite={overwrite}",
+                    segment(kind),
+                    segment(key)
+                );
+                Client::new(&Target { host, token, data }).answer(Method::PUT, &path, image)?
+            }
+        };
+        if answer.code() == "precondition_failed" {
+            return Err(Failure::Refused(format!(
+                "`{kind}/{key}` already exists: choose another key, or pass --overwrite"
+            )));
+        }
+        if !answer.status.is_success() {
+            return Err(answer.refusal());
+        }
+        self.format.print(&answer.text, || format!("forked to {kind}/{key}"));
+        Ok(())
+    }
+}

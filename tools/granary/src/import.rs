@@ -1,0 +1,162 @@
+//! `granary import`: creates or overwrites grains from JSON lines.
+//!
+//! The input is read twice: once to check all of it, so that a bad file changes nothing, and once to send it in batches.
+
+mod input;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use self::input::{Input, Line};
+use crate::address::segment;
+use crate::client::Client;
+use crate::output::Format;
+use crate::progress::Progress;
+use crate::workers::{Backoff, in_order, retrying};
+use crate::{Failure, Target};
+
+/// A batch ends with this many lines, or before it exceeds this many bytes.
+const BATCH_LINES: usize = 128;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Create or overwrite grains from JSON lines
+#[derive(Args, Debug)]
+pub(crate) struct Import {
+    /// Grain type, which must be deployed
+    #[arg(value_name = "TYPE")]
+    kind: String,
+    /// File with one {"key": ..., "state": ...} per line; stdin if omitted or `-`
+    file: Option<PathBuf>,
+    /// Replace the state of grains that already exist, instead of skipping them
+    #[arg(long)]
+    overwrite: bool,
+    /// Accept an export that is incomplete, or from which lines were removed
+    #[arg(long)]
+    partial: bool,
+    /// Check that every state can be loaded, but change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Number of batches to send concurrently
+    #[arg(long, short, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
+    jobs: u16,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// What became of a batch.
+#[derive(Default, Deserialize)]
+struct Report {
+    imported: u64,
+    skipped: u64,
+    failures: Vec<Refused>,
+}
+
+#[derive(Deserialize)]
+struct Refused {
+    line: u64,
+    key: Value,
+    code: String,
+    detail: String,
+    retryable: bool,
+}
+
+impl Import {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let (kind, overwrite, dry_run) = (segment(&self.kind), self.overwrite, self.dry_run);
+        let path = format!("/v1/states/{kind}?overwrite={overwrite}&dry_run={dry_run}");
+        // An empty batch finds a wrong host, type or token before a long input is read.
+        Client::new(&self.target).send(Method::POST, &path, Vec::new())?;
+        let input = Input::open(self.file.as_deref())?;
+        let progress = Progress::new("checking the input");
+        let total = input.check(self.partial)?;
+        let (mut imported, mut skipped, mut failed) = (0, 0, 0_u64);
+        let consume = |report: Result<Report, Failure>| {
+            let report = report?;
+            (imported, skipped) = (imported + report.imported, skipped + report.skipped);
+            for Refused {
+                line,
+                key,
+                code,
+                detail,
+                ..
+            } in report.failures
+            {
+                failed += 1;
+                progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
+            }
+            let done = imported + skipped + failed;
+            progress.say(format!("importing {}: {done} of {total} grains", self.kind));
+            Ok(())
+        };
+        let send = |client: &Client, batch| send(client, &path, batch);
+        let ended = in_order((&self.target, self.jobs), batches(input.lines()?), send, consume);
+        drop(progress);
+        let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed });
+        self.format.print(counts, || match (dry_run, skipped) {
+            (true, _) => format!("{imported} of {total} states can be loaded; nothing was changed"),
+            (false, 0) => format!("imported {imported} of {total} grains"),
+            (false, _) => format!(
+                "imported {imported} of {total} grains; skipped {skipped} that already exist (--overwrite replaces them)"
+            ),
+        });
+        ended?;
+        match failed {
+            0 => Ok(()),
+            _ => Err(Failure::Refused(format!(
+                "{failed} of {total} lines failed: correct them and run the import again"
+            ))),
+        }
+    }
+}
+
+fn batches(lines: impl Iterator<Item = Result<Line, Failure>>) -> impl Iterator<Item = Result<Vec<Line>, Failure>> {
+    let mut lines = lines.peekable();
+    std::iter::from_fn(move || {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while batch.len() < BATCH_LINES {
+            let fits = |line: &Line| batch.is_empty() || bytes + line.text.len() <= BATCH_BYTES;
+            match lines.next_if(|line| line.as_ref().map_or(true, fits)) {
+                Some(Ok(line)) => {
+                    bytes += line.text.len();
+                    batch.push(line);
+                }
+                Some(Err(failure)) => return Some(Err(failure)),
+                None => break,
+            }
+        }
+        (!batch.is_empty()).then_some(Ok(batch))
+    })
+}
+
+/// Sends a batch, and again those of its lines that failed for a passing reason. The report has the file's line numbers.
+fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<Report, Failure> {
+    let (mut whole, mut backoff) = (Report::default(), Backoff::new());
+    while let Some(first) = batch.first() {
+        let body = || batch.iter().map(|line| &line.text[..]).collect::<Vec<_>>().join(&b'\n');
+        let answer = retrying(|| client.send(Method::POST, path, body())).map_err(|failure| match failure {
+            Failure::Refused(why) => Failure::Refused(format!("stopped at line {}: {why}", first.number)),
+            failure => failure,
+        })?;
+        let mut report: Report = answer.read()?;
+        for refused in &mut report.failures {
+            let line = batch.get((refused.line as usize).wrapping_sub(1));
+            refused.line = line.map_or(0, |line| line.number);
+        }
+        let retries = report.failures.iter().any(|refused| refused.retryable) && backoff.wait();
+        let (again, failures): (Vec<_>, Vec<_>) = report
+            .failures
+            .into_iter()
+            .partition(|refused| retries && refused.retryable);
+        batch.retain(|line| again.iter().any(|refused| refused.line == line.number));
+        whole.imported += report.imported;
+        whole.skipped += report.skipped;
+        whole.failures.extend(failures);
+    }
+    Ok(whole)
+}
