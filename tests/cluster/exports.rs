@@ -1,12 +1,20 @@
-//! Exports and imports through hosts that do not have the grains.
+//! Exports, imports and restores through hosts that do not have the grains.
 
 use granary_tests::Cluster;
 use granary_tests::cli::granary;
+use granary_tests::past::archived;
 use serde_json::json;
 
 #[test]
-fn large_states_pass_between_hosts_and_an_import_survives_the_loss_of_its_host() {
-    let mut cluster = Cluster::start(3);
+fn large_states_pass_between_hosts_and_survive_the_loss_of_their_own() {
+    let archive = tempfile::tempdir().unwrap();
+    let flags = [
+        "--archive",
+        archive.path().to_str().unwrap(),
+        "--archive-interval",
+        "500ms",
+    ];
+    let mut cluster = Cluster::start_with(3, &flags);
     cluster.deploy("values");
     let call = |cluster: &Cluster, path: &str, args: &str| cluster.hosts[0].client().call(path, args).value();
     for key in 0..12 {
@@ -19,6 +27,7 @@ fn large_states_pass_between_hosts_and_an_import_survives_the_loss_of_its_host()
     let file = file.to_str().unwrap();
     granary(&cluster.hosts[1], &["export", "values", "--output", file]).ok();
 
+    let then = archived(&cluster.hosts[1], "values");
     granary(&cluster.hosts[0], &["rm", "values/3"]).ok();
     call(&cluster, "values/5/put_messages", "[3000]");
     call(&cluster, "values/large/put_messages", "[1]");
@@ -28,6 +37,28 @@ fn large_states_pass_between_hosts_and_an_import_survives_the_loss_of_its_host()
         "{imported:?}"
     );
     granary(&cluster.hosts[0], &["import", "values", file, "--overwrite"]).ok();
+
+    granary(&cluster.hosts[0], &["rm", "values/4"]).ok();
+    call(&cluster, "values/7/put_messages", "[3000]");
+    granary(&cluster.hosts[2], &["fork", "values/5", "new"]).ok();
+    for host in &cluster.hosts {
+        assert_eq!(granary(host, &["call", "values/7", "bytes", "--at", &then]).ok(), "0");
+    }
+    let restore = [
+        "restore",
+        "--type",
+        "values",
+        "--at",
+        &then,
+        "--delete-new",
+        "--yes",
+        "--json",
+    ];
+    let report: serde_json::Value = serde_json::from_str(granary(&cluster.hosts[1], &restore).ok()).unwrap();
+    assert_eq!(
+        ["replaced", "recreated", "deleted"].map(|name| &report[name]),
+        [12, 1, 1]
+    );
 
     cluster.hosts[2].kill();
     let again = granary(&cluster.hosts[0], &["export", "values"]);

@@ -45,6 +45,7 @@ mod settings;
 mod signals;
 mod starts;
 mod testkit;
+mod time_travel;
 mod traces;
 mod turns;
 mod type_config;

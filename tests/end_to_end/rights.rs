@@ -52,6 +52,21 @@ fn with_a_token_file_the_owner_needs_no_token_and_others_do_what_theirs_say() {
         refused.stderr
     );
     app(&["drain"]).expect(1);
+    for line in [
+        "export counter",
+        "import counter /dev/null",
+        "history counter/a",
+        "call counter/a get --commit 1",
+        "fork counter/a b",
+        "inspect counter/a --commit 1",
+        "restore --grain counter/a --commit 1",
+    ] {
+        let refused = app(&line.split(' ').collect::<Vec<_>>());
+        assert!(
+            refused.expect(1).stderr.contains("scope `deploy`"),
+            "{line}: {refused:?}"
+        );
+    }
     granary(&host, &["token", "--token", "fedcba9876543210"]).ok();
 
     let log = std::fs::read_to_string(host.data().join("audit.log")).unwrap();

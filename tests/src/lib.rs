@@ -22,6 +22,7 @@ pub mod ledger;
 pub mod linearizable;
 pub mod network;
 pub mod occupied;
+pub mod past;
 pub mod port;
 pub mod procfs;
 pub mod query;

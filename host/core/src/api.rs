@@ -128,6 +128,8 @@ codes! {
     TooManySchedules = "too_many_schedules", 409, retry false;
     /// There is no earlier revision to go back to.
     NoRevision = "no_revision", 409, retry false;
+    /// Earlier states need an archive, and the host has none.
+    NoArchive = "no_archive", 409, retry false;
     /// The call took place earlier under the same idempotency key, but its reply was too long to be kept.
     ReplyNotKept = "reply_not_kept", 410, retry false;
     /// The grain does not meet the condition in `if-match`.

@@ -1,8 +1,9 @@
-// One grain: what is known of it, its state, its last turns, its logs, and a form for each of its methods.
+// One grain: what is known of it, its state and history, its last turns, its logs, and a form for each of its methods.
 
 import { ask, askExactly, call, Refusal } from './api.js';
 import { element, facts, section, show, table } from './dom.js';
 import * as format from './format.js';
+import { history } from './history.js';
 import { keep } from './live.js';
 import { records } from './logs.js';
 import { markdown } from './markdown.js';
@@ -22,6 +23,7 @@ export function render(place, signal, type, key) {
     section('Call', form),
     section('State', element('p', {}, element('button', { type: 'button', click: refresh }, 'Refresh'),
       ' The last committed state, as serialized by the grain.'), state),
+    section('History', history(signal, type, key)),
     section('Recent turns', turns),
     section('Log', records(signal, { type, key })));
   refresh();

@@ -54,10 +54,6 @@ pub(super) trait Backend: Send + Sync + 'static {
     fn last_turns(&self, grain: &GrainName) -> impl Future<Output = Result<Vec<TurnRecord>, CallFailure>> + Send;
     fn state(&self, grain: &GrainName) -> impl Future<Output = Result<Option<Vec<u8>>, CallFailure>> + Send;
     fn digest(&self, grain: &GrainName) -> impl Future<Output = Result<Option<String>, CallFailure>> + Send;
-    /// Exports, imports and earlier states. They run guests, so a script has none.
-    fn states(&self) -> Option<&Arc<Operations>> {
-        None
-    }
     fn list(
         &self,
         kind: &GrainType,
@@ -191,10 +187,6 @@ impl Backend for HostBackend {
 
     fn digest(&self, grain: &GrainName) -> impl Future<Output = Result<Option<String>, CallFailure>> + Send {
         self.operations.digest(grain)
-    }
-
-    fn states(&self) -> Option<&Arc<Operations>> {
-        Some(&self.operations)
     }
 
     fn list(
@@ -338,7 +330,7 @@ impl Backend for HostBackend {
     }
 }
 
-fn shown(deployment: &Deployment) -> Deployed {
+pub(super) fn shown(deployment: &Deployment) -> Deployed {
     Deployed {
         kind: deployment.kind.clone(),
         revision: deployment.revision,

@@ -47,6 +47,7 @@ static FILES: &[File] = &files! {
     "types.js"
     "busiest.js"
     "grain.js"
+    "history.js"
     "waits.js"
     "dead-letters.js"
     "logs.js"

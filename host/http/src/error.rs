@@ -253,6 +253,7 @@ fn title(code: Code) -> &'static str {
         Code::EffectNotAllowed => "Effect is not allowed",
         Code::TooManySchedules => "Too many schedules",
         Code::NoRevision => "No earlier revision",
+        Code::NoArchive => "No archive",
         Code::PreconditionFailed => "Precondition failed",
         Code::ReplyNotKept => "Reply was not stored",
         Code::TooLarge => "Size limit exceeded",

@@ -15,12 +15,14 @@ mod documents;
 mod dry_run;
 mod effects;
 pub(super) mod grains;
+mod history;
 mod import;
 pub(super) mod invoke;
 pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
+mod restore;
 mod send;
 mod states;
 mod type_config;
@@ -75,6 +77,8 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve::<H>))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
         .route("/v1/states/{*rest}", any(states::answer::<H>))
+        .route("/v1/history/{*rest}", any(history::answer::<H>))
+        .route("/v1/restore/{*rest}", post(restore::post::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))

@@ -31,6 +31,7 @@ mod peers;
 mod query;
 mod readiness;
 mod restart;
+mod restore_live;
 mod state;
 mod status;
 mod upgrade;
@@ -53,7 +54,7 @@ pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOption
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::health::report_health;
-pub use self::history::Moment;
+pub use self::history::{Change, Changes, History};
 #[doc(hidden)]
 pub use self::images::fuzz_bundle;
 pub use self::logs::{LogCursor, LogPage};
@@ -61,6 +62,7 @@ pub use self::logs::{LogCursor, LogPage};
 pub use self::query::fuzz_condition;
 pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
+pub use self::restore_live::{RestoreOptions, RestoreReport};
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
@@ -73,6 +75,7 @@ use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
+pub use granary_archive::{At, CommitInfo, Position};
 use granary_base::threads::Background;
 pub use granary_cluster::{ClusterView, HostView};
 

@@ -218,6 +218,11 @@ impl Instance {
         Ok(answer.map(drop))
     }
 
+    /// Gives each later step so many times the CPU time of a turn. For instances that no grain's callers wait for.
+    pub fn extend_cpu_limit(&mut self, turns: u32) {
+        self.store.data_mut().cpu_limit = self.engine.config.turn_cpu.saturating_mul(turns);
+    }
+
     pub(super) async fn describe(&mut self, host: Arc<dyn TurnHost>) -> Result<Vec<u8>, TurnFailure> {
         self.store.data_mut().cpu_limit = self.engine.config.describe_cpu;
         self.construct(&host).await?;

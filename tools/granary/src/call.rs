@@ -12,6 +12,7 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
+use crate::history::{When, patiently};
 use crate::output::{Format, out};
 use crate::{Failure, Target};
 
@@ -25,6 +26,8 @@ pub(crate) struct Call {
     /// `name=value` pairs (text for a string parameter, otherwise JSON), one JSON object or array, or `-` to read JSON from stdin
     arguments: Vec<String>,
     #[command(flatten)]
+    when: When,
+    #[command(flatten)]
     format: Format,
     #[command(flatten)]
     target: Target,
@@ -35,7 +38,17 @@ impl Call {
         let client = Client::new(&self.target);
         let method = || described(&client, self.grain.parts().0, &self.method);
         let body = body(&self.arguments, method).map_err(Failure::Usage)?;
-        let answer = client.answer(Method::POST, &self.grain.method_path(&self.method), body)?;
+        let answer = if self.when.is_given() {
+            let (grain, method, when) = (self.grain.segments(), segment(&self.method), self.when.query());
+            patiently(
+                &client,
+                &Method::POST,
+                &format!("/v1/history/{grain}/{method}?{when}"),
+                &body,
+            )?
+        } else {
+            client.answer(Method::POST, &self.grain.method_path(&self.method), body)?
+        };
         // A value is JSON anyway. Whoever reads it by a program wants an error in the same form.
         if answer.status.is_success() || self.format.is_json() {
             out!("{}", answer.text);

@@ -14,7 +14,7 @@ use crate::address::segment;
 use crate::client::Client;
 use crate::output::{self, note};
 use crate::progress::Progress;
-use crate::workers::{in_order, retrying};
+use crate::workers::{in_order, retrying, when_ready};
 use crate::{Failure, Target};
 
 /// The last line of an export that failed. Without it, one that failed at once would look like an empty type.
@@ -131,11 +131,12 @@ fn keys(client: &Client, kind: &str, prefix: &str) -> impl Iterator<Item = Resul
     let mut next = Some(first.clone());
     let pages = std::iter::from_fn(move || {
         let path = next.take()?;
-        let page = match client.value(&path) {
-            // A wrong --host should fail at once.
-            Err(failure @ Failure::Unreachable(_)) if path == first => Err(failure),
-            Err(_) => retrying(|| client.value(&path)),
-            page => page,
+        // A wrong --host should fail at once.
+        let fetch = || client.value(&path);
+        let page = if path == first {
+            when_ready(fetch)
+        } else {
+            retrying(fetch)
         };
         let cursor = page.as_ref().ok().and_then(|page| page["next"].as_str());
         next = cursor.map(|cursor| format!("{first}&cursor={}", segment(cursor)));

@@ -5,8 +5,9 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::history::When;
+use crate::history::{When, patiently};
 use crate::output::Format;
+use crate::workers::when_ready;
 use crate::{Failure, Target};
 
 /// Copy a grain's state to a new key or to another host
@@ -42,18 +43,19 @@ impl Fork {
         let answer = match self.to_host {
             None => {
                 let path = format!("{from}/fork?to={}&overwrite={overwrite}{when}", segment(key));
-                client.answer(Method::POST, &path, Vec::new())?
+                patiently(&client, &Method::POST, &path, &[])?
             }
             Some(host) => {
-                let image = client.download(&format!("{from}/image?{when}"))?;
-                let image = image.map_err(|answer| answer.refusal())?;
-                let (token, data) = (self.to_token, None);
+                let path = format!("{from}/image?{when}");
+                let image = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
+                let mut to = self.target.clone();
+                (to.host, to.token, to.data) = (host, self.to_token, None);
                 let path = format!(
                     "/v1/states/{}/{}/image?overwrite={overwrite}",
                     segment(kind),
                     segment(key)
                 );
-                Client::new(&Target { host, token, data }).answer(Method::PUT, &path, image)?
+                Client::new(&to).answer(Method::PUT, &path, image)?
             }
         };
         if answer.code() == "precondition_failed" {

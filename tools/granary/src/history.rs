@@ -1,13 +1,171 @@
-//! Earlier states.
+//! `granary history`: a grain's archived commits, and the flags by which other commands select one.
+
 use clap::Args;
-#[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct When {
-    /// Use the state after this commit
-    #[arg(long, value_name = "SEQ")]
-    commit: Option<u64>,
+use granary_host::archive::format_time;
+use serde_json::Value;
+use ureq::http::Method;
+
+use crate::address::Address;
+use crate::client::{Answer, Client};
+use crate::output::{Format, note, out};
+use crate::restore::time_of;
+use crate::workers::Backoff;
+use crate::{Failure, Target};
+
+/// List a grain's archived commits and what each changed
+#[derive(Args, Debug)]
+pub(crate) struct History {
+    /// Grain address, as TYPE/KEY
+    grain: Address,
+    /// Number of commits to list, newest first
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    limit: u64,
+    /// Start below this position, to continue an earlier listing
+    #[arg(long, value_name = "POSITION", value_parser = position)]
+    before: Option<String>,
+    /// Do not compare states, which is much faster for long listings
+    #[arg(long)]
+    no_changes: bool,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
 }
+
+/// Selects an earlier state of a grain.
+#[derive(Args, Clone, Debug)]
+#[group(id = "when", multiple = false)]
+pub(crate) struct When {
+    /// Use the archived state at this time: RFC 3339, or a duration before now such as 10m
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| time_of("--at", text))]
+    at: Option<u64>,
+    /// Use the archived state after this commit: its number, or its position such as 12.0 from `granary history`
+    #[arg(long, value_name = "COMMIT", value_parser = position)]
+    commit: Option<String>,
+}
+
 impl When {
-    pub(crate) fn query(&self) -> String {
-        self.commit.map(|seq| format!("&commit={seq}")).unwrap_or_default()
+    pub(crate) fn is_given(&self) -> bool {
+        self.at.is_some() || self.commit.is_some()
     }
+
+    /// The query parameter, with a leading `&`; empty for the current state.
+    pub(crate) fn query(&self) -> String {
+        moment(self.at, self.commit.as_deref())
+    }
+}
+
+pub(crate) fn moment(at_ms: Option<u64>, commit: Option<&str>) -> String {
+    match (at_ms, commit) {
+        (_, Some(position)) if position.contains('.') => format!("&position={position}"),
+        (_, Some(seq)) => format!("&commit={seq}"),
+        (Some(at_ms), None) => format!("&at_ms={at_ms}"),
+        (None, None) => String::new(),
+    }
+}
+
+/// Accepts `7` and `12.0`.
+pub(crate) fn position(text: &str) -> Result<String, &'static str> {
+    let is_valid = text
+        .splitn(2, '.')
+        .all(|number| !number.starts_with('+') && number.parse::<u64>().is_ok());
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected a number such as 7, or a position such as 12.0")
+}
+
+/// Repeats a request while the host is not ready for it, as when the archive has not yet reached a recent time.
+pub(crate) fn patiently(client: &Client, method: &Method, path: &str, body: &[u8]) -> Result<Answer, Failure> {
+    let mut backoff = Backoff::new();
+    loop {
+        let answer = client.answer(method.clone(), path, body.to_vec())?;
+        let is_early = answer.status == 503 && answer.value().is_ok_and(|problem| problem["committed"] == "no");
+        if !(is_early && backoff.wait()) {
+            return Ok(answer);
+        }
+    }
+}
+
+impl History {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let (client, grain) = (Client::new(&self.target), self.grain.segments());
+        let (mut cursor, mut left) = (self.before, self.limit);
+        while left > 0 {
+            let from = cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
+            let (limit, changes) = (left.min(1000), !self.no_changes);
+            let mut page = client.value(&format!("/v1/history/{grain}?limit={limit}&changes={changes}{from}"))?;
+            for commit in page["commits"].as_array().into_iter().flatten() {
+                if left == self.limit && !self.format.is_json() {
+                    out!(
+                        "{:>8}  {:<12}  {:<24}  {:>8}  {:>9}  KIND",
+                        "COMMIT",
+                        "POSITION",
+                        "TIME",
+                        "REVISION",
+                        "BYTES"
+                    );
+                }
+                self.format.print(commit, || lines(commit));
+                left = left.saturating_sub(1);
+            }
+            if left == self.limit {
+                note!(
+                    "granary: the archive has no commits of this grain up to {}",
+                    time(&page["through_ms"])
+                );
+            }
+            let Value::String(next) = page["next"].take() else {
+                return Ok(());
+            };
+            cursor = Some(next);
+        }
+        if let Some(next) = cursor.filter(|_| !self.format.is_json()) {
+            note!("granary: there are older commits: continue with --before {next}");
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn time(at_ms: &Value) -> String {
+    format_time(at_ms.as_u64().unwrap_or(0))
+}
+
+/// A commit's row, and a line for each change.
+fn lines(commit: &Value) -> String {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), printable);
+    let [seq, position, revision, bytes, kind] =
+        ["seq", "position", "revision", "bytes", "kind"].map(|name| text(&commit[name]));
+    let mut lines = format!(
+        "{seq:>8}  {position:<12}  {:<24}  {revision:>8}  {bytes:>9}  {kind}",
+        time(&commit["at_ms"])
+    );
+    let mut add = |line: String| lines += &format!("\n{:12}{line}", "");
+    for change in commit["changes"].as_array().into_iter().flatten() {
+        let path = Some(text(&change["path"])).filter(|path| !path.is_empty());
+        let path = path.unwrap_or_else(|| "(state)".to_owned());
+        add(match (&change["before"], &change["after"]) {
+            (Value::Null, after) => format!("+ {path}: {}", text(after)),
+            (before, Value::Null) => format!("- {path}: {}", text(before)),
+            (before, after) => format!("~ {path}: {} -> {}", text(before), text(after)),
+        });
+    }
+    if let Some(omitted @ 1..) = commit["changes_omitted"].as_u64() {
+        add(format!("and {omitted} more changes"));
+    }
+    if let Some(why) = commit["changes_error"].as_str() {
+        add(format!("changes unknown: {}", printable(why)));
+    }
+    lines
+}
+
+/// Keys and values come from users, and must not control the terminal.
+fn printable(text: &str) -> String {
+    let escaped = |c: char| {
+        if c.is_control() {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
+    };
+    text.chars().map(escaped).collect()
 }

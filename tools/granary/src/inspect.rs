@@ -11,7 +11,9 @@ use ureq::http::Method;
 
 use crate::address::Address;
 use crate::client::Client;
+use crate::history::When;
 use crate::output::{Format, out};
+use crate::workers::when_ready;
 use crate::{Failure, Target, dead_letters, units};
 
 /// Show a grain's status or state
@@ -23,8 +25,10 @@ pub(crate) struct Inspect {
     #[arg(long)]
     state: bool,
     /// Show the grain's schedules, pending messages and dead letters
-    #[arg(long, conflicts_with = "state")]
+    #[arg(long, conflicts_with_all = ["state", "when"])]
     effects: bool,
+    #[command(flatten)]
+    when: When,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -47,6 +51,23 @@ struct WithEffects<'a> {
 impl Inspect {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
+        if self.when.is_given() {
+            let path = format!(
+                "/v1/states/{}?format=readable{}",
+                self.grain.segments(),
+                self.when.query()
+            );
+            let line = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
+            // As for a grain that does not exist now.
+            let shown = serde_json::from_slice::<Shown<'_>>(if line.is_empty() { br#"{"state":null}"# } else { &line });
+            out!(
+                "{}",
+                shown
+                    .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))?
+                    .state
+            );
+            return Ok(());
+        }
         if self.state {
             let answer = client.send(Method::GET, &format!("{}?state=true", self.grain.path()), Vec::new())?;
             let shown: Shown<'_> = answer.read()?;

@@ -47,6 +47,7 @@ mod progress;
 mod query;
 mod repair;
 mod restart;
+mod restore_live;
 mod rm;
 mod rollback;
 mod rollout;
@@ -129,6 +130,8 @@ enum Verb {
     Export(export::Export),
     /// Create or overwrite grains from JSON lines
     Import(import::Import),
+    /// List a grain's archived commits and what each changed
+    History(history::History),
     /// Copy a grain's state to a new key or to another host
     Fork(fork::Fork),
     /// Show the busiest grains in the cluster
@@ -256,6 +259,7 @@ fn main() -> ExitCode {
         Verb::Inspect(inspect) => inspect.run(),
         Verb::Export(export) => export.run(),
         Verb::Import(import) => import.run(),
+        Verb::History(history) => history.run(),
         Verb::Fork(fork) => fork.run(),
         Verb::Top(top) => top.run(),
         Verb::Logs(logs) => logs.run(),
@@ -313,6 +317,15 @@ mod tests {
             "granary ls counter --prefix a --json",
             "granary ls player --where summary/level>2",
             "granary inspect counter/a --json",
+            "granary inspect counter/a --state --at 10m",
+            "granary call counter/a get --commit 7",
+            "granary export counter -o f --prefix a --binary -j 4",
+            "granary import counter f --overwrite --partial --dry-run --json",
+            "granary history counter/a -n 5 --before 12.0 --no-changes --json",
+            "granary fork counter/a b --commit 12.0 --overwrite",
+            "granary fork counter/a --to-host http://h:1 --to-token t",
+            "granary restore --type counter --at 1h --delete-new --yes --host http://h:1",
+            "granary restore --grain counter/a --commit 7 --dry-run --data d --json",
             "granary top counter --by memory -n 5 --json",
             "granary logs counter/a -f --level warn --since 10m --json",
             "granary repair --data d --yes --json",

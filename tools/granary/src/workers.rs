@@ -84,3 +84,14 @@ pub(crate) fn retrying<T>(mut request: impl FnMut() -> Result<T, Failure>) -> Re
         }
     }
 }
+
+/// Repeats a request while its host is busy, but not if there is no host.
+pub(crate) fn when_ready<T>(mut request: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let mut backoff = Backoff::new();
+    loop {
+        match request() {
+            Err(Failure::NotNow(_)) if backoff.wait() => {}
+            result => return result,
+        }
+    }
+}

@@ -27,7 +27,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     npm::install(&workspace.root.join("tests/dashboard"), &tests)?;
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"])
-        .args(["dashboard.test.mjs", "hostile.test.mjs", "standalone.test.mjs"].map(|file| tests.join(file)))
+        .args(["dashboard", "history", "hostile", "standalone"].map(|name| tests.join(format!("{name}.test.mjs"))))
         .env("CHROMIUM", browser)
         .env("GRANARY", workspace.granary())
         .env("GRANARY_MODULES", workspace.modules());

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Seq;
-use granary_runtime::operations::Moment;
+use granary_runtime::operations::{At, Position};
 
 use super::query;
+
+/// The parameters that select one of a grain's commits.
+pub(crate) const MOMENT: [&str; 3] = ["at_ms", "commit", "position"];
 
 pub(crate) struct Options(BTreeMap<String, String>);
 
@@ -43,10 +46,29 @@ impl Options {
         number.map_err(|_| bad(format!("`{name}` must be a whole number")))
     }
 
-    /// The point in a grain's history that `at_ms` and `commit` name; `None` without them.
-    pub(crate) fn moment(&self) -> Result<Option<Moment>, CallFailure> {
-        let (at_ms, commit) = (self.number("at_ms")?, self.number("commit")?.map(Seq));
-        Ok((at_ms.is_some() || commit.is_some()).then_some(Moment { at_ms, commit }))
+    pub(crate) fn position(&self, name: &str) -> Result<Option<Position>, CallFailure> {
+        let position = self.text(name).map(str::parse).transpose();
+        position.map_err(|_| bad(format!("`{name}` must be a position from the grain's history")))
+    }
+
+    /// The commit that one of [`MOMENT`] selects; `None` without them.
+    pub(crate) fn moment(&self) -> Result<Option<At>, CallFailure> {
+        let time = self.number("at_ms")?.map(At::Time);
+        let commit = self.number("commit")?.map(|seq| At::Seq(Seq(seq)));
+        let mut given = [time, commit, self.position("position")?.map(At::Position)]
+            .into_iter()
+            .flatten();
+        match (given.next(), given.next()) {
+            (at, None) => Ok(at),
+            _ => Err(bad(
+                "only one of `at_ms`, `commit` and `position` may be given".to_owned()
+            )),
+        }
+    }
+
+    pub(crate) fn required_moment(&self) -> Result<At, CallFailure> {
+        self.moment()?
+            .ok_or_else(|| bad("one of `at_ms`, `commit` and `position` is required".to_owned()))
     }
 }
 

@@ -22,6 +22,15 @@ pub(crate) enum Target<'a> {
     Method(GrainName, Cow<'a, str>),
 }
 
+impl Target<'_> {
+    pub(crate) fn kind(&self) -> &GrainType {
+        match self {
+            Target::Type(kind) => kind,
+            Target::Grain(grain) | Target::Method(grain, _) => &grain.kind,
+        }
+    }
+}
+
 /// Reads what follows [`PREFIX`].
 pub(crate) fn parse(rest: &str) -> Result<Target<'_>, CallFailure> {
     let mut segments = rest.split('/');

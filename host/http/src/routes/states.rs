@@ -20,7 +20,7 @@ use super::invoke::deployed;
 use crate::access::{About, Act};
 use crate::api::{Api, Caller, refuse};
 use crate::arguments::body::{self, Limits};
-use crate::arguments::options::Options;
+use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
 use crate::backend::Backend;
 use crate::error::HttpError;
@@ -34,7 +34,18 @@ pub(super) async fn answer<H: Backend>(
     request: Request,
 ) -> Response {
     let (parts, mut body) = request.into_parts();
-    match route(&api, &caller, &parts, &mut body).await {
+    let answer = route(&api, &caller, &parts, &mut body).await;
+    respond(&api, &caller, (&parts, body), answer).await
+}
+
+/// Makes the response. A client that is still sending its body gets to see a refusal.
+pub(super) async fn respond<H>(
+    api: &Api<H>,
+    caller: &Caller,
+    (parts, mut body): (&Parts, Body),
+    answer: Result<Response, HttpError>,
+) -> Response {
+    match answer {
         Ok(mut response) => {
             headers::not_cached(response.headers_mut());
             response
@@ -43,7 +54,7 @@ pub(super) async fn answer<H: Backend>(
             if refusal.code() != Code::SlowClient {
                 body::discard(&mut body, &parts.headers, api.config.body_timeout).await;
             }
-            refuse(refusal, &caller)
+            refuse(refusal, caller)
         }
     }
 }
@@ -55,9 +66,9 @@ async fn route<H: Backend>(
     body: &mut Body,
 ) -> Result<Response, HttpError> {
     let target = path::parse(parts.uri.path().strip_prefix("/v1/states/").unwrap_or_default())?;
-    let (Target::Type(kind) | Target::Grain(GrainName { kind, .. }) | Target::Method(GrainName { kind, .. }, _)) =
-        &target;
+    let kind = target.kind();
     caller.may(Act::Inspect(kind))?;
+    // An image brings its own module.
     if parts.method != Method::PUT {
         deployed(&api.backend, kind).await?;
     }
@@ -74,7 +85,7 @@ async fn route<H: Backend>(
         Target::Grain(_) => Err(HttpError::verb("GET, HEAD", "use GET to read a grain's state")),
         Target::Method(grain, action) => match &*action {
             "image" if sees => {
-                let options = Options::read(query, &["at_ms", "commit"])?;
+                let options = Options::read(query, &MOMENT)?;
                 let (image, _) = existing(operations, &grain, &options).await?;
                 let bundle = keep(api, operations.bundle(image).await?).await?;
                 Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bundle).into_response())
@@ -98,7 +109,7 @@ async fn route<H: Backend>(
 
 pub(super) fn operations<H: Backend>(api: &Api<H>) -> Result<&Arc<Operations>, HttpError> {
     let missing = || HttpError::new(Code::NotImplemented, "this host gives no access to whole states");
-    api.backend.states().ok_or_else(missing)
+    api.backend.operations().ok_or_else(missing)
 }
 
 /// A state is limited by the grain's memory, not by what a call may carry.
@@ -155,7 +166,7 @@ pub(super) async fn existing(
 }
 
 async fn show<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
-    let options = Options::read(query, &["at_ms", "commit", "format", "digest"])?;
+    let options = Options::read(query, &[&MOMENT[..], &["format", "digest"]].concat())?;
     let format = match options.text("format").unwrap_or("json") {
         "json" => StateFormat::Json,
         "readable" => StateFormat::Readable,
@@ -194,7 +205,7 @@ pub(super) fn stamp(image: &GrainImage, seq: Seq) -> [(&'static str, String); 3]
 }
 
 async fn fork(operations: &Operations, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
-    let options = Options::read(query, &["to", "at_ms", "commit", "overwrite"])?;
+    let options = Options::read(query, &[&MOMENT[..], &["to", "overwrite"]].concat())?;
     let invalid = |error| HttpError::new(Code::BadArguments, format!("`to` must be the new grain's key: {error}"));
     let key = GrainKey::new(options.text("to").unwrap_or_default()).map_err(invalid)?;
     let (fork, overwrites) = (GrainName::new(grain.kind.clone(), key), options.flag("overwrite")?);

@@ -21,6 +21,9 @@ use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;
 use crate::modules::Deployment;
 
+/// The CPU time for saving or loading a copy, in turns. A state that fills its memory with bytes needs several.
+pub(super) const CPU_TURNS: u32 = 6;
+
 /// A grain's memory with the code that runs it.
 #[derive(Clone)]
 pub struct GrainImage {
@@ -88,10 +91,9 @@ pub(crate) async fn save_image(
     let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
     let host = guest_host(parts, grain);
     let save = async |format| {
-        let copy = (
-            start_copy(parts, grain, &image.deployment, image.parts())?,
-            &*image.deployment,
-        );
+        let mut copy = start_copy(parts, grain, &image.deployment, image.parts())?;
+        copy.extend_cpu_limit(CPU_TURNS);
+        let copy = (copy, &*image.deployment);
         let saved = match format {
             StateFormat::Readable => save_readably(parts, copy, &host).await,
             StateFormat::Json => save_verified(parts, copy, &host, false).await,

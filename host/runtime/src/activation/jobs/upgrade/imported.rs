@@ -11,7 +11,7 @@ use super::floats::Floats;
 use super::trial::{Silent, dropped_fields};
 use super::{REQUEST, UpgradeOutcome, convert_in_time, failed, guest_host, older_sdks, refused};
 use crate::activation::Parts;
-use crate::activation::jobs::image::{GrainImage, SavedState};
+use crate::activation::jobs::image::{CPU_TURNS, GrainImage, SavedState};
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
@@ -25,7 +25,8 @@ pub(crate) async fn load_image(
 ) -> Result<GrainImage, CallFailure> {
     let _one_of_few = parts.upgrades.acquire().await;
     let _room = reservation::of_bytes(&parts.budget, state.bytes.len() as u64).await?;
-    let new = Box::new(ResidentInstance::start(parts, grain, target.clone(), &[])?);
+    let mut new = Box::new(ResidentInstance::start(parts, grain, target.clone(), &[])?);
+    new.instance.extend_cpu_limit(CPU_TURNS);
     image_of(load(parts, grain, new, state).await)
 }
 

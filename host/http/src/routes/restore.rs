@@ -1,0 +1,87 @@
+//! `POST /v1/restore/{type}[/{key}]`: brings earlier states back into the running cluster.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Extension, State};
+use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
+use granary_core::api::Code;
+use granary_runtime::operations::RestoreOptions;
+use serde_json::{Value, json};
+
+use super::grains::{cursor, key_of};
+use super::import::grain_failure;
+use super::invoke::deployed;
+use super::states::operations;
+use crate::access::{About, Act};
+use crate::api::{Api, Caller, refuse};
+use crate::arguments::options::{MOMENT, Options};
+use crate::arguments::path::{self, Target};
+use crate::backend::Backend;
+use crate::error::HttpError;
+
+pub(super) async fn post<H: Backend>(
+    State(api): State<Arc<Api<H>>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Response {
+    restore(&api, &caller, &uri)
+        .await
+        .unwrap_or_else(|refusal| refuse(refusal, &caller))
+}
+
+async fn restore<H: Backend>(api: &Api<H>, caller: &Caller, uri: &Uri) -> Result<Response, HttpError> {
+    let query = uri.query().unwrap_or_default();
+    let target = path::parse(uri.path().strip_prefix("/v1/restore/").unwrap_or_default())?;
+    caller.may(Act::Deploy(target.kind()))?;
+    deployed(&api.backend, target.kind()).await?;
+    let own: &[&str] = if matches!(target, Target::Type(_)) {
+        &["at_ms", "confirm", "cursor"]
+    } else {
+        &MOMENT
+    };
+    let given = Options::read(query, &[own, &["delete_new", "dry_run"]].concat())?;
+    let options = RestoreOptions {
+        deletes_new: given.flag("delete_new")?,
+        is_dry: given.flag("dry_run")?,
+    };
+    let bad = |detail: String| HttpError::new(Code::BadArguments, detail);
+    let _place = api.place()?;
+    let report = match target {
+        Target::Type(kind) if !options.is_dry && given.text("confirm") != Some(kind.as_str()) => {
+            return Err(bad(format!(
+                "this overwrites all grains of `{kind}`: add `confirm={kind}`, or `dry_run=true`"
+            )));
+        }
+        Target::Type(kind) => {
+            let time_ms = given
+                .number("at_ms")?
+                .ok_or_else(|| bad("`at_ms` is required".to_owned()))?;
+            let after = given.text("cursor").map(key_of).transpose()?;
+            operations(api)?
+                .restore_type(&kind, (time_ms, after.as_ref()), options)
+                .await?
+        }
+        Target::Grain(grain) => {
+            operations(api)?
+                .restore_grain(grain, given.required_moment()?, options)
+                .await?
+        }
+        Target::Method(..) => return Err(HttpError::new(Code::NotFound, "encode a `/` in a key as %2F")),
+    };
+    let mut shown = json!({
+        "replaced": report.replaced,
+        "recreated": report.recreated,
+        "kept": report.kept,
+        "deleted": report.deleted,
+        "failed": report.failures.len(),
+        "point_ms": report.point_ms,
+    });
+    let mut about = shown.clone();
+    about["query"] = json!(query.chars().take(256).collect::<String>());
+    let failures = report.failures.iter().map(|(key, failure)| grain_failure(key, failure));
+    shown["failures"] = failures.collect::<Value>();
+    shown["next"] = json!(report.next.as_ref().map(cursor));
+    Ok((Extension(About(about)), Json(shown)).into_response())
+}

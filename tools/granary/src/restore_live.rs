@@ -1,0 +1,149 @@
+//! `granary restore --type` and `--grain`: brings archived states back into a running cluster.
+
+use std::io::{IsTerminal, stdin};
+
+use clap::Args;
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use crate::address::{Address, segment};
+use crate::client::Client;
+use crate::history::{self, moment, patiently};
+use crate::output::{Format, note, note_part};
+use crate::progress::Progress;
+use crate::{Failure, Target};
+
+/// The counts of a report, and what each means.
+const COUNTS: [(&str, &str); 5] = [
+    ("replaced", "overwritten with their earlier state"),
+    ("recreated", "deleted since, and created again"),
+    ("kept", "created since, and kept (--delete-new deletes them)"),
+    ("deleted", "created since, and deleted"),
+    ("failed", "failed"),
+];
+
+/// The flags of `granary restore` for a running cluster.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Restoring into a running cluster")]
+#[command(group = clap::ArgGroup::new("live").args(["kind", "grain"]))]
+pub(crate) struct Live {
+    /// Restore all grains of this type from the cluster's archive
+    #[arg(long = "type", value_name = "TYPE", requires = "at")]
+    kind: Option<String>,
+    /// Restore this grain from the cluster's archive
+    #[arg(long, value_name = "TYPE/KEY")]
+    grain: Option<Address>,
+    /// Restore the grain to this commit instead of a time: its number, or its position from `granary history`
+    #[arg(long, value_name = "COMMIT", value_parser = history::position, requires = "grain", conflicts_with = "at")]
+    commit: Option<String>,
+    /// Delete grains that did not exist at that time, instead of keeping them
+    #[arg(long, requires = "live")]
+    delete_new: bool,
+    /// Show what would be restored, but change nothing
+    #[arg(long, requires = "live")]
+    dry_run: bool,
+    /// Restore a type without asking for confirmation
+    #[arg(long, requires = "live")]
+    yes: bool,
+}
+
+impl Live {
+    pub(crate) fn is_chosen(&self) -> bool {
+        self.kind.is_some() || self.grain.is_some()
+    }
+
+    pub(crate) fn run(self, at_ms: Option<u64>, target: &Target, format: Format) -> Result<(), Failure> {
+        let (client, when) = (Client::new(target), moment(at_ms, self.commit.as_deref()));
+        if when.is_empty() {
+            return Err(Failure::Usage("--grain needs --at TIME or --commit COMMIT".to_owned()));
+        }
+        let options = format!("delete_new={}{when}", self.delete_new);
+        let path = match (&self.grain, &self.kind) {
+            (Some(grain), _) => format!("/v1/restore/{}?{options}", grain.segments()),
+            (None, kind) => format!(
+                "/v1/restore/{0}?confirm={0}&{options}",
+                segment(kind.as_deref().unwrap_or_default())
+            ),
+        };
+        if let Some(kind) = self.kind.as_ref().filter(|_| !self.yes && !self.dry_run) {
+            confirm(kind, || restore(&client, &path, true))?;
+        }
+        let report = restore(&client, &path, self.dry_run)?;
+        format.print(&report, || summary(&report, self.dry_run));
+        match (report["failed"].as_u64(), self.dry_run) {
+            (Some(0), _) => Ok(()),
+            (_, true) => Err(Failure::Refused("some grains cannot be restored".to_owned())),
+            (_, false) => Err(Failure::Refused(
+                "some grains were not restored: retry them with --grain".to_owned(),
+            )),
+        }
+    }
+}
+
+fn confirm(kind: &str, plan: impl FnOnce() -> Result<Value, Failure>) -> Result<(), Failure> {
+    let warning = format!("this overwrites the grains of `{kind}`");
+    if !stdin().is_terminal() {
+        return Err(Failure::Usage(format!(
+            "{warning}: pass --dry-run to see how many, or --yes to confirm"
+        )));
+    }
+    note!("{}", summary(&plan()?, true));
+    note_part!("granary: {warning}. Enter the type's name to confirm: ");
+    let mut entered = String::new();
+    match stdin().read_line(&mut entered) {
+        Ok(_) if entered.trim() == kind => Ok(()),
+        _ => Err(Failure::Refused("not confirmed; nothing was restored".to_owned())),
+    }
+}
+
+/// Requests page after page, and adds up their counts.
+fn restore(client: &Client, path: &str, is_dry: bool) -> Result<Value, Failure> {
+    let work = if is_dry { "checking" } else { "restoring" };
+    let (progress, mut counts, mut cursor) = (Progress::new(work), [0; COUNTS.len()], String::new());
+    loop {
+        let answer = patiently(client, &Method::POST, &format!("{path}&dry_run={is_dry}{cursor}"), &[]);
+        let page = answer.and_then(|answer| match answer.status.is_success() {
+            true => answer.value(),
+            false => Err(answer.refusal()),
+        });
+        let page = page.inspect_err(|_| {
+            if !is_dry && !cursor.is_empty() {
+                progress.note(format_args!(
+                    "granary: the type is only partly restored: run the command again"
+                ));
+            }
+        })?;
+        for (count, (name, _)) in counts.iter_mut().zip(COUNTS) {
+            *count += page[name].as_u64().unwrap_or(0);
+        }
+        for failure in page["failures"].as_array().into_iter().flatten() {
+            let detail = failure["detail"].as_str().unwrap_or_default();
+            progress.note(format_args!("granary: key {}: {detail}", failure["key"]));
+        }
+        progress.say(format!("{work}: {} grains", counts.iter().sum::<u64>()));
+        let Some(next) = page["next"].as_str() else {
+            let mut report: Value = COUNTS.iter().map(|(name, _)| *name).zip(counts).collect();
+            report["point_ms"] = json!(page["point_ms"]);
+            return Ok(report);
+        };
+        cursor = format!("&cursor={}", segment(next));
+    }
+}
+
+fn summary(report: &Value, is_dry: bool) -> String {
+    let mut lines = if is_dry {
+        "dry run; a restore would have these results"
+    } else {
+        "restored"
+    }
+    .to_owned();
+    if !report["point_ms"].is_null() {
+        lines += &format!(" (recovery point {})", history::time(&report["point_ms"]));
+    }
+    for (name, meaning) in COUNTS {
+        if let Some(count @ 1..) = report[name].as_u64() {
+            lines += &format!("\n{count:>9}  {meaning}");
+        }
+    }
+    lines
+}
