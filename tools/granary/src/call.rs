@@ -12,8 +12,9 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::history::{When, patiently};
+use crate::history::patiently;
 use crate::output::{Format, out};
+use crate::when::When;
 use crate::{Failure, Target};
 
 /// Call a grain method and print the result

@@ -5,8 +5,9 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::history::{When, patiently};
+use crate::history::patiently;
 use crate::output::Format;
+use crate::when::When;
 use crate::workers::when_ready;
 use crate::{Failure, Target};
 

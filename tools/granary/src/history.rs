@@ -1,4 +1,4 @@
-//! `granary history`: a grain's archived commits, and the flags by which other commands select one.
+//! `granary history`: a grain's archived commits, and what other commands need to select one.
 
 use clap::Args;
 use granary_host::archive::format_time;
@@ -8,7 +8,6 @@ use ureq::http::Method;
 use crate::address::Address;
 use crate::client::{Answer, Client};
 use crate::output::{Format, note, out};
-use crate::restore::time_of;
 use crate::workers::Backoff;
 use crate::{Failure, Target};
 
@@ -32,29 +31,7 @@ pub(crate) struct History {
     target: Target,
 }
 
-/// Selects an earlier state of a grain.
-#[derive(Args, Clone, Debug)]
-#[group(id = "when", multiple = false)]
-pub(crate) struct When {
-    /// Use the archived state at this time: RFC 3339, or a duration before now such as 10m
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| time_of("--at", text))]
-    at: Option<u64>,
-    /// Use the archived state after this commit: its number, or its position such as 12.0 from `granary history`
-    #[arg(long, value_name = "COMMIT", value_parser = position)]
-    commit: Option<String>,
-}
-
-impl When {
-    pub(crate) fn is_given(&self) -> bool {
-        self.at.is_some() || self.commit.is_some()
-    }
-
-    /// The query parameter, with a leading `&`; empty for the current state.
-    pub(crate) fn query(&self) -> String {
-        moment(self.at, self.commit.as_deref())
-    }
-}
-
+/// The query parameter that selects a time or commit, with a leading `&`; empty without either.
 pub(crate) fn moment(at_ms: Option<u64>, commit: Option<&str>) -> String {
     match (at_ms, commit) {
         (_, Some(position)) if position.contains('.') => format!("&position={position}"),

@@ -11,8 +11,8 @@ use ureq::http::Method;
 
 use crate::address::Address;
 use crate::client::Client;
-use crate::history::When;
 use crate::output::{Format, out};
+use crate::when::When;
 use crate::workers::when_ready;
 use crate::{Failure, Target, dead_letters, units};
 

@@ -71,6 +71,7 @@ mod type_config;
 mod type_name;
 mod units;
 mod up;
+mod when;
 mod workers;
 mod workspace;
 
@@ -147,7 +148,7 @@ enum Verb {
     Repair(repair::Repair),
     /// Take a consistent backup of a running host or cluster
     Backup(backup::Backup),
-    /// Make a new host from a backup or archive
+    /// Make a new host from a backup or archive, or restore grains in a running cluster
     Restore(restore::Restore),
     /// Resume the schedules and outgoing HTTP of a restored cluster
     Resume(resume::Resume),

@@ -1,6 +1,6 @@
 //! `granary restore`: makes a new host's data directory from a backup or archive.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -15,16 +15,19 @@ use crate::archive::{block_on, share, throttled};
 use crate::archive_flags::ArchiveAccess;
 use crate::output::{Format, note};
 use crate::progress::Progress;
-use crate::{Failure, units};
+use crate::restore_live::Live;
+use crate::{Failure, Target, units};
 
-/// Make a new host from a backup or archive
+const DATA_HELP: &str = "The new host's data directory, which must be missing or empty; with --type or --grain, that of a \
+                         running host to connect to";
+
+/// Make a new host from a backup or archive, or restore grains in a running cluster
 #[derive(Args, Debug)]
+#[command(mut_arg("data", |data| data.help(DATA_HELP)))]
 pub(crate) struct Restore {
     /// A directory, or s3://BUCKET/PREFIX
-    source: String,
-    /// The new host's data directory, which must be missing or empty
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    #[arg(required_unless_present = "live", conflicts_with = "live", requires = "data")]
+    source: Option<String>,
     /// Use the last recovery point at or before this time, such as 2026-03-01T12:00:00Z, or 10m for ten minutes ago
     /// [default: the newest]
     #[arg(long, value_name = "TIME")]
@@ -33,16 +36,23 @@ pub(crate) struct Restore {
     access: ArchiveAccess,
     #[command(flatten)]
     format: Format,
+    #[command(flatten)]
+    target: Target,
+    #[command(flatten)]
+    live: Live,
 }
 
 impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let at_ms = self.at.as_deref().map(|text| time_of("--at", text)).transpose();
         let at_ms = at_ms.map_err(Failure::Usage)?;
+        let Some((source, data)) = self.source.as_ref().zip(self.target.data.as_ref()) else {
+            return self.live.run(at_ms, &self.target, self.format);
+        };
         let options = self.access.options().map_err(Failure::Usage)?;
         block_on(async {
-            let archive = Archive::open(&self.source, &options).await?;
-            restore_all(&archive, at_ms, &self.data, self.format).await
+            let archive = Archive::open(source, &options).await?;
+            restore_all(&archive, at_ms, data, self.format).await
         })
     }
 }

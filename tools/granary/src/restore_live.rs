@@ -48,10 +48,6 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    pub(crate) fn is_chosen(&self) -> bool {
-        self.kind.is_some() || self.grain.is_some()
-    }
-
     pub(crate) fn run(self, at_ms: Option<u64>, target: &Target, format: Format) -> Result<(), Failure> {
         let (client, when) = (Client::new(target), moment(at_ms, self.commit.as_deref()));
         if when.is_empty() {
