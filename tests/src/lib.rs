@@ -24,6 +24,7 @@ pub mod linearizable;
 pub mod network;
 pub mod occupied;
 pub mod openssl;
+pub mod past;
 pub mod port;
 pub mod procfs;
 pub mod query;

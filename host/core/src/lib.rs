@@ -47,6 +47,7 @@ pub mod founding;
 pub mod id;
 pub mod idempotency;
 pub mod identity;
+pub mod image;
 pub mod membership;
 pub mod message;
 pub mod page;

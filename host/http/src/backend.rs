@@ -358,7 +358,7 @@ impl Backend for HostBackend {
     }
 }
 
-fn shown(deployment: &Deployment) -> Deployed {
+pub(super) fn shown(deployment: &Deployment) -> Deployed {
     Deployed {
         kind: deployment.kind.clone(),
         revision: deployment.revision,

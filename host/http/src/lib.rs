@@ -7,6 +7,7 @@
 //! | `/v1/grains/{type}` | GET | `grains` |
 //! | `/v1/query/{type}/{method}` | POST | `queries` |
 //! | `/v1/watch/...`, `/v1/events/...`, `/v1/socket` | GET | `streams` |
+//! | `/v1/states/...`, `/v1/history/...`, `/v1/restore/...` | GET, POST, PUT | `states`, `import`, `history`, `restore` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
@@ -47,6 +48,7 @@ mod routes;
 mod server;
 mod static_files;
 mod streams;
+pub mod state_lines;
 #[cfg(test)]
 mod tests;
 mod waiting;

@@ -17,12 +17,16 @@ mod documents;
 mod dry_run;
 mod effects;
 pub(super) mod grains;
+mod history;
+mod import;
 pub(super) mod invoke;
 pub(super) mod logs;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
+mod restore;
 mod send;
+mod states;
 mod type_config;
 pub(super) mod upgrades;
 
@@ -30,7 +34,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::response::Redirect;
-use axum::routing::{delete, get, post, put};
+use axum::routing::{any, delete, get, post, put};
 
 use super::api::Api;
 use super::backend::Backend;
@@ -83,6 +87,9 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
         .route("/v1/tickets", post(credentials::ticket::<H>))
         .route("/v1/dev/token", post(credentials::dev_token::<H>))
+        .route("/v1/states/{*rest}", any(states::answer::<H>))
+        .route("/v1/history/{*rest}", any(history::answer::<H>))
+        .route("/v1/restore/{*rest}", post(restore::post::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))
         .route("/", get(admin::dashboard::<H>).options(admin::readyz::<H>))

@@ -23,6 +23,7 @@ mod effects;
 mod envelope;
 mod forward;
 mod graph;
+mod images;
 mod in_place;
 mod local;
 mod migrating;
@@ -54,6 +55,7 @@ pub use self::call_times::CallCounts;
 pub use self::call_times::CallTimes;
 use self::deadlock::RemoteCalls;
 use self::effects::Deliveries;
+use self::images::HeldImages;
 use self::local::Pending;
 pub use self::migrating::Migrations;
 pub use self::queued::Queued;
@@ -74,6 +76,7 @@ pub struct Calls {
     /// Calls between this host and others that are waited for.
     remote_calls: RemoteCalls,
     deliveries: Deliveries,
+    held_images: HeldImages,
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
     /// Replies of reads whose method allows old ones.
@@ -94,6 +97,7 @@ impl Calls {
             migrations: Migrations::default(),
             remote_calls: RemoteCalls::default(),
             deliveries: Deliveries::new(),
+            held_images: HeldImages::default(),
             graph,
             read_cache: read_cache::new(),
             alone: RwLock::default(),

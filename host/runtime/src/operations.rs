@@ -21,7 +21,9 @@ mod dry_run_report;
 mod effects;
 mod fetch;
 mod health;
+mod history;
 mod http_addresses;
+mod images;
 mod list;
 mod logs;
 mod migrate;
@@ -30,6 +32,7 @@ mod peers;
 mod query;
 mod readiness;
 mod restart;
+mod restore_live;
 mod state;
 mod status;
 mod tickets;
@@ -55,12 +58,16 @@ pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::health::report_health;
 pub use self::http_addresses::HttpAddress;
+pub use self::history::{Change, Changes, History};
+#[doc(hidden)]
+pub use self::images::fuzz_bundle;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]
 pub use self::query::fuzz_condition;
 pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
 pub use self::tickets::{TICKET_LIFETIME, TICKET_PREFIX};
+pub use self::restore_live::{RestoreOptions, RestoreReport};
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,
@@ -68,12 +75,14 @@ pub use self::views::{
 pub use crate::activation::LEVELS;
 use crate::activation::{Catalog, Parts};
 pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
+pub use crate::activation::{GrainImage, SavedState, StateFormat};
 use granary_cluster::{ClusterMember, Handle};
 
 use crate::calls::Calls;
 use crate::claims::Claims;
 pub use crate::modules::{UpgradeFailure, UpgradeStatus};
 use crate::streams::Streams;
+pub use granary_archive::{At, CommitInfo, Position};
 use granary_base::threads::Background;
 pub use granary_cluster::{ClusterView, HostView};
 

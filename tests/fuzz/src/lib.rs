@@ -16,9 +16,11 @@ pub type Target = fn(&[u8]);
 /// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("archive", fuzzing::fuzz_archive),
+    ("bundle", fuzzing::fuzz_bundle),
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
     ("effects", effects::effects),
+    ("export", fuzzing::fuzz_state_line),
     ("floats", fuzzing::fuzz_floats),
     ("head", fuzzing::head_value),
     ("http", fuzzing::http_arguments),
@@ -29,6 +31,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),
     ("socket", fuzzing::socket_message),
+    ("state", fuzzing::fuzz_unrepresentable),
 ];
 
 /// The environment variable that names a fuzzer's target.

@@ -12,7 +12,9 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
+use crate::history::patiently;
 use crate::output::{Format, out};
+use crate::when::When;
 use crate::{Failure, Target};
 
 /// Call a grain method and print the result
@@ -28,6 +30,8 @@ pub(crate) struct Call {
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     #[command(flatten)]
+    when: When,
+    #[command(flatten)]
     format: Format,
     #[command(flatten)]
     target: Target,
@@ -39,7 +43,17 @@ impl Call {
         let method = || described(&client, self.grain.parts().0, &self.method);
         let body = body(&self.arguments, method).map_err(Failure::Usage)?;
         client.idempotency_key = self.idempotency_key;
-        let answer = client.answer(Method::POST, &self.grain.method_path(&self.method), body)?;
+        let answer = if self.when.is_given() {
+            let (grain, method, when) = (self.grain.segments(), segment(&self.method), self.when.query());
+            patiently(
+                &client,
+                &Method::POST,
+                &format!("/v1/history/{grain}/{method}?{when}"),
+                &body,
+            )?
+        } else {
+            client.answer(Method::POST, &self.grain.method_path(&self.method), body)?
+        };
         // A value is JSON anyway. Whoever reads it by a program wants an error in the same form.
         if answer.status.is_success() || self.format.is_json() {
             out!("{}", answer.text);

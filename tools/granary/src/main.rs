@@ -26,10 +26,14 @@ mod doctor;
 mod drain;
 mod dry_run;
 mod early_answer;
+mod export;
 mod file;
 mod flags;
+mod fork;
 mod grain_toml;
+mod history;
 mod http_limits;
+mod import;
 mod inspect;
 mod interrupt;
 mod logging;
@@ -48,6 +52,7 @@ mod query;
 mod repair;
 mod restart;
 mod restore;
+mod restore_live;
 mod resume;
 mod rm;
 mod rollback;
@@ -72,6 +77,8 @@ mod units;
 mod up;
 mod user_token;
 mod users;
+mod when;
+mod workers;
 mod workspace;
 
 use std::path::{Path, PathBuf};
@@ -137,6 +144,14 @@ enum Verb {
     Describe(describe::Describe),
     /// Show a grain's status or state
     Inspect(inspect::Inspect),
+    /// Write the state of every grain of a type as JSON lines
+    Export(export::Export),
+    /// Create or overwrite grains from JSON lines
+    Import(import::Import),
+    /// List a grain's archived commits and what each changed
+    History(history::History),
+    /// Copy a grain's state to a new key or to another host
+    Fork(fork::Fork),
     /// Show the busiest grains in the cluster
     Top(top::Top),
     /// Show guest logs
@@ -145,7 +160,7 @@ enum Verb {
     Repair(repair::Repair),
     /// Take a consistent backup of a running host or cluster
     Backup(backup::Backup),
-    /// Make a new host from a backup or archive
+    /// Make a new host from a backup or archive, or restore grains in a running cluster
     Restore(restore::Restore),
     /// Resume the schedules and outgoing HTTP of a restored cluster
     Resume(resume::Resume),
@@ -278,6 +293,10 @@ fn main() -> ExitCode {
         Verb::Ls(ls) => ls.run(),
         Verb::Describe(describe) => describe.run(),
         Verb::Inspect(inspect) => inspect.run(),
+        Verb::Export(export) => export.run(),
+        Verb::Import(import) => import.run(),
+        Verb::History(history) => history.run(),
+        Verb::Fork(fork) => fork.run(),
         Verb::Top(top) => top.run(),
         Verb::Logs(logs) => logs.run(),
         Verb::Repair(repair) => repair.run(),
@@ -339,6 +358,15 @@ mod tests {
             "granary ls counter --prefix a --json",
             "granary ls player --where summary/level>2",
             "granary inspect counter/a --json",
+            "granary inspect counter/a --state --at 10m",
+            "granary call counter/a get --commit 7",
+            "granary export counter -o f --prefix a --binary -j 4",
+            "granary import counter f --overwrite --partial --dry-run --json",
+            "granary history counter/a -n 5 --before 12.0 --no-changes --json",
+            "granary fork counter/a b --commit 12.0 --overwrite",
+            "granary fork counter/a --to-host http://h:1 --to-token t",
+            "granary restore --type counter --at 1h --delete-new --yes --host http://h:1",
+            "granary restore --grain counter/a --commit 7 --dry-run --data d --json",
             "granary top counter --by memory -n 5 --json",
             "granary logs counter/a -f --level warn --since 10m --json",
             "granary repair --data d --yes --json",
