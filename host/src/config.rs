@@ -55,6 +55,8 @@ pub struct MemoryConfig {
     /// Bytes that the process takes at most: heap, stacks, grains' memories, page tables. Stops an out-of-memory kill.
     /// By default 60 percent of the smaller of the machine's memory and the cgroup's limit, at least 128 MiB.
     pub budget: Option<u64>,
+    /// The most grains in memory. By default only the budget bounds them.
+    pub max_resident: Option<usize>,
     /// How long a grain waits for room in memory before its callers get `overloaded`. 1 s: shorter than common
     /// deadlines, so that callers learn why.
     pub wait: Duration,
@@ -77,6 +79,7 @@ impl Default for MemoryConfig {
     fn default() -> MemoryConfig {
         MemoryConfig {
             budget: None,
+            max_resident: None,
             wait: Duration::from_secs(1),
             waiters: 1024,
             waiting_requests: 100_000,

@@ -9,4 +9,4 @@ pub use granary_outgoing::fuzz_request;
 pub use granary_runtime::activation::fuzz_floats;
 pub use granary_runtime::operations::fuzz_condition;
 pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
-pub use granary_wasm::fuzzing::module;
+pub use granary_wasm::fuzzing::{module, pool};

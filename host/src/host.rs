@@ -49,7 +49,7 @@ use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Relo
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
     Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
-    Records, WriteStall, default_budget,
+    Records, ResidentLimit, WriteStall, default_budget,
 };
 use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
@@ -58,7 +58,7 @@ use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
 use granary_runtime::type_config::TypeConfigs;
 use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
-use granary_wasm::{CheckedModule, Engine};
+use granary_wasm::{CheckedModule, Engine, Pool};
 
 use crate::config::{BUDGET_LEAST, HostConfig};
 
@@ -268,6 +268,7 @@ impl Host {
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {
                     stopping::vacate(&operations, &member, accepted.keeps_memories()).await;
+                    restarting::record_left(&catalog).await;
                     EarlierRecords::new()
                 }
                 None => restarting::record(&catalog).await,
@@ -455,6 +456,8 @@ async fn open_parts(
     let (restores, query_restores) = parallel_restores(config, memory_bytes);
     Ok(Arc::new(Parts {
         storage,
+        pool: Arc::new(Pool::new(&engine, &tracking)),
+        resident_limit: ResidentLimit::new(config.memory.max_resident),
         engine,
         tracking,
         modules,

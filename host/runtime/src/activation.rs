@@ -3,7 +3,7 @@
 //! The [`Catalog`] finds or makes the one [`Driver`] of a grain. A driver holds a grain's machine
 //! (`granary_core::activation`) and its instance, and carries out the machine's orders: `jobs` take time and run one
 //! after the other, commits go their `commit_path`. A grain that comes into memory needs room there (`memory`). An
-//! idle grain has no task.
+//! idle grain has no task, and a small one is parked without an instance.
 //!
 //! **Not here:** what happens to a request (the machine), how requests come here (`calls`), where the bytes go.
 
@@ -33,7 +33,7 @@ pub(crate) use call_router::{Receipted, Replies};
 pub use catalog::Catalog;
 pub use driver::GrainActivity;
 pub use driver::{Driver, Recorded};
-pub use handed_over::HandedOver;
+pub use handed_over::{GrainRecord, HandedOver};
 pub use jobs::WriteStall;
 pub(crate) use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::effects::message_to;
@@ -47,6 +47,7 @@ pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, MemoryUsage, Meter, default_budget};
 pub use memory::growth::GrowthGate;
 pub use memory::monitor::MemoryMonitor;
+pub use memory::resident_limit::ResidentLimit;
 pub use parts::Parts;
 pub use records::LEVELS;
 pub use records::{LogFilter, LogRecord};

@@ -3,8 +3,8 @@
 //! The process doesn't start a second one beside it. It replaces its own program (`exec`), so its id stays, and whoever
 //! supervises it sees one process that never ends. These things outlive the program, as open descriptors:
 //!
-//! - the memory file with all grains' memories,
-//! - the [`Manifest`]: which memory is whose, and what else a grain needs to go on,
+//! - the memory file with the memories of grains that have an instance,
+//! - the [`Manifest`]: which memory is whose, what else a grain needs to go on, and the parked grains,
 //! - the sockets: the port, the owner's socket, and connections at rest,
 //! - the previous binary with its arguments and the text of its configuration file, for a fallback.
 //!
@@ -23,6 +23,7 @@ mod check;
 mod descriptors;
 mod manifest;
 mod order;
+mod parked_records;
 mod start_path;
 
 use std::ffi::OsStr;
@@ -30,17 +31,20 @@ use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use granary_core::resident::EncodedGrain;
-use rustix::fs::{FileType, MemfdFlags, fstat, ftruncate, memfd_create};
+use rustix::fs::{FileType, MemfdFlags, fstat, memfd_create};
 
 pub use self::check::{Checked, Successor, asked, confirm, inventory};
 pub use self::manifest::{Manifest, ManifestError};
 pub use self::order::{Accepted, Restarter, Restarts, restarter};
+pub(crate) use self::parked_records::RecordWriter;
+pub use self::parked_records::{ParkedRecords, Place};
 
 /// The variable that tells a program why it's started. Without it it's an ordinary start.
 const VARIABLE: &str = "GRANARY_RESTART";
@@ -185,7 +189,8 @@ impl Handover {
     /// Makes the manifest unreadable, since the memories may change from now on. Whoever takes over then reads grains from
     /// the disk.
     pub fn spoil(&self) -> io::Result<()> {
-        Ok(ftruncate(&self.manifest, 0)?)
+        // Not truncated: the records of parked grains in it are still needed.
+        File::from(self.manifest.try_clone()?).write_all_at(&[0; 8], 0)
     }
 
     /// Replaces this process' program by the one in the file `program`, with the same arguments. If that fails, the

@@ -12,12 +12,11 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use granary_core::id::{GrainId, HostId, ModuleHash};
-use granary_core::resident::EncodedGrain;
 use granary_core::stopping::RESTART_TURN_NANOS;
 use granary_core::time::Time;
 use granary_http::{OwnerSocket, Sockets};
-use granary_runtime::activation::{Catalog, Driver, HandedOver, Recorded};
-use granary_runtime::restart::{Handover, Manifest, Successor};
+use granary_runtime::activation::{Catalog, Driver, GrainRecord, HandedOver, Recorded};
+use granary_runtime::restart::{Handover, Manifest, ParkedRecords, Successor};
 use granary_storage::read_module;
 use granary_wasm::{Engine, EngineError, KeptMemory, WasmConfig};
 use tokio::net::{TcpListener, TcpStream};
@@ -97,6 +96,7 @@ pub(super) type EarlierRecords = Vec<HashMap<GrainId, Recorded>>;
 
 /// The records of all grains in memory. May take seconds for a hundred thousand.
 pub(super) async fn record(catalog: &Arc<Catalog>) -> EarlierRecords {
+    record_left(catalog).await;
     let catalog = catalog.clone();
     let record = |driver: Arc<Driver>| {
         let recorded = driver.record()?;
@@ -113,9 +113,16 @@ pub(super) async fn record(catalog: &Arc<Catalog>) -> EarlierRecords {
     made.await.unwrap_or_default()
 }
 
-/// The records of all grains in memory, in the order of their slots. Nothing changes these grains any more. `earlier`
-/// are records that may still hold.
-pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<EncodedGrain> {
+/// Writes the records of parked grains that have no activation, while the host still serves.
+pub(super) async fn record_left(catalog: &Catalog) {
+    let parts = catalog.parts.clone();
+    let record = move || parts.handed_over.record_ahead(parts.clock.time(), parts.budget.limit());
+    // Without them they're made when the host has come to rest.
+    let _ = tokio::task::spawn_blocking(record).await;
+}
+
+/// The records of all grains in memory. Nothing changes these grains any more. `earlier` are records that may still hold.
+pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<GrainRecord> {
     earlier.resize_with(catalog.shard_count(), HashMap::new);
     let mut shards: Vec<_> = earlier.into_iter().enumerate().collect();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -134,12 +141,12 @@ pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<E
         ended.flatten().collect()
     });
     // Grains of the program before this one that nobody has called since.
-    grains.extend(catalog.parts.handed_over.remaining_records(catalog.parts.clock.time()));
-    grains.sort_unstable_by_key(|grain| grain.slot);
+    let parts = &catalog.parts;
+    grains.extend(parts.handed_over.remaining_records(parts.clock.time(), parts.budget.limit()));
     grains
 }
 
-fn hand_over_shard(drivers: Vec<Arc<Driver>>, mut earlier: HashMap<GrainId, Recorded>) -> Vec<EncodedGrain> {
+fn hand_over_shard(drivers: Vec<Arc<Driver>>, mut earlier: HashMap<GrainId, Recorded>) -> Vec<GrainRecord> {
     let record = |driver: Arc<Driver>| {
         let earlier = earlier.remove(&driver.id());
         if driver.hand_over(earlier.as_ref()) {
@@ -152,7 +159,7 @@ fn hand_over_shard(drivers: Vec<Arc<Driver>>, mut earlier: HashMap<GrainId, Reco
 }
 
 /// The end of a host that has come to rest: `next` goes on with its sockets and grains.
-pub(super) fn ended(catalog: &Arc<Catalog>, next: Successor, sockets: Sockets, grains: Vec<EncodedGrain>) -> Ended {
+pub(super) fn ended(catalog: &Arc<Catalog>, next: Successor, sockets: Sockets, grains: Vec<GrainRecord>) -> Ended {
     match handover(catalog, sockets, grains) {
         Ok(handover) => Ended::Restart(Restart {
             next,
@@ -167,7 +174,15 @@ pub(super) fn ended(catalog: &Arc<Catalog>, next: Successor, sockets: Sockets, g
 }
 
 /// Puts together what the next program gets.
-fn handover(catalog: &Catalog, sockets: Sockets, grains: Vec<EncodedGrain>) -> io::Result<Handover> {
+fn handover(catalog: &Catalog, sockets: Sockets, records: Vec<GrainRecord>) -> io::Result<Handover> {
+    let (mut grains, mut places) = (Vec::new(), Vec::new());
+    for record in records {
+        match record {
+            GrainRecord::InSlot(grain) => grains.push(grain),
+            GrainRecord::Parked(id, place) => places.push((id, place)),
+        }
+    }
+    grains.sort_unstable_by_key(|grain| grain.slot);
     let (mut connections, mut unread) = (Vec::new(), Vec::new());
     for (stream, bytes) in sockets.connections {
         connections.push(OwnedFd::from(stream.into_std()?));
@@ -180,6 +195,7 @@ fn handover(catalog: &Catalog, sockets: Sockets, grains: Vec<EncodedGrain>) -> i
         instances: limits.max_instances as u64,
         unread,
         grains,
+        parked: catalog.parts.handed_over.finish(places),
     };
     let owner = sockets.owner.as_fd().try_clone_to_owned()?;
     // The socket's file in the data folder is the next program's.
@@ -217,10 +233,10 @@ pub(super) fn engine(
     match take_over(config, host, handover, &manifest) {
         Ok((engine, memories)) => {
             tracing::info!(
-                grains = memories.len(),
+                grains = memories.len() + manifest.parked.as_ref().map_or(0, ParkedRecords::grains),
                 "took over grain memories from the previous binary"
             );
-            Ok((engine, HandedOver::new(manifest.grains, memories, now)))
+            Ok((engine, HandedOver::new(manifest.grains, memories, manifest.parked, now)))
         }
         Err(why) => {
             tracing::warn!(

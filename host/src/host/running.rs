@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use granary_cluster::ClusterMember;
-use granary_core::resident::EncodedGrain;
 use granary_core::stopping::ShutdownStatus;
-use granary_runtime::activation::MemoryMonitor;
+use granary_runtime::activation::{GrainRecord, MemoryMonitor};
 use granary_runtime::operations::Operations;
 use granary_storage::Storage;
 use tokio::task::JoinSet;
@@ -38,7 +37,7 @@ impl Running {
 
     /// Stops a host whose HTTP side has paused, and returns the grains that the next binary goes on with. `records` may
     /// hold for some of them.
-    pub(super) async fn restart(self, keeps_memories: bool, records: EarlierRecords) -> Vec<EncodedGrain> {
+    pub(super) async fn restart(self, keeps_memories: bool, records: EarlierRecords) -> Vec<GrainRecord> {
         tracing::info!(restarts = true, "stopping");
         self.operations.calls().stop_effects();
         self.operations.stop_bulk_upgrades().await;
@@ -87,7 +86,7 @@ impl Running {
     }
 
     /// Comes to rest for the next program, which goes on with the returned grains. `records` may hold for some of them.
-    async fn rest(self, records: EarlierRecords) -> Vec<EncodedGrain> {
+    async fn rest(self, records: EarlierRecords) -> Vec<GrainRecord> {
         let catalog = self.operations.catalog().clone();
         restarting::settle(&catalog).await;
         let storage = self.end(true).await;

@@ -67,7 +67,7 @@ pub async fn describe(engine: &Arc<Engine>, module: &Arc<Module>) -> Result<Vec<
 
 /// Hears what a guest writes while it describes itself, for the error that a failure becomes.
 #[derive(Default)]
-struct Listener {
+pub(super) struct Listener {
     lines: Mutex<VecDeque<String>>,
 }
 

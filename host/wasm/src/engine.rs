@@ -268,7 +268,8 @@ fn slots_within_file_size_limit(config: &WasmConfig) -> Result<usize, EngineErro
             resident = slots,
             wanted = config.max_instances,
             limit,
-            "the file size limit (RLIMIT_FSIZE) allows fewer resident grains than --max-resident: raise it with \
+            "the file size limit (RLIMIT_FSIZE) allows fewer instances than configured, which bounds large grains and \
+             concurrent turns: raise it with \
              `ulimit -f unlimited` or `LimitFSIZE=infinity`, or lower --memory-limit"
         );
     }

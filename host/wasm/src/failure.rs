@@ -264,3 +264,10 @@ pub enum StartError {
     #[error("cannot instantiate the module: {0}")]
     Host(String),
 }
+
+impl StartError {
+    /// The failure to follow the changes to a new instance's memory.
+    pub fn untracked(error: std::io::Error) -> StartError {
+        StartError::Host(format!("cannot track changes to its memory: {error}"))
+    }
+}

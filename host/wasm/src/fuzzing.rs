@@ -1,4 +1,4 @@
-//! Uploads from any bytes. For fuzz targets.
+//! Uploads and turns from any bytes. For fuzz targets.
 
 use std::sync::{Arc, LazyLock};
 
@@ -17,6 +17,16 @@ static ENGINE: LazyLock<Arc<Engine>> = LazyLock::new(|| {
     };
     Engine::new(&config).expect("this machine can run guests")
 });
+
+/// Runs the bytes as a program of grains that share instances, and decodes them as a parked state.
+///
+/// # Panics
+///
+/// When a grain sees anything but its own state, a released instance differs from a new one, or a commit is incomplete.
+#[doc(hidden)]
+pub fn pool(bytes: &[u8]) {
+    crate::pool::model::run(bytes);
+}
 
 /// Checks and rewrites a module; compiles and starts a sample of the accepted ones.
 ///

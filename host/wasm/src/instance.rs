@@ -42,6 +42,8 @@ pub struct Instance {
     fresh: bool,
     /// Set while a turn runs and once one has failed: then nothing more can be run.
     spent: bool,
+    /// How often the guest was entered.
+    entries: u64,
 }
 
 /// How often a start evicts other grains before it fails for lack of a slot.
@@ -57,6 +59,21 @@ impl Instance {
             Some(last) => checked_len(engine, module, last.memory_len, last.globals.len())?,
             None => module.facts.memory_minimum as usize,
         };
+        let mut instance = Instance::of_base(engine, module, len)?;
+        for part in parts {
+            part.patches
+                .apply(instance.memory_mut())
+                .map_err(|error| StartError::State(error.to_string()))?;
+        }
+        if let Some(last) = parts.last() {
+            instance.set_globals(&last.globals)?;
+        }
+        instance.fresh = parts.is_empty();
+        Ok(instance)
+    }
+
+    /// Makes an instance whose memory of `len` bytes holds the base image.
+    pub(super) fn of_base(engine: &Arc<Engine>, module: &Arc<Module>, len: usize) -> Result<Instance, StartError> {
         let mut slot = engine.slab.take();
         // Other threads may choose the same grains to evict, and take their slots first.
         for _ in 0..EVICTION_ATTEMPTS {
@@ -67,20 +84,18 @@ impl Instance {
             slot = engine.slab.take();
         }
         let slot = slot.map_err(|full| StartError::Overloaded { slots: full.slots })?;
-        let mut instance = Instance::on(engine, module, slot, len)?;
+        let instance = Instance::on(engine, module, slot, len)?;
         let written = module.facts.base.write_to(engine.memory_file(), instance.offset);
         written.map_err(|error| StartError::Host(format!("cannot write the base image: {error}")))?;
-        let bytes = instance.memory.data_mut(&mut instance.store);
-        for part in parts {
-            part.patches
-                .apply(bytes)
-                .map_err(|error| StartError::State(error.to_string()))?;
-        }
-        if let Some(last) = parts.last() {
-            instance.set_globals(&last.globals)?;
-        }
-        instance.fresh = parts.is_empty();
         Ok(instance)
+    }
+
+    /// Makes a new instance on this one's memory, cut or extended to `len` bytes. An instance's own memory cannot shrink.
+    pub(super) fn resize(self, len: usize) -> Result<Instance, StartError> {
+        let cut = self.discard(len..self.memory_len() as usize);
+        cut.map_err(|error| StartError::Host(format!("cannot shorten a memory: {error}")))?;
+        let (engine, module) = (Arc::clone(&self.engine), Arc::clone(&self.module));
+        Instance::on(&engine, &module, self.leave().0, len)
     }
 
     /// Makes an instance that goes on with a memory that another one has left.
@@ -140,6 +155,7 @@ impl Instance {
             stack,
             fresh: false,
             spent: false,
+            entries: 0,
         })
     }
 
@@ -240,9 +256,31 @@ impl Instance {
             dead.start.div_ceil(PAGE_SIZE),
             dead.end.min(self.memory_len() as usize) / PAGE_SIZE,
         );
-        let offset = self.offset + (first * PAGE_SIZE) as u64;
         // Pages that stay do no harm.
-        let _ = punch_hole(self.engine.memory_file(), offset, end.saturating_sub(first) * PAGE_SIZE);
+        let _ = self.discard(first * PAGE_SIZE..end * PAGE_SIZE);
+    }
+
+    /// Gives whole pages of the memory back to the system. They read as zeros afterwards.
+    pub(super) fn discard(&self, bytes: std::ops::Range<usize>) -> std::io::Result<()> {
+        punch_hole(self.engine.memory_file(), self.offset + bytes.start as u64, bytes.len())
+    }
+
+    pub(super) fn memory_mut(&mut self) -> &mut [u8] {
+        self.memory.data_mut(&mut self.store)
+    }
+
+    /// How often the guest was entered. While this stays the same, it has not written to its memory.
+    pub(super) fn entries(&self) -> u64 {
+        self.entries
+    }
+
+    /// Whether constructors have to run before the next turn.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.fresh
+    }
+
+    pub(super) fn set_fresh(&mut self, fresh: bool) {
+        self.fresh = fresh;
     }
 
     /// The memory as it is between two turns, for the dirty tracker.
@@ -270,7 +308,7 @@ impl Instance {
             .collect()
     }
 
-    fn set_globals(&mut self, bits: &[u128]) -> Result<(), StartError> {
+    pub(super) fn set_globals(&mut self, bits: &[u128]) -> Result<(), StartError> {
         for ((global, ty), bits) in self.globals.iter().zip(&self.module.facts.globals).zip(bits) {
             let set = global.set(&mut self.store, value(*ty, *bits)?);
             set.map_err(|error| StartError::Host(format!("{error:#}")))?;
@@ -350,6 +388,7 @@ impl Instance {
     ) -> Result<Answer, TurnFailure> {
         assert!(!self.spent, "an instance whose turn failed must be dropped");
         self.spent = true;
+        self.entries += 1;
         let kind = turn.kind;
         let state = self.store.data_mut();
         state.turn = Some(turn);
@@ -401,7 +440,7 @@ fn missing(what: &str) -> StartError {
 }
 
 /// The length that a memory of `len` bytes is born with, if it's one of the module's and has as many globals.
-fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Result<usize, StartError> {
+pub(super) fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Result<usize, StartError> {
     let facts = &module.facts;
     let most = facts
         .memory_maximum

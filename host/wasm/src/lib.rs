@@ -1,7 +1,8 @@
 //! Guests: WebAssembly modules and their instances.
 //!
 //! [`Engine`] checks, rewrites and compiles a [`Module`]; an [`Instance`] of it runs turns on a memory of the [`Slab`].
-//! The turn's [`TurnHost`] answers the guest's imports. [`snapshot`] finds what a turn changed.
+//! The turn's [`TurnHost`] answers the guest's imports. [`snapshot`] finds what a turn changed. Small grains
+//! share the instances of a [`Pool`].
 //!
 //! **Not here:** storage and HTTP, which this never uses; which turn runs when.
 
@@ -16,6 +17,7 @@ mod gate;
 mod imports;
 mod instance;
 mod module;
+mod pool;
 mod slab;
 pub mod snapshot;
 mod stacks;
@@ -36,4 +38,5 @@ pub use self::instance::{Answer, Instance};
 pub use self::module::{
     CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, without_save_check,
 };
+pub use self::pool::{Occupant, Parked, Pool, Vacant};
 pub use self::slab::{KeptMemory, Slab, SlabFull};

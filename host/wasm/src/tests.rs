@@ -7,6 +7,7 @@ mod command;
 mod guest;
 mod hostile;
 mod modules;
+mod pool;
 mod state;
 mod wasi;
 

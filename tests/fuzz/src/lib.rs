@@ -24,6 +24,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("image", fuzzing::image_file),
     ("log", fuzzing::log_replay),
     ("module", fuzzing::module),
+    ("pool", fuzzing::pool),
     ("request", fuzzing::fuzz_request),
     ("secret", fuzzing::fuzz_secret),
     ("settings", fuzzing::settings),

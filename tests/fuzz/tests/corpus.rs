@@ -102,6 +102,7 @@ replays! {
     image_files: "image";
     log_replay: "log";
     modules: "module";
+    pooled_instances: "pool";
     outgoing_requests: "request";
     secret_files: "secret";
     settings: "settings";

@@ -59,7 +59,7 @@ pub(crate) struct Up {
     /// Memory budget of the host [default: 60% of physical memory or of the cgroup limit]
     #[arg(long, env = "GRANARY_MEMORY_BUDGET", value_name = "BYTES")]
     memory_budget: Option<String>,
-    /// Maximum number of grains in memory [default: 100000]
+    /// Maximum number of grains in memory [default: as many as fit in the memory budget]
     #[arg(long, env = "GRANARY_MAX_RESIDENT", value_name = "N")]
     max_resident: Option<usize>,
     /// Maximum CPU time per turn [default: 5s]
@@ -202,6 +202,7 @@ impl Up {
                 return Err(units::invalid("--max-resident", "0", "must be at least 1"));
             }
             config.wasm.max_instances = count;
+            config.memory.max_resident = Some(count);
         }
         if let Some(limit) = self.turn_limit.or(file.turn_limit) {
             config.wasm.turn_cpu = units::timeout_of("--turn-limit", &limit)?;
@@ -300,7 +301,7 @@ mod tests {
         };
         let config = settings("up --idle-timeout 2s", file()).unwrap();
         assert_eq!(config.idle_timeout, Duration::from_secs(2));
-        assert_eq!(config.wasm.max_instances, 7);
+        assert_eq!((config.wasm.max_instances, config.memory.max_resident), (7, Some(7)));
         assert_eq!(config.listen, SocketAddr::from(([127, 0, 0, 1], 7777)));
     }
 

@@ -2,11 +2,13 @@
 //! replies.
 //!
 //! State changes happen in [`Driver::step`], under one short lock; what takes time is a [`Job`] of the task that runs
-//! while there are jobs. The instance belongs to that task while a job runs and rests in the state otherwise.
+//! while there are jobs. The instance belongs to that task while a job runs and rests in the state otherwise,
+//! unless the grain is small enough for [`parking`].
 //!
 //! **Not here:** decisions. A condition on what a caller or a turn did belongs into the machine.
 
 mod effects;
+mod parking;
 mod record;
 mod state;
 
@@ -166,19 +168,6 @@ impl Driver {
     pub(crate) async fn gone(&self) {
         if let Some(replicas) = self.replicas() {
             replicas.gone().await;
-        }
-    }
-
-    /// Gives back the stack and the copies of pages that only turns need, if the grain is idle.
-    pub(crate) fn rest(self: &Arc<Self>) {
-        let mut state = self.lock();
-        if !state.machine.is_idle() {
-            return;
-        }
-        if let Some(Err(error)) = state.resident.as_mut().map(|resident| resident.rest()) {
-            // Writes to the grain's memory may go unseen from now on: the next turn has to begin from storage.
-            tracing::error!(grain = %self.grain.name, %error, "cannot suspend an idle grain");
-            self.step(state, Input::Evict);
         }
     }
 
@@ -356,7 +345,7 @@ impl Driver {
                 }
             }
             Output::Drop => {
-                state.memory_bytes = 0;
+                (state.memory_bytes, state.parked, state.seat) = (0, None, None);
                 after.dropped = state.resident.take().or(after.dropped.take());
             }
             Output::Return(request) => {
@@ -421,13 +410,7 @@ impl Driver {
     async fn work(self: Arc<Self>) {
         cohort::join().await;
         loop {
-            let job = {
-                let mut state = self.lock();
-                let job = state.job.take();
-                state.is_running = job.is_some();
-                job
-            };
-            match job {
+            match self.next_job().await {
                 None => return,
                 // Boxed: nearly every turn has a task of its own, which would have room for these.
                 Some(Job::Load) => Box::pin(self.load()).await,
@@ -445,6 +428,7 @@ impl Driver {
 
     async fn load(self: &Arc<Self>) {
         let result = load(&self.grain, self).await;
+        let result = result.and_then(|restored| self.take_seat().map(|()| restored));
         let mut state = self.lock();
         match result {
             Ok(restored) => {

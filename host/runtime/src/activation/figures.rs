@@ -75,6 +75,9 @@ const BACKLOG: [Figure<(u64, u64)>; 2] = [
 struct Shared {
     slots_taken: usize,
     slots: usize,
+    vacant_instances: usize,
+    parked_grains: u64,
+    parked_bytes: u64,
     kept_pages: usize,
     wait_edges: usize,
     unreleased: usize,
@@ -83,11 +86,14 @@ struct Shared {
     handed_over: usize,
 }
 
-const SHARED: [Figure<Shared>; 9] = [
+const SHARED: [Figure<Shared>; 12] = [
     ("granary_slots_taken", "Memory slots in use.", |shared| {
         shared.slots_taken as u64
     }),
     ("granary_slots", "Total memory slots.", |shared| shared.slots as u64),
+    ("granary_vacant_instances", "Pooled instances without a grain.", |shared| shared.vacant_instances as u64),
+    ("granary_parked_grains", "Resident grains without an instance.", |shared| shared.parked_grains),
+    ("granary_parked_bytes", "Bytes of parked grains' states.", |shared| shared.parked_bytes),
     (
         "granary_kept_pages",
         "Page copies held for change detection.",
@@ -142,9 +148,13 @@ impl Catalog {
         let (waits, release) = (parts.waits.clone(), parts.release.clone());
         let records = parts.records.clone();
         let handed_over = parts.handed_over.clone();
+        let (pool, parked) = (parts.pool.clone(), parts.budget.parked().clone());
         parts.metrics.watch(&SHARED, move || Shared {
             slots_taken: slab.taken(),
             slots: slab.slots(),
+            vacant_instances: pool.vacant(),
+            parked_grains: parked.grains(),
+            parked_bytes: parked.bytes(),
             kept_pages: Tracking::kept_pages(&tracking),
             wait_edges: waits.lock().expect("no panic under this lock").len(),
             unreleased: release.waiting(),

@@ -11,3 +11,4 @@ pub(super) mod eviction;
 pub(super) mod growth;
 pub(super) mod monitor;
 pub(super) mod reservation;
+pub(super) mod resident_limit;

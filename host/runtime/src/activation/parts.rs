@@ -16,12 +16,12 @@ use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
 use granary_core::waits::WaitGraph;
 use granary_storage::{Storage, Stored};
-use granary_wasm::Engine;
 use granary_wasm::snapshot::Tracking;
+use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, WriteStall};
+use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Records, ResidentLimit, WriteStall};
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
 
@@ -30,6 +30,9 @@ pub struct Parts {
     pub storage: Arc<dyn Storage>,
     pub engine: Arc<Engine>,
     pub tracking: Arc<Tracking>,
+    /// The instances that small grains share.
+    pub pool: Arc<Pool>,
+    pub resident_limit: ResidentLimit,
     pub modules: Modules,
     /// The types' configuration values, secrets and allowed origins.
     pub configs: Arc<TypeConfigs>,

@@ -1,25 +1,33 @@
-//! A grain's instance with what tracks its memory.
+//! A grain's instance with what tracks its memory, and the same grain while it is parked without one.
 //!
-//! **Not here:** when it's made and dropped (the driver).
+//! **Not here:** when it's made, parked and dropped (the driver).
 
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::GrainName;
-use granary_core::page::Patches;
 use granary_wasm::snapshot::Tracker;
-use granary_wasm::{Instance, KeptMemory, StartError};
+use granary_wasm::{Instance, KeptMemory, Occupant, Parked, StartError, Vacant};
 
 use super::Parts;
+use super::memory::budget::ParkedBytes;
+use super::memory::reservation;
 use crate::modules::Deployment;
 
 pub(super) struct ResidentInstance {
     pub(super) instance: Instance,
-    tracker: Tracker,
+    occupant: Occupant,
     pub(super) deployment: Arc<Deployment>,
     /// Set when no turn has run since the instance was put to rest.
     pub(super) is_resting: bool,
+}
+
+/// A small grain between its turns.
+pub(super) struct ParkedInstance {
+    pub(super) state: Parked,
+    pub(super) deployment: Arc<Deployment>,
+    counted: ParkedBytes,
 }
 
 impl ResidentInstance {
@@ -30,18 +38,9 @@ impl ResidentInstance {
         deployment: Arc<Deployment>,
         deltas: &[Delta],
     ) -> Result<ResidentInstance, CallFailure> {
-        let module = deployment.code();
-        let started = Instance::start(&parts.engine, module, deltas).and_then(|mut instance| {
-            let tracker = Tracker::arm(&parts.tracking, &instance.span(), module.base(), deltas).map_err(untracked)?;
-            Ok((instance, tracker))
-        });
-        let (instance, tracker) = started.map_err(|error| start_failure(grain, &error))?;
-        Ok(ResidentInstance {
-            instance,
-            tracker,
-            deployment,
-            is_resting: false,
-        })
+        let started = parts.pool.start(deployment.code(), deltas);
+        let started = started.map_err(|error| start_failure(grain, &error))?;
+        Ok(ResidentInstance::of(started, deployment))
     }
 
     /// An instance that goes on with a memory that another one has left.
@@ -54,40 +53,68 @@ impl ResidentInstance {
     ) -> Result<ResidentInstance, StartError> {
         let module = deployment.code();
         let mut instance = Instance::resume(&parts.engine, module, memory, globals)?;
-        let span = instance.span();
-        let tracker = Tracker::resume(&parts.tracking, &span, module.base(), uncommitted).map_err(untracked)?;
-        Ok(ResidentInstance {
+        let tracker = Tracker::resume(&parts.tracking, &instance.span(), module.base(), uncommitted);
+        let occupant = Occupant::new(tracker.map_err(StartError::untracked)?);
+        Ok(ResidentInstance::of((instance, occupant), deployment))
+    }
+
+    /// An instance for a grain that was parked when an earlier activation left it.
+    pub(super) fn resume_parked(
+        parts: &Parts,
+        deployment: Arc<Deployment>,
+        state: Parked,
+    ) -> Result<ResidentInstance, StartError> {
+        let started = parts.pool.unpark(deployment.code(), state)?;
+        Ok(ResidentInstance::of(started, deployment))
+    }
+
+    fn of((instance, occupant): (Instance, Occupant), deployment: Arc<Deployment>) -> ResidentInstance {
+        ResidentInstance {
             instance,
-            tracker,
+            occupant,
             deployment,
-            is_resting: true,
-        })
+            is_resting: false,
+        }
     }
 
     /// Pages with changes that no commit holds.
     pub(super) fn uncommitted(&mut self) -> std::io::Result<Vec<u32>> {
-        self.tracker.uncollected(&self.instance.span())
+        self.occupant.uncommitted(&mut self.instance)
     }
 
     /// The memory's changes since the last call, or since the start. After an error the instance must be dropped.
     pub(super) fn take_delta(&mut self) -> std::io::Result<Delta> {
-        let mut patches = Patches::new();
-        self.tracker.collect(&self.instance.span(), &mut patches)?;
-        Ok(Delta {
-            memory_len: self.instance.memory_len(),
-            globals: self.instance.globals(),
-            patches,
-        })
+        self.occupant.take_delta(&mut self.instance)
     }
 
-    /// Gives back the stack and the copies of pages that only turns need. A further call costs nothing.
-    pub(super) fn rest(&mut self) -> std::io::Result<()> {
-        if !self.is_resting {
-            self.tracker.rest(&self.instance.span())?;
-            self.instance.rest();
-            self.is_resting = true;
+    /// Parks the grain if it is small. The instance is good only for [`ResidentInstance::release`] then.
+    pub(super) fn park(&mut self, parts: &Parts) -> std::io::Result<Option<ParkedInstance>> {
+        let state = self.occupant.park(&mut self.instance)?;
+        Ok(state.map(|state| self.parked(parts, state)))
+    }
+
+    /// Parks the grain if that saves memory, after which the instance must be dropped. Otherwise gives back the stack and
+    /// the copies of pages that only turns need. A further call costs nothing.
+    pub(super) fn rest(&mut self, parts: &Parts) -> std::io::Result<Option<ParkedInstance>> {
+        if self.is_resting {
+            return Ok(None);
         }
-        Ok(())
+        let state = self.occupant.rest(&mut self.instance)?;
+        self.is_resting = true;
+        Ok(state.map(|state| self.parked(parts, state)))
+    }
+
+    fn parked(&self, parts: &Parts, state: Parked) -> ParkedInstance {
+        ParkedInstance {
+            counted: parts.budget.parked().add(state.heap_bytes() as u64),
+            state,
+            deployment: self.deployment.clone(),
+        }
+    }
+
+    /// Gives the instance of a grain that was parked to the next grain.
+    pub(super) fn release(self, parts: &Parts) {
+        parts.pool.release(self.instance, self.occupant);
     }
 
     /// Stops tracking the instance's changes.
@@ -105,6 +132,38 @@ impl ResidentInstance {
     }
 }
 
+impl ParkedInstance {
+    /// Gives the grain an instance. An error comes with the grain's state, unless that is unusable.
+    pub(super) async fn unpark(
+        self,
+        parts: &Parts,
+        grain: &GrainName,
+    ) -> Result<ResidentInstance, (CallFailure, Option<ParkedInstance>)> {
+        let vacant = match parts.pool.take(self.deployment.code(), &self.state) {
+            Some(vacant) => vacant,
+            // Boxed: nearly every turn has a task of its own, which would have room for this.
+            None => match Box::pin(self.new_instance(parts, grain)).await {
+                Ok(vacant) => vacant,
+                Err(failure) => return Err((failure, Some(self))),
+            },
+        };
+        match parts.pool.occupy(vacant, self.state) {
+            Ok(started) => Ok(ResidentInstance::of(started, self.deployment)),
+            Err(error) => Err((start_failure(grain, &error), None)),
+        }
+    }
+
+    async fn new_instance(&self, parts: &Parts, grain: &GrainName) -> Result<Vacant, CallFailure> {
+        let _room = reservation::of_instance(&parts.budget).await?;
+        let made = parts.pool.make(self.deployment.code(), &self.state);
+        made.map_err(|error| start_failure(grain, &error))
+    }
+
+    pub(super) fn heap_bytes(&self) -> u64 {
+        self.counted.bytes()
+    }
+}
+
 /// An instance for reads only, in the state that `deltas` make of the module's base image: nobody asks what changes.
 pub(super) fn start_copy(
     parts: &Parts,
@@ -114,10 +173,6 @@ pub(super) fn start_copy(
 ) -> Result<Instance, CallFailure> {
     let started = Instance::start(&parts.engine, deployment.code(), deltas);
     started.map_err(|error| start_failure(grain, &error))
-}
-
-fn untracked(error: std::io::Error) -> StartError {
-    StartError::Host(format!("cannot track changes to its memory: {error}"))
 }
 
 /// The failure that a caller gets when no instance could be made.

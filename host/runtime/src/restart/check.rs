@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use granary_base::child::{OwnedChild, read};
 use granary_core::format_level::FormatLevel;
 
-use super::manifest::first_line;
+use super::manifest::NEWEST_LINE;
 use super::{CHECK, VARIABLE};
 
 /// How long a program may take to get ready: it may have to compile all modules that are in use.
@@ -77,7 +77,7 @@ pub fn confirm() -> io::Result<()> {
     let mut out = io::stdout().lock();
     writeln!(out, "{UNBLOCKS_SIGNALS}")?;
     writeln!(out, "{FORMAT_LEVEL}{}", FormatLevel::NEWEST)?;
-    out.write_all(first_line().as_bytes())?;
+    out.write_all(NEWEST_LINE.as_bytes())?;
     out.flush()
 }
 
@@ -117,7 +117,7 @@ pub(super) fn check(program: &Path, inventory: &[String], stopping: &AtomicBool)
         Some(form) if status.success() && told => Ok(Successor {
             checked: Checked {
                 program: program.to_owned(),
-                keeps_memories: format!("{form}\n") == first_line(),
+                keeps_memories: format!("{form}\n") == NEWEST_LINE,
             },
             unblocks_signals: said.lines().any(|line| line == UNBLOCKS_SIGNALS),
             supported: supported.map_or(FormatLevel::FIRST, FormatLevel),

@@ -8,19 +8,35 @@
 //! blake3 of all that (32 bytes)
 //! ```
 //!
+//! With parked grains that list is wrapped in a second format. Without any it stands alone, so that older releases can
+//! read it and keep the connections.
+//!
+//! ```text
+//! granary hand-over 2
+//! the offset of the index (8 bytes, little-endian), padded to 64 bytes with the line
+//! the parked grains' records
+//! index: the list above behind its length; the number of parked grains, then id, offset and length of each
+//! blake3 of the index (32 bytes)
+//! ```
+//!
 //! A program that doesn't find exactly this starts from the disk.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
 
 use granary_core::codec::{DecodeError, Reader, put_bytes, put_varint};
-use granary_core::id::HostId;
+use granary_core::id::{GrainId, HostId};
 use granary_core::resident::{EncodedGrain, ResidentGrain};
 
 use super::in_memory;
+use super::parked_records::{ParkedRecords, Place};
 
-/// The form's number, which the two programs compare before one leaves.
-const FORM: u32 = 1;
+/// The first line of the list.
+const LIST_LINE: &str = "granary hand-over 1\n";
+/// The first line of a manifest with parked grains. The two programs compare it before one leaves.
+pub(super) const NEWEST_LINE: &str = "granary hand-over 2\n";
 /// The most bytes of grains' records. Grains beyond are read from the disk when they're called.
 const GRAINS_LIMIT: usize = 256 << 20;
 
@@ -37,6 +53,8 @@ pub struct Manifest<Grain = ResidentGrain> {
     pub unread: Vec<Vec<u8>>,
     /// Grains in memory, in the order of their slots.
     pub grains: Vec<Grain>,
+    /// Parked grains, if there are any.
+    pub parked: Option<ParkedRecords>,
 }
 
 /// Why grains' memories can't be taken over. They're read from the disk then.
@@ -53,11 +71,27 @@ pub enum ManifestError {
 impl Manifest<EncodedGrain> {
     /// Writes the list into a file in memory.
     pub(super) fn write(&self) -> io::Result<OwnedFd> {
-        in_memory("granary-manifest", &self.encode())
+        let Some(ParkedRecords { file, places }) = &self.parked else {
+            return in_memory("granary-manifest", &self.encode());
+        };
+        let mut index = Vec::new();
+        put_bytes(&mut index, &self.encode());
+        put_varint(&mut index, places.len() as u64);
+        for (id, place) in places {
+            index.extend_from_slice(&id.0);
+            put_varint(&mut index, place.offset);
+            put_varint(&mut index, place.len);
+        }
+        let hash = blake3::hash(&index);
+        index.extend_from_slice(hash.as_bytes());
+        let offset = file.metadata()?.len();
+        file.write_all_at(&index, offset)?;
+        file.write_all_at(&[NEWEST_LINE.as_bytes(), &offset.to_le_bytes()].concat(), 0)?;
+        Ok(file.try_clone()?.into())
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = first_line().into_bytes();
+        let mut out = LIST_LINE.as_bytes().to_vec();
         out.extend_from_slice(&self.host.0);
         put_varint(&mut out, self.memory_limit);
         put_varint(&mut out, self.instances);
@@ -82,21 +116,36 @@ impl Manifest<EncodedGrain> {
 impl Manifest {
     /// Reads the list that another program has written.
     pub(super) fn read(file: OwnedFd) -> Result<Manifest, ManifestError> {
-        Ok(Manifest::decode(&super::read(file)?)?)
+        let (file, mut header) = (File::from(file), [0; NEWEST_LINE.len() + 8]);
+        file.read_exact_at(&mut header, 0)?;
+        let mut header = Reader::new(&header);
+        let line = header.take(NEWEST_LINE.len())?;
+        if line == LIST_LINE.as_bytes() {
+            return Ok(Manifest::decode(&super::read(file.into())?)?);
+        }
+        if line != NEWEST_LINE.as_bytes() {
+            return Err(header.error("`granary hand-over 1` or `2`").into());
+        }
+        let offset = u64::from_le_bytes(header.array()?);
+        let mut index = vec![0; file.metadata()?.len().saturating_sub(offset) as usize];
+        file.read_exact_at(&mut index, offset)?;
+        let mut reader = Reader::new(verified(&index)?);
+        let mut manifest = Manifest::decode(reader.bytes()?)?;
+        let mut places = Vec::new();
+        for _ in 0..reader.varint::<u64>()? {
+            let (id, offset, len) = (GrainId(reader.array()?), reader.varint()?, reader.varint()?);
+            places.push((id, Place { offset, len }));
+        }
+        reader.finish()?;
+        manifest.parked = Some(ParkedRecords { file, places });
+        Ok(manifest)
     }
 
     fn decode(bytes: &[u8]) -> Result<Manifest, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        if reader.take(first_line().len())? != first_line().as_bytes() {
+        let mut reader = Reader::new(verified(bytes)?);
+        if reader.take(LIST_LINE.len())? != LIST_LINE.as_bytes() {
             return Err(reader.error("`granary hand-over 1`"));
         }
-        let (listed, hash) = bytes
-            .split_last_chunk::<{ blake3::OUT_LEN }>()
-            .ok_or(reader.error("a checksum"))?;
-        if blake3::hash(listed) != *hash {
-            return Err(reader.error("the manifest's checksum"));
-        }
-        let mut reader = Reader::new(&listed[first_line().len()..]);
         let (host, memory_limit, instances) = (HostId(reader.array()?), reader.varint()?, reader.varint()?);
         let mut unread = Vec::new();
         for _ in 0..reader.varint::<u64>()? {
@@ -113,13 +162,17 @@ impl Manifest {
             instances,
             unread,
             grains,
+            parked: None,
         })
     }
 }
 
-/// The line by which programs know each other.
-pub(super) fn first_line() -> String {
-    format!("granary hand-over {FORM}\n")
+/// The bytes before their checksum, if it matches.
+fn verified(bytes: &[u8]) -> Result<&[u8], DecodeError> {
+    match bytes.split_last_chunk::<{ blake3::OUT_LEN }>() {
+        Some((listed, hash)) if blake3::hash(listed) == *hash => Ok(listed),
+        _ => Err(Reader::new(bytes).error("the manifest's checksum")),
+    }
 }
 
 #[cfg(test)]
@@ -128,6 +181,7 @@ mod tests {
     use granary_core::reply_table::TableTime;
 
     use super::*;
+    use crate::restart::RecordWriter;
 
     fn grains() -> Vec<ResidentGrain> {
         let grain = |slot| ResidentGrain {
@@ -154,6 +208,7 @@ mod tests {
             instances: 1000,
             unread: vec![b"GET /".to_vec(), Vec::new()],
             grains,
+            parked: None,
         }
     }
 
@@ -165,6 +220,30 @@ mod tests {
     fn it_is_read_back_from_its_file() {
         let read = Manifest::read(written().write().unwrap()).unwrap();
         assert_eq!(format!("{read:?}"), format!("{:?}", manifest(grains())));
+    }
+
+    #[test]
+    fn parked_records_are_found_at_their_places_and_a_damaged_index_is_refused() {
+        let mut writer = RecordWriter::new(3 * 100).unwrap();
+        let [first, _outdated, second] = [&b"first"[..], b"outdated", b"second"].map(|bytes| writer.push(bytes).unwrap());
+        assert_eq!(writer.push(&[0; 100]), None, "beyond a third of the budget");
+        let places = vec![(GrainId([2; 16]), second), (GrainId([1; 16]), first)];
+        let parked = Some(writer.finish(places.clone()).unwrap());
+        let file = File::from(Manifest { parked, ..written() }.write().unwrap());
+        let read = || Manifest::read(file.try_clone().unwrap().into());
+        let mut found = read().unwrap();
+        let parked = found.parked.take().unwrap();
+        assert_eq!(format!("{found:?}"), format!("{:?}", manifest(grains())));
+        assert_eq!(parked.places, places);
+        assert_eq!(&*second.read(&parked.file).unwrap(), b"second");
+        let header = 0..NEWEST_LINE.len() as u64 + 8;
+        for at in header.chain(second.offset + u64::from(second.len)..file.metadata().unwrap().len()) {
+            let mut byte = [0];
+            file.read_exact_at(&mut byte, at).unwrap();
+            file.write_all_at(&[byte[0] ^ 1], at).unwrap();
+            assert!(read().is_err(), "flipped at {at}");
+            file.write_all_at(&byte, at).unwrap();
+        }
     }
 
     #[test]

@@ -176,6 +176,8 @@ impl World {
             query_restores: Semaphore::new(4),
             upgrades: Semaphore::new(2),
             runtime: tokio::runtime::Handle::current(),
+            pool: Arc::new(granary_wasm::Pool::new(&engine, &tracking)),
+            resident_limit: Default::default(),
             engine,
             tracking,
             modules: modules.clone(),

@@ -109,6 +109,11 @@ impl Tracking {
         self.kept.load(Ordering::Relaxed)
     }
 
+    /// Makes scans find these pages only after their next write.
+    pub(crate) fn arm(&self, span: &Span<'_>, pages: std::ops::Range<usize>) -> io::Result<()> {
+        self.dirty.arm(span, pages)
+    }
+
     /// Takes room for one copy, without which a page that differs much can't be hot. Comparing can't do without and
     /// always gets it.
     pub(super) fn take_copy(&self) -> bool {

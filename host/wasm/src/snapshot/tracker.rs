@@ -15,6 +15,8 @@
 //! Uncollected pages (after read-only turns) stay marked and join the next collection. The marks are the process' own:
 //! one that takes a memory over is told which pages these are.
 
+pub(super) mod parking;
+
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use granary_core::commit::Delta;
 use granary_core::page::{PAGE_SIZE, Page, Patches};
 
 use super::dirty::{Tracking, written_ever};
+use super::image::ZEROS;
 use super::{BaseImage, Span};
 
 /// The longest difference from the base that is kept, in bytes: a quarter of a page. Longer ones take a copy.
@@ -244,6 +247,11 @@ impl Tracker {
         }
         let changed = match &self.known[at].was {
             Was::Base => out.push_changes(index, self.base.page(index), now),
+            // Memory that was freed and cleared takes a few bytes this way, instead of a run of zeros.
+            was @ (Was::Copy(_) | Was::Short(_)) if *now == ZEROS && !self.is(was, index, now) => {
+                out.push_whole(index, now);
+                true
+            }
             Was::Copy(copy) => out.push_changes(index, copy, now),
             Was::Short(patch) => out.push_changes(index, &self.patched(index, patch), now),
             Was::Unknown => {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use granary_core::activation::Input;
 use granary_core::id::Seq;
-use granary_core::resident::{EncodedGrain, ResidentGrain};
+use granary_core::resident::ResidentGrain;
 use granary_core::system::SystemState;
 use granary_core::time::Time;
 
 use super::{Driver, DriverState};
-use crate::activation::handed_over::Left;
+use crate::activation::handed_over::{GrainRecord, Left, LeftMemory};
 
 impl Driver {
     /// Whether the grain has changes that no commit holds: those of a `volatile` one.
@@ -26,9 +26,17 @@ impl Driver {
     /// grain's next turn: [`Driver::hand_over`] tells.
     pub fn record(&self) -> Option<Recorded> {
         let mut state = self.lock();
-        let grain = self.record_of(&mut state)?.encode();
+        let (record, parts) = (self.record_of(&mut state)?, &self.grain.parts);
+        let grain = match &state.parked {
+            Some(parked) => {
+                let place = parts.handed_over.write(&record, &parked.state, parts.budget.limit())?;
+                GrainRecord::Parked(self.grain.id, place)
+            }
+            None => GrainRecord::InSlot(record.encode()),
+        };
         Some(Recorded {
             grain,
+            generation: state.generation,
             seq: state.machine.seq(),
             used: state.machine.last_used(),
         })
@@ -44,25 +52,33 @@ impl Driver {
             effects: state.machine.effects().cloned(),
         };
         let (seq, last) = (state.machine.seq(), state.last_commit()?);
-        let resident = state.resident.as_mut()?;
-        let uncommitted = resident.uncommitted();
-        let uncommitted = uncommitted.inspect_err(|error| {
-            tracing::error!(grain = %self.grain.name, %error, "cannot hand over a grain's memory");
-        });
-        Some(ResidentGrain {
+        let parked = state.parked.as_ref().map(|parked| &parked.deployment);
+        let deployment = parked.or(state.resident.as_ref().map(|resident| &resident.deployment))?;
+        let mut record = ResidentGrain {
             name: self.grain.name.clone(),
-            slot: resident.instance.slot(),
-            memory_len: resident.memory_bytes(),
-            globals: resident.instance.globals(),
-            module: resident.deployment.module,
-            revision: resident.deployment.revision,
+            // A parked state has its own length, globals and uncommitted changes.
+            slot: 0,
+            memory_len: 0,
+            globals: Vec::new(),
+            uncommitted: Vec::new(),
+            module: deployment.module,
+            revision: deployment.revision,
             ballot: last.ballot.counter,
             seq,
             hash: last.hash,
-            uncommitted: uncommitted.ok()?,
             system,
             reply_time: reply_time.map(|(shown, ..)| shown).unwrap_or_default(),
-        })
+        };
+        if let Some(resident) = &mut state.resident {
+            let uncommitted = resident.uncommitted().inspect_err(|error| {
+                tracing::error!(grain = %self.grain.name, %error, "cannot hand over a grain's memory");
+            });
+            record.uncommitted = uncommitted.ok()?;
+            record.slot = resident.instance.slot();
+            record.memory_len = resident.memory_bytes();
+            record.globals = resident.instance.globals();
+        }
+        Some(record)
     }
 
     /// Drops the page-table entries of a grain that is at rest. The end of this program has less to do then, while nobody
@@ -78,16 +94,16 @@ impl Driver {
     /// program's. A `volatile` grain's unsaved changes are written instead.
     pub fn leave_memory(self: &Arc<Self>) {
         let mut state = self.lock();
-        if let Some(record) = self.record_of(&mut state)
-            && let Some(resident) = state.resident.take()
-        {
-            resident.instance.unmap();
-            let parts = &self.grain.parts;
-            parts.handed_over.keep(Left {
-                grain: record,
-                memory: resident.leave(),
-                at: parts.clock.time(),
+        if let Some(grain) = self.record_of(&mut state) {
+            let in_slot = state.resident.take().map(|resident| {
+                resident.instance.unmap();
+                LeftMemory::InSlot(resident.leave())
             });
+            let parked = state.parked.take().map(|parked| LeftMemory::Parked(parked.state));
+            if let Some(memory) = in_slot.or(parked) {
+                let at = self.grain.parts.clock.time();
+                self.grain.parts.handed_over.keep(Left { grain, memory, at });
+            }
         }
         self.step(state, Input::Evict);
     }
@@ -97,16 +113,18 @@ impl Driver {
     pub fn hand_over(&self, recorded: Option<&Recorded>) -> bool {
         let mut state = self.lock();
         state.is_handed_over = state.is_at_rest();
-        let is_known =
-            |recorded: &Recorded| (recorded.seq, recorded.used) == (state.machine.seq(), state.machine.last_used());
-        state.is_handed_over && state.resident.is_some() && recorded.is_some_and(is_known)
+        let now = (state.generation, state.machine.seq(), state.machine.last_used());
+        let is_known = |recorded: &Recorded| (recorded.generation, recorded.seq, recorded.used) == now;
+        let has_state = state.resident.is_some() || state.parked.is_some();
+        state.is_handed_over && has_state && recorded.is_some_and(is_known)
     }
 }
 
 /// A grain's record, with the grain's last commit and last use before it was made.
 #[derive(Debug)]
 pub struct Recorded {
-    pub grain: EncodedGrain,
+    pub grain: GrainRecord,
+    generation: u64,
     seq: Seq,
     used: Time,
 }

@@ -14,7 +14,8 @@ use super::{Job, effects};
 use crate::activation::commit_path::LastCommit;
 use crate::activation::grain::Grain;
 use crate::activation::jobs::load::{CommitContext, Unsaved};
-use crate::activation::resident_instance::ResidentInstance;
+use crate::activation::memory::resident_limit::Seat;
+use crate::activation::resident_instance::{ParkedInstance, ResidentInstance};
 use crate::activation::turn_history::TurnHistory;
 use crate::activation::unsaved_changes::UnsavedChanges;
 use crate::activation::waiter::Waiters;
@@ -23,8 +24,14 @@ use crate::modules::Deployment;
 pub(super) struct DriverState {
     pub(super) machine: Activation,
     pub(super) waiters: Waiters,
-    /// The instance, unless the task has it.
+    /// The instance, unless the task has it or the grain is parked.
     pub(super) resident: Option<Box<ResidentInstance>>,
+    /// The state of a small grain while no job runs.
+    pub(super) parked: Option<ParkedInstance>,
+    /// Rises whenever the grain's memory may have changed or moved.
+    pub(super) generation: u64,
+    /// The grain's part of `--max-resident`, if that is set.
+    pub(super) seat: Option<Seat>,
     /// The next job of the task. `is_running` tells whether there is a task.
     pub(super) job: Option<Job>,
     pub(super) is_running: bool,
@@ -54,6 +61,9 @@ impl DriverState {
             machine: Activation::new(durability, limits),
             waiters: Waiters::default(),
             resident: None,
+            parked: None,
+            generation: 0,
+            seat: None,
             job: None,
             is_running: false,
             changes: None,

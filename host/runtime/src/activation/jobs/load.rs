@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::activation::commit_path::{LastCommit, Recovered};
 use crate::activation::grain::Grain;
-use crate::activation::handed_over::Left;
+use crate::activation::handed_over::{Left, LeftMemory};
 use crate::activation::memory::budget::Charge;
 use crate::activation::memory::reservation::{INSTANCE_BYTES, charge};
 use crate::activation::resident_instance::ResidentInstance;
@@ -87,7 +87,12 @@ async fn resume(grain: &Grain, ballot: Ballot, left: Left) -> Option<Restored> {
     let Left {
         grain: left, memory, ..
     } = left;
-    let resident = ResidentInstance::resume(parts, deployment.clone(), memory, &left.globals, left.uncommitted);
+    let resident = match memory {
+        LeftMemory::InSlot(memory) => {
+            ResidentInstance::resume(parts, deployment.clone(), memory, &left.globals, left.uncommitted)
+        }
+        LeftMemory::Parked(state) => ResidentInstance::resume_parked(parts, deployment.clone(), state),
+    };
     let resident = resident.inspect_err(|why| unusable(why)).ok()?;
     parts.metrics.resumed.inc();
     Some(Restored {

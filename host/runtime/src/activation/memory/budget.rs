@@ -17,6 +17,7 @@ mod available;
 mod charge;
 mod heap;
 mod meter;
+mod parked;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,6 +33,7 @@ pub use self::available::machine_memory;
 pub(crate) use self::charge::Charge;
 pub(crate) use self::heap::Heap;
 pub use self::meter::{MemoryUsage, Meter};
+pub(crate) use self::parked::{ParkedBytes, ParkedTotals};
 use granary_base::telemetry::Metrics;
 
 /// Percent of the limit at which grains begin to leave. The rest is room for memory that is handed out meanwhile.
@@ -40,6 +42,10 @@ const HIGH_PERCENT: u64 = 85;
 const LOW_PERCENT: u64 = 75;
 /// The memory monitor is woken when this share of the limit was handed out since it measured last.
 const WAKE_SHARE: u64 = 32;
+
+/// At most this part of the limit counts as free because it is holes between allocations. It is less than the distance
+/// between the high-water mark and the limit, so that grains leave before anyone has to wait.
+const HOLES_SHARE: u64 = 12;
 
 /// The part of the limit that grains have even if the host itself takes the rest and more.
 const GRAINS_SHARE: u64 = 8;
@@ -65,6 +71,7 @@ pub struct BudgetLimits {
 pub struct Budget {
     limits: BudgetLimits,
     meter: Meter,
+    parked: Arc<ParkedTotals>,
     /// Bytes taken, by the last measurement.
     measured: AtomicU64,
     /// Bytes of grains' memories among them.
@@ -98,6 +105,7 @@ impl Budget {
         let budget = Budget {
             limits,
             meter,
+            parked: Arc::default(),
             measured: AtomicU64::new(0),
             memories: AtomicU64::new(0),
             held: AtomicU64::new(0),
@@ -117,11 +125,35 @@ impl Budget {
     pub(crate) fn measure(&self) -> u64 {
         // Charges settled from here on may be missed by this measurement, and count until the next.
         let settled = self.settled.load(Ordering::SeqCst);
-        let taken = self.meter.taken();
+        let taken = self.taken();
         self.measured.store(taken.bytes(), Ordering::SeqCst);
         self.memories.store(taken.memories, Ordering::SeqCst);
         self.settled.fetch_sub(settled, Ordering::SeqCst);
         self.used()
+    }
+
+    /// Measures, and counts parked grains' part of the heap as grains' memories.
+    fn taken(&self) -> MemoryUsage {
+        let mut taken = self.meter.taken();
+        let parked = self.parked.bytes().min(taken.private);
+        taken.private -= parked;
+        taken.memories += parked;
+        taken
+    }
+
+    pub(crate) fn parked(&self) -> &Arc<ParkedTotals> {
+        &self.parked
+    }
+
+    /// Bytes that the host may take.
+    pub fn limit(&self) -> u64 {
+        self.limits.bytes
+    }
+
+    /// Measured bytes that the next small grains will reuse. Evicting small grains frees hardly any whole page of the heap,
+    /// so without this all of them would be evicted before the measurement falls.
+    pub(crate) fn reusable(&self) -> u64 {
+        heap::holes().min(self.limits.bytes / HOLES_SHARE)
     }
 
     /// Bytes that count as taken: measured last, and handed out since.
@@ -236,7 +268,7 @@ impl Budget {
     pub fn view(&self) -> BudgetView {
         BudgetView {
             limit: self.limits.bytes,
-            taken: self.meter.taken(),
+            taken: self.taken(),
             charged: self.charged(),
             waiting: self.waiting.load(Ordering::Relaxed),
         }

@@ -63,6 +63,8 @@ impl MemoryMonitor {
 struct Tide {
     trimmed: Option<Instant>,
     high: u64,
+    /// When the pool last dropped its unused instances.
+    aged: Option<Instant>,
 }
 
 /// Takes one look and returns how long to rest, or `None` when there's nothing left to watch.
@@ -72,16 +74,20 @@ fn look(catalog: &Weak<Catalog>, tide: &mut Tide) -> Option<Duration> {
     let mut used = budget.measure();
     let (high, low) = budget.marks();
     if used > high {
-        used = catalog.squeeze(low);
+        let reusable = budget.reusable();
+        if used > high + reusable {
+            used = catalog.squeeze(low + reusable);
+        }
+    }
+    if tide.aged.is_none_or(|aged| aged.elapsed() >= Duration::from_secs(1)) {
+        catalog.parts.pool.age();
+        tide.aged = Some(Instant::now());
     }
     tide.high = tide.high.max(used);
     let wants_trim = used > high || used + EBB <= tide.high;
     if wants_trim && tide.trimmed.is_none_or(|trimmed| trimmed.elapsed() > TRIM) {
         used = budget.trim();
-        *tide = Tide {
-            trimmed: Some(Instant::now()),
-            high: used,
-        };
+        (tide.trimmed, tide.high) = (Some(Instant::now()), used);
     }
     budget.note_exhaustion();
     budget.ring();

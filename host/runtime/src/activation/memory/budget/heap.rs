@@ -62,6 +62,13 @@ pub(super) fn trim() -> bool {
     failed == 0
 }
 
+/// Free bytes in pages that also hold allocations, which trimming cannot give back.
+pub(super) fn holes() -> u64 {
+    count();
+    let [used, active] = [c"stats.allocated", c"stats.active"].map(|name| read(name).unwrap_or(0));
+    active.saturating_sub(used)
+}
+
 /// Reads one of the allocator's figures that is a `size_t`; `None` if there is no such figure.
 fn read(name: &CStr) -> Option<u64> {
     let (mut figure, mut len) = (0_usize, size_of::<usize>());
@@ -96,6 +103,7 @@ mod tests {
         let heap = Heap::now();
         assert!(heap.used > 0 && heap.kept > 0, "{heap:?}");
         assert!(trim());
+        assert!(holes() > 0);
         let block = std::hint::black_box(vec![0_u8; 1 << 30]);
         assert!(Heap::now().used > 1 << 30, "a new epoch has new figures");
         assert!(Heap::by_arena().iter().any(|(_, arena)| arena.used >= 1 << 30));

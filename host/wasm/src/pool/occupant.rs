@@ -1,0 +1,128 @@
+//! Follows the changes of the grain that occupies an instance, and decides whether it is small enough to be parked.
+
+use std::io;
+
+use granary_core::commit::Delta;
+use granary_core::page::Patches;
+
+use super::parked::Parked;
+use crate::instance::Instance;
+use crate::module::Module;
+use crate::snapshot::{ParkingLimits, Tracker};
+
+/// Changed pages up to which any grain is parked between turns. Each adds about a microsecond to a turn.
+const SMALL_PAGES: usize = 32;
+/// A grain may change one more page for so many pages of the base image, which its own instance would have to copy.
+const BASE_PAGES_PER_PAGE: usize = 4;
+/// The most changed pages of a grain that is parked between turns, whatever its base image.
+const SMALL_PAGES_LIMIT: usize = 160;
+/// The most changed pages of a grain that is parked when it rests. Bounds the delay of its next call.
+const RESTING_PAGES: usize = 512;
+/// A turn that writes more pages beside its base image's would spend longer on undoing them than parking is worth.
+const WRITTEN_PAGES: usize = 1024;
+
+/// The grain in an instance. Every method must be given that same instance.
+#[derive(Debug)]
+pub struct Occupant {
+    tracker: Tracker,
+    /// Set while the instance may go back to the pool.
+    pub(super) lease: Option<Lease>,
+    /// [`Instance::entries`] at the last collection, while the tracker has that collection's scan.
+    collected_at: Option<u64>,
+    /// Whether the grain was too large to be parked. It is not tried again until it rests.
+    is_large: bool,
+    /// Once the grain is parked, the pages that may differ from the base image.
+    pub(super) touched: Option<Vec<u32>>,
+}
+
+/// What a pooled instance was like before its grain came.
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) memory_len: u64,
+    /// The module's initial globals.
+    pub(super) globals: Vec<u128>,
+    /// How many grains have used the instance.
+    pub(super) uses: u64,
+}
+
+impl Occupant {
+    /// The grain of an instance that is its own, and so is dropped when the grain is parked.
+    pub fn new(tracker: Tracker) -> Occupant {
+        Occupant {
+            tracker,
+            lease: None,
+            collected_at: None,
+            is_large: false,
+            touched: None,
+        }
+    }
+
+    /// The changes since the last call, or since the last commit. After an error the instance must be dropped.
+    pub fn take_delta(&mut self, instance: &mut Instance) -> io::Result<Delta> {
+        let mut patches = Patches::new();
+        self.tracker.collect(&instance.span(), &mut patches)?;
+        self.collected_at = Some(instance.entries());
+        Ok(Delta {
+            memory_len: instance.memory_len(),
+            globals: instance.globals(),
+            patches,
+        })
+    }
+
+    /// Pages with changes that no commit holds.
+    pub fn uncommitted(&self, instance: &mut Instance) -> io::Result<Vec<u32>> {
+        self.tracker.uncollected(&instance.span())
+    }
+
+    /// Returns the state of a small grain, whose instance then belongs to [`Pool::release`](super::Pool::release).
+    /// Costs a large grain nothing but the first attempt. After an error the grain goes on in its instance.
+    pub fn park(&mut self, instance: &mut Instance) -> io::Result<Option<Parked>> {
+        if self.is_large {
+            return Ok(None);
+        }
+        let module = instance.module();
+        let limits = ParkingLimits {
+            dense_pages: small_pages(module),
+            sparse_pages: small_pages(module),
+            written_pages: WRITTEN_PAGES + module.base().len(),
+        };
+        self.park_within(instance, limits)
+    }
+
+    /// For a grain that has been idle for a while: parks it if that saves memory, and otherwise frees what only turns
+    /// need. After an error the instance must be dropped.
+    pub fn rest(&mut self, instance: &mut Instance) -> io::Result<Option<Parked>> {
+        // The instance may hold any amount of garbage, and resting discards pages that the base image may cover.
+        self.lease = None;
+        let limits = ParkingLimits {
+            dense_pages: small_pages(instance.module()),
+            sparse_pages: RESTING_PAGES,
+            written_pages: usize::MAX,
+        };
+        let parked = self.park_within(instance, limits)?;
+        if parked.is_none() {
+            self.tracker.rest(&instance.span())?;
+            instance.rest();
+        }
+        Ok(parked)
+    }
+
+    fn park_within(&mut self, instance: &mut Instance, limits: ParkingLimits) -> io::Result<Option<Parked>> {
+        let is_collected = self.collected_at.take() == Some(instance.entries());
+        self.is_large = true;
+        let Some((pages, touched)) = self.tracker.park(&instance.span(), is_collected, limits)? else {
+            return Ok(None);
+        };
+        self.touched = Some(touched);
+        Ok(Some(Parked {
+            pages,
+            memory_len: instance.memory_len(),
+            globals: (!instance.is_fresh()).then(|| instance.globals()),
+        }))
+    }
+}
+
+/// The most changed pages of a grain that is parked between turns.
+pub(super) fn small_pages(module: &Module) -> usize {
+    (SMALL_PAGES + module.base().len() / BASE_PAGES_PER_PAGE).min(SMALL_PAGES_LIMIT)
+}
