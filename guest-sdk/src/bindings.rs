@@ -21,6 +21,8 @@ use crate::call::Failure;
 use crate::instance::Instance;
 use crate::{Fault, FaultKind, Grain, RawCall};
 
+#[cfg(target_os = "wasi")]
+mod clearing;
 mod effects;
 #[rustfmt::skip]
 #[allow(
@@ -31,11 +33,14 @@ mod effects;
     reason = "generated code follows its own style"
 )]
 mod generated;
+mod init_hook;
 
 use generated::granary::grain::{calls, log as host_log, types};
 
 #[doc(hidden)]
 pub use generated::*;
+#[doc(hidden)]
+pub use init_hook::init;
 
 /// A grain's way to its host. Imports need no state, and the host knows the request.
 #[derive(Debug)]
@@ -77,6 +82,7 @@ pub fn call<G: Grain>(
     instance.with_borrow_mut(|instance| {
         if !instance.is_made() {
             begin();
+            init_hook::prepare::<G>();
         }
         Ok(instance.call(&context.into(), method, args)?)
     })
@@ -101,6 +107,7 @@ pub fn load<G: Grain>(
 ) -> Result<(), types::Fault> {
     instance.with_borrow_mut(|instance| {
         begin();
+        init_hook::prepare::<G>();
         Ok(instance.load(&context.into(), version, state)?)
     })
 }
@@ -172,6 +179,19 @@ macro_rules! __export {
             #[unsafe(link_section = "granary:grain/type")]
             static NAME: [u8; <$grain as $crate::Grain>::NAME.len()] =
                 $crate::bindings::bytes(<$grain as $crate::Grain>::NAME);
+
+            // Not empty if the type has an init hook, which tells `granary` to call the export of the same name.
+            #[allow(dead_code, reason = "read from the module file")]
+            // SAFETY: as above.
+            #[unsafe(link_section = "granary:grain/init")]
+            static HAS_INIT_HOOK: [u8; <$grain as $crate::Grain>::INIT_HOOK.is_some() as usize] =
+                [1; <$grain as $crate::Grain>::INIT_HOOK.is_some() as usize];
+
+            // SAFETY: nothing else has this name.
+            #[unsafe(export_name = "granary:grain/init")]
+            extern "C" fn run_init_hook() {
+                $crate::bindings::init::<$grain>();
+            }
 
             struct Exports;
 

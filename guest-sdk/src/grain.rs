@@ -60,6 +60,8 @@ pub trait Grain: Sized + 'static {
     const DROPS: &'static [&'static str] = &[];
     /// Whether this type accepts a state that failed the previous revision's round-trip check.
     const SKIP_SAVE_CHECK: bool = false;
+    /// Fills the statics that all grains of a revision share, before any of them has a state: `#[grain(init = path)]`.
+    const INIT_HOOK: Option<fn()> = None;
 
     /// Calls a grain of this type and waits; has a method for each method of the grain.
     type Client<'c>;

@@ -53,6 +53,8 @@ impl<G: Grain> Instance<G> {
     /// # Errors
     /// As [`Grain::dispatch`], and `activate`'s own error.
     pub fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault> {
+        #[cfg(not(target_arch = "wasm32"))]
+        run_init_hook::<G>();
         ctx.grain_type.get_or_init(|| G::NAME);
         let state = match &mut self.state {
             Some(state) => state,
@@ -83,6 +85,8 @@ impl<G: Grain> Instance<G> {
     /// # Errors
     /// When the bytes are no state of this revision, or its migration refuses. The instance has no state then.
     pub fn load(&mut self, ctx: &Context, version: u32, saved: impl Into<Vec<u8>>) -> Result<(), Fault> {
+        #[cfg(not(target_arch = "wasm32"))]
+        run_init_hook::<G>();
         let saved = saved.into();
         self.state = None;
         if saved.is_empty() {
@@ -111,5 +115,20 @@ impl<G: Grain> Instance<G> {
     /// The grain's own objection.
     pub fn check(&self) -> Result<(), Fault> {
         self.state.as_ref().map_or(Ok(()), G::check_loaded)
+    }
+}
+
+/// Runs the type's init hook once in a process, because native tests share their statics.
+#[cfg(not(target_arch = "wasm32"))]
+fn run_init_hook<G: Grain>() {
+    use std::any::TypeId;
+    use std::sync::{Mutex, PoisonError};
+
+    static DONE: Mutex<Vec<TypeId>> = Mutex::new(Vec::new());
+    let Some(hook) = G::INIT_HOOK else { return };
+    let mut done = DONE.lock().unwrap_or_else(PoisonError::into_inner);
+    if !done.contains(&TypeId::of::<G>()) {
+        hook();
+        done.push(TypeId::of::<G>());
     }
 }

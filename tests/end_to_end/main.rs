@@ -29,6 +29,7 @@ mod openapi;
 mod outgoing;
 mod own_crate;
 mod own_log;
+mod parking;
 mod pipes;
 mod private;
 mod queries;

@@ -145,9 +145,15 @@ fn slow_turns_finish_before_the_restart_while_other_callers_are_served() {
 
 #[test]
 fn what_reads_have_left_in_memory_is_there_and_joins_the_next_commit() {
+    // A parked grain, and one that keeps its instance.
+    [0, 1_000_000].into_iter().for_each(reads_join_the_next_commit);
+}
+
+fn reads_join_the_next_commit(state_bytes: usize) {
     let mut host = Host::start();
     host.deploy("probe");
     let mut client = host.client();
+    client.call("probe/1/fill", &format!("[{state_bytes}, 7]")).expect(200);
     add(&mut client, 1, 0);
     let count = |client: &mut Client| client.call("probe/1/count_reads", "").expect(200).integer();
     assert_eq!([count(&mut client), count(&mut client)], [1, 2]);

@@ -155,7 +155,7 @@ fn checksum(bytes: u64, value: u8) -> String {
 fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
     let budget = 128 * MIB;
     let host = Host::start_with(&["--memory-budget", "128MiB"]);
-    host.deploy("counter");
+    host.deploy("probe");
     let watch = Watch::start(host.pid());
     let address = host.address();
     let clients: Vec<_> = (0..4)
@@ -164,7 +164,13 @@ fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
                 let mut client = Client::new(address);
                 for round in 1..=2 {
                     for key in 0..1_000 {
-                        let reply = client.call(&format!("counter/{number}-{key}/add"), "[1]");
+                        if round == 1 {
+                            // Small enough to be parked, and together twice the budget.
+                            client
+                                .call(&format!("probe/{number}-{key}/fill"), "[65536, 7]")
+                                .expect(200);
+                        }
+                        let reply = client.call(&format!("probe/{number}-{key}/add"), "[1]");
                         assert_eq!(reply.integer(), round, "{number}-{key}");
                     }
                 }
@@ -176,6 +182,8 @@ fn thousands_of_small_grains_beyond_the_budget_keep_their_state() {
     let evicted = host.metric("granary_evictions_total").unwrap();
     println!("{evicted} evictions, {} MiB at most", most / MIB);
     assert!(evicted >= 1_000.0, "{evicted} evictions");
+    let parked = host.metric("granary_parked_grains").unwrap();
+    assert!(parked >= 100.0, "the budget evicted all but {parked} grains");
     soak::measured(&format!("{} MiB were taken", most / MIB), most <= budget + SLACK);
 }
 

@@ -92,6 +92,9 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let window = grain.options.idempotency_window.as_ref().map(|window| {
         quote!(const IDEMPOTENCY_WINDOW: ::core::option::Option<&'static str> = ::core::option::Option::Some(#window);)
     });
+    let init = grain.options.init.as_ref().map(|path| {
+        quote_spanned!(path.span()=> const INIT_HOOK: ::core::option::Option<fn()> = ::core::option::Option::Some(#path);)
+    });
     let (client, calls) = client::names(ident);
     let home = client::home(grain);
     let (client, calls) = (quote!(#home::#client), quote!(#home::#calls));
@@ -107,6 +110,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::#placement;
             #window
             #stateless
+            #init
 
             type Client<'c> = #client<'c>;
             type Calls = #calls;

@@ -37,6 +37,8 @@ use proc_macro::TokenStream;
 ///   `"1s"` to `"30d"`; default `"10m"`.
 /// - `#[grain(stateless)]`: grains have no state. Each call has a new one, on the host where it comes in, and any number
 ///   of them runs at a time.
+/// - `#[grain(init = prepare)]`: `fn prepare()` runs once when the module is built or deployed, and all grains share the
+///   statics that it fills. It may not use the clock, random numbers, configuration, calls or effects.
 /// - `#[grain(version = 2)]`: the state's version; default 1.
 /// - `#[grain(version = 2, migrate = Self::migrate)]`: makes the state of one that an older version saved. The function
 ///   takes the type that the state had in the version before, or a `SavedState` of any older version. The result is

@@ -20,6 +20,7 @@ pub(crate) struct Options {
     pub(crate) placement: &'static str,
     pub(crate) idempotency_window: Option<String>,
     pub(crate) stateless: bool,
+    pub(crate) init: Option<ExprPath>,
     pub(crate) version: u32,
     pub(crate) migrate: Option<Migrate>,
     pub(crate) upgrade: UpgradeOptions,
@@ -86,6 +87,7 @@ impl Default for Options {
             placement: "Primary",
             idempotency_window: None,
             stateless: false,
+            init: None,
             version: 1,
             migrate: None,
             upgrade: UpgradeOptions::default(),
@@ -161,6 +163,7 @@ impl Options {
             "idempotency_window" => self.idempotency_window = Some(window(&value(meta, WINDOW)?)?),
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
+            "init" => self.init = Some(value(meta, INIT)?),
             "version" => self.version = version(&value(meta, VERSION)?)?,
             "migrate" => self.migrate = Some(migrate(meta)?),
             _ if UpgradeOptions::NAMES.contains(&option) => self.upgrade.set(option, meta)?,
@@ -177,7 +180,9 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `idempotency_window = \"...\"`, `stateless`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+ \"...\"`, `idempotency_window = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+
+const INIT: &str = "`init` must name a function without parameters: `init = prepare`";
 
 const NAME: &str = "the grain type name must be a string literal: `name = \"chat-room\"`";
 

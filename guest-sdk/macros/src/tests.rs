@@ -441,7 +441,7 @@ fn a_grain_is_one_known_type() {
 #[test]
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
-     `idempotency_window = \"...\"`, `stateless`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+     `idempotency_window = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(
         "durability = \"eventual\"",

@@ -19,7 +19,7 @@ use granary_runtime::operations::{
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions};
+use granary_runtime::operations::{DryRun, DryRunOptions, Footprint};
 use granary_runtime::restart::Checked;
 use granary_runtime::type_config::TypeConfigs;
 
@@ -67,6 +67,7 @@ pub(super) trait Backend: Send + Sync + 'static {
         bytes: Vec<u8>,
         allow_breaking: bool,
     ) -> impl Future<Output = Result<(Deployed, bool), CallFailure>> + Send;
+    fn footprint(&self, kind: &GrainType) -> impl Future<Output = Result<Footprint, CallFailure>> + Send;
     fn dry_run(
         &self,
         kind: GrainType,
@@ -208,6 +209,10 @@ impl Backend for HostBackend {
         self.operations.finish_deletion(&kind).await?;
         let (deployment, new) = self.modules.deploy(kind, bytes, allow_breaking).await?;
         Ok((shown(&deployment), new))
+    }
+
+    fn footprint(&self, kind: &GrainType) -> impl Future<Output = Result<Footprint, CallFailure>> + Send {
+        self.operations.footprint(kind)
     }
 
     fn dry_run(

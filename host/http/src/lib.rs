@@ -8,6 +8,7 @@
 //! | `/v1/query/{type}/{method}` | POST | `queries` |
 //! | `/v1/modules`, `/v1/modules/{type}` | GET, PUT | `modules` |
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
+//! | `/v1/modules/{type}/footprint` | GET | `footprint` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
 //! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../drain`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |

@@ -14,6 +14,7 @@ mod delete_type;
 mod documents;
 mod dry_run;
 mod effects;
+mod footprint;
 pub(super) mod grains;
 pub(super) mod invoke;
 pub(super) mod logs;
@@ -43,6 +44,7 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
                 .delete(delete_type::delete::<H>),
         )
         .route("/v1/modules/{type}/dry-run", post(dry_run::post::<H>))
+        .route("/v1/modules/{type}/footprint", get(footprint::get::<H>))
         .route("/v1/modules/{type}/rollback", post(upgrades::rollback::<H>))
         .route(
             "/v1/modules/{type}/upgrade",

@@ -19,6 +19,7 @@ mod dry_run;
 mod dry_run_report;
 mod effects;
 mod fetch;
+mod footprint;
 mod health;
 mod http_addresses;
 mod list;
@@ -50,6 +51,7 @@ use self::bulk_upgrade::BulkUpgrades;
 pub use self::dry_run_report::{DroppedField, DryRun, DryRunFailure, DryRunOptions};
 pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
+pub use self::footprint::Footprint;
 pub use self::health::report_health;
 pub use self::logs::{LogCursor, LogPage};
 #[doc(hidden)]

@@ -142,7 +142,11 @@ pub(super) fn hand_over(catalog: &Catalog, mut earlier: EarlierRecords) -> Vec<G
     });
     // Grains of the program before this one that nobody has called since.
     let parts = &catalog.parts;
-    grains.extend(parts.handed_over.remaining_records(parts.clock.time(), parts.budget.limit()));
+    grains.extend(
+        parts
+            .handed_over
+            .remaining_records(parts.clock.time(), parts.budget.limit()),
+    );
     grains
 }
 

@@ -26,7 +26,7 @@ pub struct Engine {
     pub(super) slab: Arc<Slab>,
     pub(super) stacks: Arc<Stacks>,
     pub(super) ticker: Ticker,
-    linker: Linker<GuestState>,
+    pub(super) linker: Linker<GuestState>,
     cache: Option<Cache>,
     compiler: Compiler,
     /// Modules that were checked ahead, until they are prepared.

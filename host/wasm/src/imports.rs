@@ -321,7 +321,7 @@ pub(super) fn add_to_linker(linker: &mut Linker<GuestState>) -> wasmtime::Result
 }
 
 /// The memory's bytes and the state, at the same time.
-fn memory_and_state<'a>(
+pub(super) fn memory_and_state<'a>(
     caller: &'a mut Caller<'_, GuestState>,
 ) -> wasmtime::Result<(&'a mut [u8], &'a mut GuestState)> {
     let memory = caller

@@ -19,7 +19,7 @@ use wasmtime::{Extern, Global, Memory, Store, TypedFunc, V128, Val, WasmParams};
 use super::engine::Engine;
 use super::failure::{Circumstances, Fault, StartError, TurnFailure, UsedUp};
 use super::imports::{Arguments, GuestState, Turn, TurnHost, TurnKind};
-use super::module::{Entry, Module};
+use super::module::{Entry, INIT_HOOK, Module};
 use super::slab::{KeptMemory, Slot, punch_hole};
 use super::stacks::Stacks;
 use super::ticker::on_tick;
@@ -235,13 +235,26 @@ impl Instance {
     }
 
     pub(super) async fn describe(&mut self, host: Arc<dyn TurnHost>) -> Result<Vec<u8>, TurnFailure> {
-        self.store.data_mut().cpu_limit = self.engine.config.describe_cpu;
+        self.limit_cpu(self.engine.config.describe_cpu);
         self.construct(&host).await?;
         let describe = self.entry(Entry::Describe)?;
         let answer = self
             .enter(Turn::new(host, TurnKind::Describe, Arguments::default()), &describe, ())
             .await?;
         answer.map_err(|_| TurnFailure::Abi("`describe` must not return a fault".to_owned()))
+    }
+
+    /// Runs the constructors and the module's init hook.
+    pub(super) async fn initialize(&mut self, host: Arc<dyn TurnHost>) -> Result<(), TurnFailure> {
+        self.construct(&host).await?;
+        let hook = self.export(INIT_HOOK)?;
+        let turn = Turn::new(host, TurnKind::Construct, Arguments::default());
+        self.enter(turn, &hook, ()).await.map(drop)
+    }
+
+    /// Sets the CPU time of all later turns.
+    pub(super) fn limit_cpu(&mut self, limit: std::time::Duration) {
+        self.store.data_mut().cpu_limit = limit;
     }
 
     /// Gives the pages of both stacks back to the system: the one that is kept for this instance, and the dead part of the
@@ -356,8 +369,12 @@ impl Instance {
     }
 
     fn entry<P: WasmParams>(&mut self, entry: Entry) -> Result<TypedFunc<P, ()>, TurnFailure> {
+        self.export(entry.name())
+    }
+
+    fn export<P: WasmParams>(&mut self, name: &str) -> Result<TypedFunc<P, ()>, TurnFailure> {
         self.instance
-            .get_typed_func(&mut self.store, entry.name())
+            .get_typed_func(&mut self.store, name)
             .map_err(|error| TurnFailure::Trap {
                 message: format!("{error:#}"),
                 code: "host",

@@ -15,6 +15,7 @@ mod failure;
 pub mod fuzzing;
 mod gate;
 mod imports;
+mod initialize;
 mod instance;
 mod module;
 mod pool;
@@ -34,9 +35,10 @@ pub use self::engine::{Engine, EngineError, Prepared};
 pub use self::failure::{Fault, FaultKind, StartError, TurnFailure};
 pub use self::gate::{Growth, MemoryGate};
 pub use self::imports::{EffectOutcome, GuestEffect, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost};
+pub use self::initialize::{InitError, initialize};
 pub use self::instance::{Answer, Instance};
 pub use self::module::{
-    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, without_save_check,
+    CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, without_save_check,
 };
-pub use self::pool::{Occupant, Parked, Pool, Vacant};
+pub use self::pool::{Footprint, Occupant, Parked, Pool, Vacant};
 pub use self::slab::{KeptMemory, Slab, SlabFull};

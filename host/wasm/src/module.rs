@@ -6,9 +6,11 @@ mod check;
 mod command;
 mod debug;
 mod error;
+mod initialized;
 mod rewrite;
 mod save_check;
 mod stack;
+mod wrap;
 
 use std::sync::Arc;
 
@@ -19,8 +21,11 @@ use wasmtime::{InstancePre, ModuleExport};
 pub(super) use self::cache::{Cache, Kept, loaded, machine_code};
 use self::census::Census;
 pub(super) use self::check::{CONFIG, EFFECTS, HTTP};
+pub(super) use self::check::{LOG, WASI};
 pub use self::debug::{debug_bytes, debug_remedy};
 pub use self::error::ModuleError;
+pub use self::initialized::has_init_hook;
+pub(super) use self::initialized::{INIT_HOOK, initialized};
 pub(super) use self::rewrite::{Entry, HOST, HOST_IMPORTS, MEMORY, global_export};
 pub use self::save_check::{FAILED_SAVE_CHECK, without_save_check};
 use self::stack::{ShadowStack, StackPointer};

@@ -13,6 +13,7 @@
 //!
 //! **Not here:** when a grain is parked, and the memory budget (the runtime).
 
+mod footprint;
 pub(crate) mod model;
 mod occupant;
 mod parked;
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use granary_core::commit::Delta;
 use granary_core::page::PAGE_SIZE;
 
+pub use self::footprint::Footprint;
 pub use self::occupant::Occupant;
 use self::occupant::{Lease, small_pages};
 pub use self::parked::Parked;

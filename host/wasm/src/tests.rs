@@ -6,6 +6,7 @@ mod calls;
 mod command;
 mod guest;
 mod hostile;
+mod initialize;
 mod modules;
 mod pool;
 mod state;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::output::out;
 use crate::workspace::{self, Builder, Guest};
-use crate::{Failure, crate_types, type_name};
+use crate::{Failure, crate_types, init_hook, type_name};
 
 const TARGET: &str = "wasm32-wasip1";
 /// Linker flags of a module, whatever flags the environment or a configuration gives. A guest has a small stack of its
@@ -94,9 +94,28 @@ pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failur
                 )));
             }
         }
-        all.extend(modules);
+        for module in modules {
+            all.push(initialized(module)?);
+        }
     }
     Ok(all)
+}
+
+/// The module to deploy: `built`, or if it has an init hook, the hook's result in a directory beside it.
+fn initialized(built: PathBuf) -> Result<PathBuf, Failure> {
+    let Some(module) = init_hook::run(&built.display(), &read(&built)?)? else {
+        return Ok(built);
+    };
+    let file = built.with_extension("init").join(built.file_name().unwrap_or_default());
+    write(&file, &module)?;
+    Ok(file)
+}
+
+/// Writes a module, and makes its directory.
+fn write(file: &Path, module: &[u8]) -> Result<(), Failure> {
+    let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
+    let written = folder.and_then(|()| fs::write(file, module));
+    written.map_err(|error| Failure::Refused(format!("cannot write {}: {error}", file.display())))
 }
 
 /// Builds a crate once for each type that it exports.
@@ -121,8 +140,7 @@ fn modules_of_crate(guest: &Guest, id: &str, aim: Aim) -> Result<Vec<PathBuf>, F
         };
         crate_types::take_list(&mut module);
         let file = folder.join(format!("{kind}.wasm"));
-        let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, module));
-        written.map_err(|error| Failure::Refused(format!("cannot write {}: {error}", file.display())))?;
+        write(&file, &module)?;
         Ok(file)
     };
     kinds.iter().map(build).collect()

@@ -12,7 +12,7 @@ use crate::address::segment;
 use crate::client::{Answer, Client};
 use crate::output::{Format, note, out};
 use crate::progress::Progress;
-use crate::{Failure, Target, build, bulk_upgrade, dry_run, type_name, units, workspace};
+use crate::{Failure, Target, build, bulk_upgrade, dry_run, footprint, init_hook, type_name, units, workspace};
 
 /// Deploy a module file, or build and deploy the guests in this directory
 #[derive(Args, Clone, Debug)]
@@ -125,6 +125,7 @@ impl Deploy {
                 file.display()
             ))
         })?;
+        let bytes = init_hook::run(&file.display(), &bytes)?.unwrap_or(bytes);
         let client = Client::new(&self.target);
         if let Some(limit) = self.wait {
             client.wait(limit)?;
@@ -160,7 +161,8 @@ impl Deploy {
         if !answer.status.is_success() {
             return Err(refusal(&answer, debug));
         }
-        let deployed = answer.value()?;
+        let mut deployed = answer.value()?;
+        deployed["footprint"] = footprint::measure(&client, &kind).unwrap_or_default();
         let was = if answer.status == 201 {
             "deployed"
         } else {
@@ -198,6 +200,9 @@ pub(crate) fn finish(
     );
     if !format.is_json() {
         out!("{line}");
+        if current["footprint"].is_object() {
+            out!("{}", footprint::line(&current["footprint"]));
+        }
     }
     let upgrade = if now {
         bulk_upgrade::run(client, kind, format)?

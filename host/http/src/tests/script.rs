@@ -338,6 +338,10 @@ impl Backend for Script {
         Ok(KeyPage { keys, next })
     }
 
+    async fn footprint(&self, _: &GrainType) -> Result<granary_runtime::operations::Footprint, CallFailure> {
+        Err(CallFailure::before(Code::Trap, "the script runs no guest"))
+    }
+
     async fn deploy(
         &self,
         kind: GrainType,

@@ -91,9 +91,19 @@ const SHARED: [Figure<Shared>; 12] = [
         shared.slots_taken as u64
     }),
     ("granary_slots", "Total memory slots.", |shared| shared.slots as u64),
-    ("granary_vacant_instances", "Pooled instances without a grain.", |shared| shared.vacant_instances as u64),
-    ("granary_parked_grains", "Resident grains without an instance.", |shared| shared.parked_grains),
-    ("granary_parked_bytes", "Bytes of parked grains' states.", |shared| shared.parked_bytes),
+    (
+        "granary_vacant_instances",
+        "Pooled instances without a grain.",
+        |shared| shared.vacant_instances as u64,
+    ),
+    (
+        "granary_parked_grains",
+        "Resident grains without an instance.",
+        |shared| shared.parked_grains,
+    ),
+    ("granary_parked_bytes", "Bytes of parked grains' states.", |shared| {
+        shared.parked_bytes
+    }),
     (
         "granary_kept_pages",
         "Page copies held for change detection.",

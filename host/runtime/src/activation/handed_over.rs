@@ -109,7 +109,8 @@ impl ParkedRecord {
             RecordBytes::Heap(bytes) => decode(bytes),
             RecordBytes::File(file, place) => place.read(file).and_then(|bytes| decode(&bytes)),
         };
-        let unusable = |error: &io::Error| tracing::error!(%error, "cannot read a parked grain from before the restart");
+        let unusable =
+            |error: &io::Error| tracing::error!(%error, "cannot read a parked grain from before the restart");
         left.inspect_err(unusable).ok()
     }
 
@@ -223,7 +224,8 @@ impl HandedOver {
     pub fn finish(&self, places: Vec<(GrainId, Place)>) -> Option<ParkedRecords> {
         let writer = self.next.lock().expect("no panic under this lock").take();
         let records = writer.filter(|_| !places.is_empty())?.finish(places);
-        let failed = |error: &io::Error| tracing::error!(%error, "cannot record parked grains; they will be restored from disk");
+        let failed =
+            |error: &io::Error| tracing::error!(%error, "cannot record parked grains; they will be restored from disk");
         records.inspect_err(failed).ok()
     }
 
@@ -280,7 +282,9 @@ impl HandedOver {
         let ids: Vec<GrainId> = self.lock().parked.keys().copied().collect();
         for batch in ids.chunks(BATCH) {
             let mut grains = self.lock();
-            batch.iter().for_each(|id| grains.parked.get_mut(id).into_iter().for_each(&mut visit));
+            batch
+                .iter()
+                .for_each(|id| grains.parked.get_mut(id).into_iter().for_each(&mut visit));
             drop(grains);
             // The lock is not fair: without a pause this thread would take it again before a waiting one wakes.
             std::thread::sleep(Duration::from_micros(100));

@@ -225,7 +225,8 @@ mod tests {
     #[test]
     fn parked_records_are_found_at_their_places_and_a_damaged_index_is_refused() {
         let mut writer = RecordWriter::new(3 * 100).unwrap();
-        let [first, _outdated, second] = [&b"first"[..], b"outdated", b"second"].map(|bytes| writer.push(bytes).unwrap());
+        let [first, _outdated, second] =
+            [&b"first"[..], b"outdated", b"second"].map(|bytes| writer.push(bytes).unwrap());
         assert_eq!(writer.push(&[0; 100]), None, "beyond a third of the budget");
         let places = vec![(GrainId([2; 16]), second), (GrainId([1; 16]), first)];
         let parked = Some(writer.finish(places.clone()).unwrap());

@@ -5,9 +5,9 @@
 use std::collections::HashMap;
 
 use wasmparser::{
-    CodeSectionReader, CompositeInnerType, ConstExpr, Data, ElementSectionReader, Encoding, Export, FuncType,
-    FunctionBody, GlobalSectionReader, GlobalType, Import, ImportSectionReader, KnownCustom, MemorySectionReader,
-    MemoryType, Name, NameSectionReader, Operator, Parser, Payload, TableSectionReader, TypeRef, TypeSectionReader,
+    CompositeInnerType, ConstExpr, Data, ElementSectionReader, Encoding, Export, FuncType, FunctionBody,
+    GlobalSectionReader, GlobalType, Import, ImportSectionReader, KnownCustom, MemorySectionReader, MemoryType, Name,
+    NameSectionReader, Operator, Parser, Payload, TableSectionReader, TypeRef, TypeSectionReader,
 };
 
 use super::ModuleError;
@@ -47,7 +47,6 @@ pub(super) struct Sections<'a> {
     pub(super) globals: Option<GlobalSectionReader<'a>>,
     pub(super) exports: Option<wasmparser::ExportSectionReader<'a>>,
     pub(super) elements: Option<ElementSectionReader<'a>>,
-    pub(super) code: Option<CodeSectionReader<'a>>,
     pub(super) names: Option<NameSectionReader<'a>>,
 }
 
@@ -67,12 +66,12 @@ impl<'a> Census<'a> {
                 }
                 continue;
             }
-            census.add(payload, bytes).map_err(invalid)?;
+            census.add(payload).map_err(invalid)?;
         }
         Ok(census)
     }
 
-    fn add(&mut self, payload: Payload<'a>, bytes: &'a [u8]) -> wasmparser::Result<()> {
+    fn add(&mut self, payload: Payload<'a>) -> wasmparser::Result<()> {
         match payload {
             Payload::TypeSection(reader) => {
                 self.sections.types = Some(reader.clone());
@@ -119,13 +118,6 @@ impl<'a> Census<'a> {
             Payload::StartSection { func, .. } => self.start = Some(func),
             Payload::ElementSection(reader) => self.sections.elements = Some(reader),
             Payload::DataSection(reader) => self.data = reader.into_iter().collect::<wasmparser::Result<_>>()?,
-            Payload::CodeSectionStart { range, .. } => {
-                // A section that says it is longer than the file: the parser finds out when it gets there.
-                if let Some(section) = bytes.get(range.clone()) {
-                    let reader = wasmparser::BinaryReader::new(section, range.start);
-                    self.sections.code = Some(CodeSectionReader::new(reader)?);
-                }
-            }
             Payload::CodeSectionEntry(body) => self.bodies.push(body),
             Payload::CustomSection(section) => {
                 if let KnownCustom::Name(names) = section.as_known() {

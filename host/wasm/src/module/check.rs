@@ -19,7 +19,7 @@ const EXACT: &str = "granary:grain/exact@0.1.0#save";
 pub(super) const RESERVED: &str = "granary:host/";
 const CALLS: &str = "granary:grain/calls@0.1.0";
 const IDS: &str = "granary:grain/ids@0.1.0";
-const LOG: &str = "granary:grain/log@0.1.0";
+pub(crate) const LOG: &str = "granary:grain/log@0.1.0";
 pub(crate) const EFFECTS: &str = "granary:grain/effects@0.1.0";
 pub(crate) const HTTP: &str = "granary:grain/http@0.1.0";
 pub(crate) const CONFIG: &str = "granary:grain/config@0.1.0";
@@ -41,7 +41,7 @@ const IMPORTS: &[(&str, &str, &str)] = &[
     (CONFIG, "get", "iii"),
 ];
 /// WASI preview 1.
-const WASI: &str = "wasi_snapshot_preview1";
+pub(crate) const WASI: &str = "wasi_snapshot_preview1";
 /// WASI functions that the host answers. Functions for files and sockets are among them and find none.
 const WASI_FUNCTIONS: [&str; 46] = [
     "args_get",

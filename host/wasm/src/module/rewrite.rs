@@ -5,7 +5,8 @@
 //! - the base image and the constructors replace data segments and the start function, which must not take effect again
 //!   in a restored instance;
 //! - entry functions in wasm, one for each function of the world and one for the constructors ([`Entry`]);
-//! - imports that return buffers are wrapped: every use of the import is a use of the wrapper.
+//! - imports that return buffers are wrapped: every use of the import is a use of the wrapper;
+//! - functions for which the module exports a wrapper of its own are replaced by it ([`wrap`]).
 //!
 //! Entries and wrappers do in wasm the part of a canonical ABI's host that calls the guest: allocating by
 //! `cabi_realloc`, freeing by `cabi_post_*`. So a turn is one entry into wasm on one stack. A hostile `cabi_realloc`
@@ -28,6 +29,7 @@ use wasm_encoder::{
 use super::ModuleError;
 use super::census::Census;
 use super::check::{self, Findings, RESERVED};
+use super::wrap::{self, Wrap};
 
 /// The module name of [`HOST_IMPORTS`]. A guest can't import from it: the check knows no such import.
 pub(crate) const HOST: &str = "granary:host";
@@ -109,6 +111,9 @@ struct Plan<'a> {
     /// The index of the first wrapper; entries follow.
     first_new: u32,
     first_type: u32,
+    /// The module's own wrappers, and the function whose body is being copied.
+    wraps: Vec<Wrap>,
+    copying: Option<u32>,
 }
 
 /// The added types, by their place behind the module's own.
@@ -142,6 +147,8 @@ impl<'a> Plan<'a> {
             wrapped,
             first_new: (census.functions.len() + HOST_IMPORTS.len()) as u32,
             first_type: census.types.len() as u32,
+            wraps: wrap::find(census),
+            copying: None,
         }
     }
 
@@ -202,8 +209,9 @@ impl<'a> Plan<'a> {
             module.section(&elements);
         }
         let mut code = CodeSection::new();
-        if let Some(reader) = &sections.code {
-            self.parse_code_section(&mut code, reader.clone())?;
+        for (index, body) in (self.census.imported_functions..).zip(&self.census.bodies) {
+            self.copying = Some(index);
+            self.parse_function_body(&mut code, body.clone())?;
         }
         self.add_code(&mut code);
         module.section(&code);
@@ -400,6 +408,7 @@ impl Reencode for Plan<'_> {
     type Error = std::convert::Infallible;
 
     fn function_index(&mut self, func: u32) -> Encoded<u32> {
-        Ok(self.new_index(func))
+        let is_replaced = |wrap: &&Wrap| wrap.wrapped == func && self.copying != Some(wrap.wrapper);
+        Ok(self.new_index(self.wraps.iter().find(is_replaced).map_or(func, |wrap| wrap.wrapper)))
     }
 }

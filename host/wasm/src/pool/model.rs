@@ -10,8 +10,8 @@ use granary_core::commit::Delta;
 use granary_core::id::ModuleHash;
 use granary_core::page::PAGE_SIZE;
 use wasm_encoder::{
-    BlockType, CodeSection, ConstExpr, DataSection, ExportKind, ExportSection, Function, FunctionSection, GlobalSection,
-    GlobalType, MemArg, MemorySection, MemoryType, TypeSection, ValType,
+    BlockType, CodeSection, ConstExpr, DataSection, ExportKind, ExportSection, Function, FunctionSection,
+    GlobalSection, GlobalType, MemArg, MemorySection, MemoryType, TypeSection, ValType,
 };
 
 use super::{Occupant, Parked, Pool};
@@ -138,7 +138,8 @@ fn leave(pool: &Pool, mut running: Box<(Instance, Occupant)>, choice: u8) -> Res
 fn restarted(pool: &Pool, (mut instance, occupant): (Instance, Occupant)) -> (Instance, Occupant) {
     let uncommitted = occupant.uncommitted(&mut instance).expect("tracking works");
     let globals = instance.globals();
-    let mut instance = Instance::resume(&HOST.engine, &HOST.module, instance.leave(), &globals).expect("its own memory");
+    let mut instance =
+        Instance::resume(&HOST.engine, &HOST.module, instance.leave(), &globals).expect("its own memory");
     let tracker = Tracker::resume(&pool.tracking, &instance.span(), HOST.module.base(), uncommitted);
     (instance, Occupant::new(tracker.expect("tracking works")))
 }
@@ -149,7 +150,11 @@ fn check_vacant(pool: &Pool) {
         base.memory.resize(vacant.lease.memory_len as usize, 0);
         let is_base = *vacant.instance.memory_mut() == *base.memory;
         assert!(is_base, "a released instance differs from the base image");
-        assert_eq!(vacant.instance.globals(), INITIAL_GLOBALS, "a released instance's globals");
+        assert_eq!(
+            vacant.instance.globals(),
+            INITIAL_GLOBALS,
+            "a released instance's globals"
+        );
     }
 }
 
@@ -168,7 +173,9 @@ impl State {
 
     fn has_live_bytes_of(&self, memory: &[u8]) -> bool {
         let (ours, dead) = (&self.memory, self.dead());
-        ours.len() == memory.len() && ours[..dead.start] == memory[..dead.start] && ours[dead.end..] == memory[dead.end..]
+        ours.len() == memory.len()
+            && ours[..dead.start] == memory[..dead.start]
+            && ours[dead.end..] == memory[dead.end..]
     }
 }
 
@@ -231,7 +238,17 @@ impl Grain {
         state.memory[pushed.clone()].fill(own);
         state.memory[start..start + count].fill(byte);
         let (own, byte, pointer) = (own.into(), byte.into(), state.globals[0] as usize);
-        let words = [grow, pushed.start, own, pushed.len(), start, byte, count, pointer, traps.into()];
+        let words = [
+            grow,
+            pushed.start,
+            own,
+            pushed.len(),
+            start,
+            byte,
+            count,
+            pointer,
+            traps.into(),
+        ];
         let args = words.map(|word| (word as u32).to_le_bytes()).concat();
         let answer = instance.call(Arc::new(Listener::default()), "", "", "", &args).await;
         assert_eq!(answer.is_err(), traps, "{answer:?}");
@@ -251,7 +268,10 @@ impl Grain {
         delta.patches.apply(&mut committed.memory).expect("pages of the memory");
         committed.globals = [delta.globals[0], delta.globals[1]];
         assert_eq!(committed.globals, self.expected.globals, "committed globals");
-        assert!(self.expected.has_live_bytes_of(&committed.memory), "a commit lacks changes");
+        assert!(
+            self.expected.has_live_bytes_of(&committed.memory),
+            "a commit lacks changes"
+        );
         self.deltas.push(delta);
     }
 }
@@ -292,10 +312,18 @@ fn guest() -> Vec<u8> {
     });
     let mut data = DataSection::new();
     for range in DATA {
-        data.active(0, &ConstExpr::i32_const(range.start as i32), vec![BASE_BYTE; range.len()]);
+        data.active(
+            0,
+            &ConstExpr::i32_const(range.start as i32),
+            vec![BASE_BYTE; range.len()],
+        );
     }
     let mut module = wasm_encoder::Module::new();
-    module.section(&types).section(&functions).section(&memories).section(&globals);
+    module
+        .section(&types)
+        .section(&functions)
+        .section(&memories)
+        .section(&globals);
     module.section(&exports).section(&code).section(&data);
     module.finish()
 }
@@ -317,8 +345,16 @@ fn call() -> Function {
         sink.memory_fill(0);
     }
     sink.i32_const(0).i32_load(word(7)).global_set(0);
-    sink.i32_const(0).i32_load(word(2)).global_get(1).i32_add().global_set(1);
-    sink.i32_const(0).i32_load(word(8)).if_(BlockType::Empty).unreachable().end();
+    sink.i32_const(0)
+        .i32_load(word(2))
+        .global_get(1)
+        .i32_add()
+        .global_set(1);
+    sink.i32_const(0)
+        .i32_load(word(8))
+        .if_(BlockType::Empty)
+        .unreachable()
+        .end();
     sink.i32_const(0).i32_const(0).i32_const(36).memory_fill(0);
     function
 }

@@ -57,6 +57,11 @@ impl BaseImage {
         }
     }
 
+    /// Whether the page at `index` is not all zeros.
+    pub(crate) fn has(&self, index: u32) -> bool {
+        self.indices.binary_search(&index).is_ok()
+    }
+
     /// Writes the image into the memory file, whose part from `offset` on reads as zeros.
     ///
     /// Through the file rather than the mapping: a page that the guest never touches then costs no page fault.

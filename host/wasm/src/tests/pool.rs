@@ -60,13 +60,21 @@ fn a_guest_that_scans_its_whole_memory_finds_nothing_of_the_grain_before() {
     let module = guest.compile(&engine);
     let scan = |instance: &mut _| -> Vec<u32> {
         let words = call(instance, b"?").unwrap();
-        words.as_chunks().0.iter().map(|word| u32::from_le_bytes(*word)).collect()
+        words
+            .as_chunks()
+            .0
+            .iter()
+            .map(|word| u32::from_le_bytes(*word))
+            .collect()
     };
     for tracking in trackings(&engine) {
         // Four instances of other lengths make the pool resize one.
         for growths in [&[0][..], &[1, 2, 3, 4]] {
             let pool = Pool::new(&engine, &tracking);
-            let mut parked: Vec<_> = growths.iter().map(|pages| parked_after(&pool, &module, &[*pages])).collect();
+            let mut parked: Vec<_> = growths
+                .iter()
+                .map(|pages| parked_after(&pool, &module, &[*pages]))
+                .collect();
             let (mut next, _) = pool.start(&module, &[]).unwrap();
             assert_eq!(engine.slab().taken(), growths.len(), "it has a used instance's slot");
             assert_eq!(scan(&mut next), [0, 2, 5]);
@@ -85,7 +93,11 @@ fn many_grains_take_one_slot_and_unused_instances_are_dropped() {
         let parked: Vec<_> = (40..240).map(|n| parked_after(&pool, &module, &[n])).collect();
         assert_eq!(engine.slab().taken(), 1);
         assert!(parked[0].heap_bytes() < 300, "{} bytes", parked[0].heap_bytes());
-        let running: Vec<_> = parked.into_iter().take(10).map(|one| pool.unpark(&module, one).unwrap()).collect();
+        let running: Vec<_> = parked
+            .into_iter()
+            .take(10)
+            .map(|one| pool.unpark(&module, one).unwrap())
+            .collect();
         for (n, (mut instance, mut occupant)) in (40..).zip(running) {
             assert_eq!(add(&mut instance, 1), n + 1);
             occupant.park(&mut instance).unwrap().unwrap();

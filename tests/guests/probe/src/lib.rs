@@ -119,6 +119,31 @@ impl Probe {
         "x".repeat(bytes)
     }
 
+    /// So many texts of 100 bytes, each in an allocation of its own.
+    #[read]
+    pub fn texts(&self, count: usize) -> Vec<String> {
+        (0..count).map(|n| format!("{n:>100}")).collect()
+    }
+
+    /// Allocates, resizes and frees blocks at random, and traps if one of them loses its content.
+    pub fn churn(&mut self, mut seed: u64, rounds: u32) {
+        let mut blocks = vec![Vec::new(); 64];
+        for _ in 0..rounds {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let (at, len) = (
+                (seed >> 58) as usize,
+                (seed >> 20) as usize % (4 << ((seed >> 40) % 13)),
+            );
+            let (block, mark): (&mut Vec<u8>, u8) = (&mut blocks[at], 0x80 | at as u8);
+            assert!(block.iter().all(|byte| *byte == mark));
+            match (seed >> 50) % 3 {
+                0 => *block = vec![mark; len],
+                1 => block.resize(len, mark),
+                _ => block.shrink_to_fit(),
+            }
+        }
+    }
+
     /// Grows memory by `pages` of 64 KiB and returns how many there are then; -1 when the host refuses.
     pub fn grow(&mut self, pages: usize) -> i64 {
         memory::grow(pages)

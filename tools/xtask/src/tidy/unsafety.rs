@@ -27,7 +27,10 @@ const ALLOWED: &[(&str, &str)] = &[
         "host/runtime/src/activation/memory/budget/heap",
         "tells the allocator to give back what is freed, and asks what it has",
     ),
-    ("guest-sdk/src/bindings", "generated: the canonical ABI passes pointers"),
+    (
+        "guest-sdk/src/bindings",
+        "the canonical ABI passes pointers, and libc and std keep memory that the SDK has to rewrite",
+    ),
 ];
 
 pub(super) fn check(sources: &[Source]) -> Vec<Finding> {

@@ -108,7 +108,8 @@ impl Catalog {
             }
         }
         limit.take(handed_over.len()).map_err(|most| {
-            let detail = format!("all {most} resident grains on this host are busy: retry later, or raise --max-resident");
+            let detail =
+                format!("all {most} resident grains on this host are busy: retry later, or raise --max-resident");
             CallFailure::before(Code::Overloaded, detail)
         })
     }
@@ -165,7 +166,10 @@ impl Catalog {
         let mut idle = Vec::new();
         let first = self.next_shard();
         for shard in 0..self.shard_count() {
-            let drivers = self.shard_activations(first + shard).into_iter().filter(|driver| test(driver));
+            let drivers = self
+                .shard_activations(first + shard)
+                .into_iter()
+                .filter(|driver| test(driver));
             idle.extend(drivers.filter_map(|driver| Some((driver.idle_ms()?, driver))));
             if idle.len() >= SAMPLE {
                 // The next sample begins behind this one.

@@ -1,0 +1,49 @@
+//! Measures what a new grain of a module costs.
+
+use std::sync::Arc;
+
+use granary_core::page::PAGE_SIZE;
+use serde::Serialize;
+
+use super::Pool;
+use crate::describe::Listener;
+use crate::module::Module;
+
+/// No SDK has a method of this name, and each makes the grain's first state before it looks for the method.
+const NO_METHOD: &str = "granary:footprint";
+
+/// The cost of a grain that has its first state and has run no method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Footprint {
+    /// Bytes of the changes in its first commit.
+    pub commit_bytes: u64,
+    /// Bytes of memory that its state takes between turns.
+    pub resident_bytes: u64,
+    /// Whether it is parked between turns. Otherwise it keeps an instance, with a copy of the base image.
+    pub parked: bool,
+    /// Bytes of the module's base image.
+    pub base_bytes: u64,
+}
+
+impl Pool {
+    /// Makes a throwaway grain that cannot reach anything outside of its memory. The error says why it failed.
+    pub async fn footprint(&self, module: &Arc<Module>) -> Result<Footprint, String> {
+        let (mut instance, mut occupant) = self.start(module, &[]).map_err(|error| error.to_string())?;
+        // The instance keeps this limit, so it is dropped instead of being released.
+        instance.limit_cpu(self.engine.config.describe_cpu);
+        let host = Arc::new(Listener::default());
+        let answer = instance.call(host, "key", &"0".repeat(32), NO_METHOD, b"[]").await;
+        answer.map(drop).map_err(|failure| failure.to_string())?;
+        let delta = occupant.take_delta(&mut instance).map_err(|error| error.to_string())?;
+        let parked = occupant.park(&mut instance).map_err(|error| error.to_string())?;
+        let base = module.base();
+        let own_pages = delta.patches.iter().filter(|patch| !base.has(patch.index)).count();
+        let in_instance = (base.len() + own_pages) * PAGE_SIZE;
+        Ok(Footprint {
+            commit_bytes: delta.patches.as_bytes().len() as u64,
+            resident_bytes: parked.as_ref().map_or(in_instance, |parked| parked.heap_bytes()) as u64,
+            parked: parked.is_some(),
+            base_bytes: (base.len() * PAGE_SIZE) as u64,
+        })
+    }
+}
