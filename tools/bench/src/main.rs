@@ -11,6 +11,7 @@ mod cluster;
 mod connection;
 mod cpu_share;
 mod curve;
+mod density;
 mod footprint;
 mod gate;
 mod host;
@@ -40,6 +41,7 @@ type Detail = (&'static str, fn(bool) -> Outcome<()>);
 const DETAILS: &[Detail] = &[
     ("snapshot", snapshot::measure),
     ("memory", memory::measure),
+    ("density", density::measure),
     ("gate", gate::measure),
     ("cluster", cluster::measure),
     ("hops", cluster::measure_hops),

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::Outcome;
+use crate::cases::Effort;
 use crate::footprint::Usage;
 use crate::host::Server;
 use crate::load::{self, Call, Load, Measured, SLICE, Until};
@@ -17,9 +18,8 @@ const TIME: Duration = Duration::from_secs(15);
 
 /// Prints callers' latencies and the host's memory, and draws the picture into the documents.
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
-    let grains = if is_quick { GRAINS / 10 } else { GRAINS };
-    let most = (2 * grains).to_string();
-    let server = Server::granary_with(&[], &["--idle-timeout", "1h", "--max-resident", &most])?;
+    let grains = Effort { is_quick }.grains(GRAINS)?;
+    let server = Server::granary_with(&[], &["--idle-timeout", "1h"])?;
     let call = Call::add("counter", "key-");
     load::touch(server.address(), &call, grains)?;
     let load = Load {

@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: builds what the bench needs and runs it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::test::ANCHOR;
@@ -23,6 +23,9 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let workspace = Workspace::find()?;
     host::build_shipped(&workspace)?;
     let modules = build_guests(&workspace)?;
+    if args.contains(&"density") {
+        build_density_guests(&workspace, &modules)?;
+    }
     run_quietly(
         "bench",
         &mut workspace.cargo(&["build", "--profile=dist", "--locked", ANCHOR, "--package=bench"]),
@@ -50,4 +53,22 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
         run_quietly(guest, build.env("CARGO_TARGET_DIR", &target))?;
     }
     Ok(target.join(GUEST_TARGET).join("release"))
+}
+
+/// Builds the guests that only `density` needs into `modules`, and the Go template if Go is installed.
+fn build_density_guests(workspace: &Workspace, modules: &Path) -> Result<(), String> {
+    let granary = |args: &[&str], folder: &Path| {
+        let mut command = Command::new(workspace.shipped());
+        command.args(args).current_dir(folder);
+        command.env("CARGO_TARGET_DIR", workspace.shipped().with_file_name("guests"));
+        run_quietly(&format!("granary {}", args.join(" ")), &mut command)
+    };
+    granary(&["build"], &workspace.root.join("tools/bench/guests"))?;
+    if Command::new("go").arg("version").output().is_err() {
+        return Ok(());
+    }
+    // The template of an earlier run may hold an older SDK.
+    let _ = std::fs::remove_dir_all(modules.join("counter"));
+    granary(&["new", "counter", "--lang", "go"], modules)?;
+    granary(&["build", "counter"], modules)
 }

@@ -49,7 +49,7 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
         created.as_secs_f64(),
         thousands(many as f64 / created.as_secs_f64()),
         settled.as_secs_f64(),
-        thousands(server.metric("granary_slots_taken")?),
+        thousands(server.metric("granary_activations")?),
         usage.private as f64 / 1024.0,
         server.metric("granary_memory_grain_bytes")? / (1 << 20) as f64,
         server.metric("granary_snapshot_bytes")? / (1 << 20) as f64,

@@ -13,7 +13,7 @@ use crate::table::{Row, thousands};
 
 const FEW: usize = 2000;
 const MANY: usize = 100_000;
-const BAR_KIB: f64 = 56.0;
+const BAR_KIB: f64 = 6.0;
 /// More mappings than with few grains: nothing that a grain has is a mapping of its own.
 const MORE_MAPPINGS: u64 = 16;
 /// The least share of the rate on few keys.
@@ -21,8 +21,7 @@ const BAR_RATE: f64 = 0.85;
 
 pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     let many = effort.of(MANY);
-    let most = (MANY + FEW).to_string();
-    let server = Server::granary_with(&[], &["--idle-timeout", "1h", "--max-resident", &most])?;
+    let server = Server::granary_with(&[], &["--idle-timeout", "1h"])?;
     let call = Call::add("counter", "key-");
     // The module's own memory and the first connections aren't a grain's.
     load::touch(server.address(), &call, 1)?;
@@ -31,7 +30,7 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     let few = Usage::of(server.pid())?;
     load::touch(server.address(), &call, many)?;
     let all = Usage::of(server.pid())?;
-    let resident = server.metric("granary_slots_taken")? as usize;
+    let resident = server.metric("granary_activations")? as usize;
     if resident < many {
         return Err(format!(
             "only {resident} of {many} grains are in memory: the machine has too little for this case"
@@ -92,7 +91,7 @@ fn at_rest() -> Outcome<String> {
     let empty = Usage::of(server.pid())?;
     load::touch(server.address(), &call, FEW)?;
     std::thread::sleep(Duration::from_secs(7));
-    let each = Usage::of(server.pid())?.each(&empty, server.metric("granary_slots_taken")? as usize);
+    let each = Usage::of(server.pid())?.each(&empty, server.metric("granary_activations")? as usize);
     Ok(format!(
         "W4: each of {} grains at rest takes {each:.1} KiB",
         thousands(FEW as f64)
