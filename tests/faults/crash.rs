@@ -24,7 +24,7 @@ const ACKNOWLEDGED_FIRST: u64 = 1_000;
 const IN_FLIGHT: i64 = 32;
 /// The kill comes at a random moment within this time after enough calls are acknowledged.
 const JITTER_US: u64 = 200_000;
-/// Memory for only a part of the keys' grains.
+/// Too little memory for the grain that [`storm`] asks for beside the keys' grains.
 const STORM_BUDGET: &str = "64MiB";
 
 /// Steps of [`storm`] that were answered.
@@ -61,6 +61,7 @@ fn nothing_acknowledged_is_lost_among_upgrades_evictions_and_pressure() {
         prepare: |host| {
             // Both revisions are compiled before the first kill.
             deploy_shape(&mut host.client(), "shape-2").unwrap();
+            host.deploy("probe");
         },
         meanwhile: storm,
         until: || STORMS.load(Ordering::SeqCst) >= STORMS_FIRST && SQUEEZED.load(Ordering::SeqCst) > 0,
@@ -185,6 +186,8 @@ fn storm(mut client: Client, is_over: &AtomicBool) {
         if back.and_then(|_| upgrade_all(&mut client)).is_err() {
             return;
         }
+        // Parked grains never fill the budget by themselves. They are evicted while this one waits for memory.
+        let _ = client.try_send(&Request::new("POST", "/v1/grains/probe/hog/allocate").body("[60000000]"));
         let Ok(metrics) = client.try_send(&Request::new("GET", "/metrics")) else {
             return;
         };

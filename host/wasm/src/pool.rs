@@ -42,6 +42,9 @@ const LENGTHS: usize = 4;
 /// Calls of [`Pool::age`] after which an unused instance is dropped, and after which a module's last one is.
 const SPARE_AGE: u64 = 3;
 const LAST_AGE: u64 = 300;
+/// A last instance is kept that long only if its memory is at most twice the initial length plus this. A longer one may
+/// hold many pages of zeros.
+const LAST_GROWTH: u64 = 512 << 10;
 /// An instance's pages are protected again after so many grains, or scans would find the pages of all its past grains.
 const COOLING_USES: u64 = 64;
 /// It is not worth the page faults for fewer written pages.
@@ -172,8 +175,7 @@ impl Pool {
         free.now += 1;
         let (now, mut old) = (free.now, Vec::new());
         free.by_module.retain(|_, all| {
-            let limit = |count: usize| if count == 1 { LAST_AGE } else { SPARE_AGE };
-            while all.front().is_some_and(|one| now - one.since > limit(all.len())) {
+            while all.front().is_some_and(|one| now - one.since > one.age_limit(all.len() == 1)) {
                 old.extend(all.pop_front());
             }
             !all.is_empty()
@@ -227,6 +229,13 @@ impl Pool {
 
     fn lock(&self) -> MutexGuard<'_, Free> {
         self.free.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Vacant {
+    fn age_limit(&self, is_last: bool) -> u64 {
+        let is_short = self.lease.memory_len <= 2 * self.instance.module().memory_minimum() + LAST_GROWTH;
+        if is_last && is_short { LAST_AGE } else { SPARE_AGE }
     }
 }
 

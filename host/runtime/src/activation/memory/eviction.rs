@@ -69,6 +69,8 @@ impl Catalog {
                     Some(ms) if ms >= idle_ms / u64::from(ROUNDS) => driver.rest(),
                     _ => {}
                 }
+                // A shard may have tens of thousands, and calls run on this thread.
+                tokio::task::consume_budget().await;
             }
         }
     }
