@@ -18,7 +18,7 @@ use granary_runtime::operations::{
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress};
+use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress, Footprint};
 use granary_runtime::restart::Checked;
 use granary_runtime::streams::Streams;
 use granary_runtime::type_config::TypeConfigs;
@@ -71,6 +71,7 @@ pub(super) trait Backend: Send + Sync + 'static {
         bytes: Vec<u8>,
         allow_breaking: bool,
     ) -> impl Future<Output = Result<(Deployed, bool), CallFailure>> + Send;
+    fn footprint(&self, kind: &GrainType) -> impl Future<Output = Result<Footprint, CallFailure>> + Send;
     fn dry_run(
         &self,
         kind: GrainType,
@@ -232,6 +233,10 @@ impl Backend for HostBackend {
         self.operations.finish_deletion(&kind).await?;
         let (deployment, new) = self.modules.deploy(kind, bytes, allow_breaking).await?;
         Ok((shown(&deployment), new))
+    }
+
+    fn footprint(&self, kind: &GrainType) -> impl Future<Output = Result<Footprint, CallFailure>> + Send {
+        self.operations.footprint(kind)
     }
 
     fn dry_run(

@@ -6,7 +6,9 @@ mod calls;
 mod command;
 mod guest;
 mod hostile;
+mod initialize;
 mod modules;
+mod pool;
 mod state;
 mod wasi;
 

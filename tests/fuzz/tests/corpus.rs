@@ -106,6 +106,7 @@ replays! {
     log_replay: "log";
     modules: "module";
     archives: "archive";
+    pooled_instances: "pool";
     outgoing_requests: "request";
     secret_files: "secret";
     settings: "settings";
