@@ -117,7 +117,9 @@ pub(super) async fn turn_away<H, S: Stream>(api: Arc<Api<H>>, accepted: Accepted
         return last_words(accepted.stream, refusal, &api.host).await;
     };
     let handshake = tokio::time::timeout(FIRST_REQUEST_WAIT, tls.accept(accepted.stream, Offer::Http1));
-    if let Ok(Ok(Handshake::Http1(stream))) = handshake.await {
+    if let Ok(Ok(Handshake::Http1(mut stream))) = handshake.await {
+        // The handshake gives a client time to notice a response that precedes its request, and to take it for an error.
+        let _ = tokio::time::timeout(FIRST_REQUEST_WAIT, stream.read_u8()).await;
         last_words(stream, refusal, &api.host).await;
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 use clap::Args;
 use granary_host::http::TlsFiles;
 use granary_host::text_file;
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Deserialize;
@@ -73,7 +74,8 @@ pub(crate) fn advice(error: &ureq::Error) -> Option<&'static str> {
         _ => return None,
     };
     Some(match cause {
-        rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer) => {
+        // The second is what a trusted root of the same name gives, such as a system's own `localhost`.
+        rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature) => {
             "Pass the certificate of the authority that signed it with --ca-file"
         }
         rustls::Error::InvalidCertificate(why) if why.to_string().contains("CaUsedAsEndEntity") => {

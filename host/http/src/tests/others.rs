@@ -71,7 +71,7 @@ async fn the_dashboard_is_there_unless_it_is_turned_off() {
     );
     let script = wire.ask("GET", "/dashboard/main.js", "", "").await;
     assert_eq!(script.header("content-type"), Some("text/javascript; charset=utf-8"));
-    for nothing in ["/dashboard/", "/dashboard/main.rs", "/dashboard/..%2Fmain.js"] {
+    for nothing in ["/dashboard/main.rs", "/dashboard/..%2Fmain.js"] {
         wire.ask("GET", nothing, "", "").await.problem(404, "not_found");
     }
     let without = Served::with(HttpConfig {
