@@ -124,7 +124,7 @@ async fn read<H: Backend>(
     let (image, seq) = existing(operations, grain, &options).await?;
     // The method and its parameters are those of that time.
     let deployment = shown(&image.deployment);
-    let described = method_of(&deployment, method, caller)?;
+    let described = method_of(&deployment, grain, method, caller)?;
     if described.kind != MethodKind::Read {
         let detail = format!("`{method}` is a write method: fork the earlier state to a new key to call it");
         return Err(HttpError::new(Code::BadArguments, detail));

@@ -26,7 +26,7 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /v1/grains/counter", READ),
     ("GET /v1/grains/counter/ann", READ),
     ("GET /v1/grains/counter/ann?state=true", "unscoped"),
-    ("GET /v1/grains/counter/ann?effects=true", "unscoped"),
+    ("GET /v1/grains/counter/ann?effects=true", READ),
     ("DELETE /v1/grains/counter/ann", CALL),
     ("GET /v1/grains/counter/ann/get", READ),
     ("POST /v1/grains/counter/ann/get", READ),
@@ -42,7 +42,8 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /v1/events/counter/ann/absent", READ),
     // A handshake may leave the token for its first message; `sockets.rs` in the end-to-end tests covers that.
     ("GET /v1/socket", ANY_TOKEN),
-    ("GET /v1/dead-letters", SERVICES),
+    ("GET /v1/dead-letters", WATCH),
+    ("GET /v1/dead-letters?type=counter", READ),
     ("DELETE /v1/dead-letters/counter/ann", DEPLOY),
     ("POST /v1/dead-letters/counter/ann/retry", DEPLOY),
     ("GET /v1/modules", SERVICES),
