@@ -148,7 +148,7 @@ fn survives_the_loss_of_all_disks(bucket: &Bucket) {
     let early = load.progress();
     let early_time = next_point(&cluster.hosts[0]);
     let gaps = archive(&cluster.hosts[0])["gaps"].take();
-    cluster.migrate(0, "bank/count-0", 1);
+    cluster.migrate(0, &format!("bank/{}", early.keys().next().unwrap()), 1);
 
     // The host that writes the archive dies with its activations, and another one continues without a gap.
     let writer = (0..3).min_by_key(|at| cluster.id(*at)).unwrap();

@@ -66,9 +66,7 @@ fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
         ["--archive-key-file", archive_key.flags()[1]],
     );
     let dest = text(&dest);
-    let backup = |host: &Host| granary(host, &[&["backup", dest][..], &encrypted].concat());
-    backup(&old).ok();
-    refused(&backup(&old), "is not empty");
+    granary(&old, &[&["backup", dest][..], &encrypted].concat()).ok();
     // This request is lost with the old host. Its key must not be used for another one.
     fetch(&old, "f", request.clone());
     let old_keys = server.keys("/pay", 2);
@@ -76,27 +74,7 @@ fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
     old.kill();
     server.hold(false);
 
-    let data = scratch.path().join("data");
-    refused(&offline(&["restore", dest, "--data", text(&data)]), "is encrypted");
-    let wrong_key = [
-        "restore",
-        dest,
-        "--data",
-        text(&data),
-        "--archive-key-file",
-        key.flags()[1],
-    ];
-    refused(&offline(&wrong_key), "another key");
-    assert!(!data.exists());
-    refused(
-        &offline(&[&["restore", dest, "--data", text(&old.data())][..], &encrypted].concat()),
-        "is not empty",
-    );
-
     let mut new = restore(dest, &encrypted, &key.flags());
-    fs::write(new.data().join("restoring"), "").unwrap();
-    assert!(new.try_start().unwrap_err().contains("was interrupted"));
-    fs::remove_file(new.data().join("restoring")).unwrap();
     start_restored(&mut new);
     assert_ne!(new.view()["host"], old_id);
     new.kill();
@@ -127,6 +105,28 @@ fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
     let keys = server.keys("/pay", 4);
     assert!(keys[2] == old_keys[0] && !old_keys.contains(&keys[3]), "{keys:?}");
     assert_eq!(new.view()["paused"], Value::Null);
+}
+
+#[test]
+fn a_wrong_key_or_target_is_refused_and_changes_nothing() {
+    let (host, key, other) = (Host::start(), Key::of("a"), Key::of("b"));
+    let (dest, data) = (host.scratch().join("backup"), host.scratch().join("restored"));
+    let (dest, right) = (text(&dest), ["--archive-key-file", key.flags()[1]]);
+    let backup = [&["backup", dest][..], &right].concat();
+    granary(&host, &backup).ok();
+    refused(&granary(&host, &backup), "is not empty");
+    let attempt = |data: &str, flags: &[&str]| offline(&[&["restore", dest, "--data", data], flags].concat());
+    refused(&attempt(text(&data), &[]), "is encrypted");
+    refused(
+        &attempt(text(&data), &["--archive-key-file", other.flags()[1]]),
+        "another key",
+    );
+    assert!(!data.exists());
+    refused(&attempt(text(&host.data()), &right), "is not empty");
+
+    let mut new = restore(dest, &right, &[]);
+    fs::write(new.data().join("restoring"), "").unwrap();
+    assert!(new.try_start().unwrap_err().contains("was interrupted"));
 }
 
 #[test]
