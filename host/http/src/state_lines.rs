@@ -31,7 +31,8 @@ pub struct StateLine<'a> {
 struct Fields<'a> {
     #[serde(borrow)]
     key: Option<&'a RawValue>,
-    version: Option<u32>,
+    #[serde(borrow)]
+    version: Option<&'a RawValue>,
     #[serde(default, borrow, deserialize_with = "even_null")]
     state: Option<&'a RawValue>,
     state_base64: Option<String>,
@@ -61,6 +62,13 @@ impl StateLine<'_> {
         let fields: Fields<'_> = serde_json::from_str(line).map_err(|error| {
             let text = error.to_string();
             let cause = text.rsplit_once(" at line ").map_or(&*text, |(cause, _)| cause);
+            let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+            let is_float = rest.starts_with("NaN") || rest.starts_with("Infinity");
+            let cause = if is_float {
+                "NaN and Infinity are not JSON"
+            } else {
+                cause
+            };
             format!("{cause} at column {}", error.column())
         })?;
         let key = fields.key.ok_or("`key` is missing")?;
@@ -74,9 +82,10 @@ impl StateLine<'_> {
             (None, None) => return Err("`state` is missing".to_owned()),
             (Some(_), Some(_)) => return Err("`state` and `state_base64` cannot both be given".to_owned()),
         };
+        let version = fields.version.map(|version| version.get().parse()).transpose();
         Ok(StateLine {
             key: GrainKey::new(&key).map_err(|error| error.to_string())?,
-            version: fields.version,
+            version: version.map_err(|_| "`version` must be a whole number, without quotes or a decimal point")?,
             state,
             export_start: fields.export_start == Some(true),
             export_total: fields.export_total,
@@ -143,7 +152,8 @@ mod tests {
             (&br#"["a",1]"#[..], "jq -c"),
             (b"{", "jq -c"),
             (br#"{"key":"a","state":{"#, "EOF while parsing an object at column 20"),
-            (br#"{"key":"a","state":NaN}"#, "expected value"),
+            (br#"{"key":"a","state":NaN}"#, "NaN and Infinity"),
+            (br#"{"key":"a","version":1.0,"state":1}"#, "`version` must be"),
             (br#"{"key":17,"state":1}"#, "must be a string"),
             (br#"{"key":"","state":1}"#, "key"),
             (br#"{"state":1}"#, "`key` is missing"),

@@ -12,6 +12,7 @@
 //! query reads its grains where they are in memory (`in_place`). `graph` counts which grains call each other.
 //! `read_cache` answers reads whose method allows old replies. `admission` refuses calls from outside when more come
 //! than the host can do. `effects` carries messages and wake-ups. `call_times` and `waits` are for those who look on.
+//! `images` carries snapshots and replacements of whole memories.
 //!
 //! **Not here:** finding a grain's host (`granary_core::routing`), a grain's mailbox (`activation`).
 

@@ -4,7 +4,8 @@
 //! Migrating grains to other hosts: `migrate` one, `drain` all, `balance` some when this host has more work than others
 //! (`migrations` says which). Upgrading grains to their type's current revision: `upgrade` on all hosts, each of which
 //! does its share by `bulk_upgrade`; `dry_run` tries it on copies. Cleaning up: `vacancies`. Schedules and messages: `wake` and `effects`. Replacing a host's program: `restart`. Asking other hosts:
-//! `peers`, who `answer`. Backups and the continuous archive: `archive`.
+//! `peers`, who `answer`. Backups and the continuous archive: `archive`. Whole states, now and earlier: `images`,
+//! `history`, `restore_live`.
 //!
 //! **Not here:** calls (`calls`), deploys (`modules`).
 

@@ -99,6 +99,7 @@ impl Import {
         drop(progress);
         let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed });
         self.format.print(counts, || match (dry_run, skipped) {
+            _ if total == 0 => "the input has no grains; nothing was imported".to_owned(),
             (true, _) => format!("{imported} of {total} states can be loaded; nothing was changed"),
             (false, 0) => format!("imported {imported} of {total} grains"),
             (false, _) => format!(

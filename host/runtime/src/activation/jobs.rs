@@ -4,7 +4,8 @@
 //! [`load`] brings the grain into memory and [`upgrade`] to its type's current revision. [`turn`] runs a request.
 //! [`admission`] lets the turn begin, and [`translate`] fits its arguments to the revision that runs. [`turn_calls`]
 //! makes the guest's calls, [`effects`] records its messages and schedules, and [`answer`] turns the guest's answer into the turn's end. [`copy_read`] answers a read
-//! without an activation, and [`stateless`] a call of a type that has no state.
+//! without an activation, and [`stateless`] a call of a type that has no state. [`image`] runs guest code on a memory
+//! that belongs to no grain.
 //!
 //! **Not here:** which job is next (the machine), what its result leads to (the driver).
 
