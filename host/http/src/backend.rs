@@ -18,7 +18,7 @@ use granary_runtime::operations::{
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions, HttpAddress, Footprint};
+use granary_runtime::operations::{DryRun, DryRunOptions, Footprint, HttpAddress};
 use granary_runtime::restart::Checked;
 use granary_runtime::streams::Streams;
 use granary_runtime::type_config::TypeConfigs;

@@ -47,9 +47,9 @@ mod openapi;
 mod reload;
 mod routes;
 mod server;
+pub mod state_lines;
 mod static_files;
 mod streams;
-pub mod state_lines;
 #[cfg(test)]
 mod tests;
 mod waiting;

@@ -60,8 +60,8 @@ pub use self::effects::{DeadLetterFilter, DeadLetterPage};
 use self::fetch::Fetches;
 pub use self::footprint::Footprint;
 pub use self::health::report_health;
-pub use self::http_addresses::HttpAddress;
 pub use self::history::{Change, Changes, History};
+pub use self::http_addresses::HttpAddress;
 #[doc(hidden)]
 pub use self::images::fuzz_bundle;
 pub use self::logs::{LogCursor, LogPage};
@@ -69,8 +69,8 @@ pub use self::logs::{LogCursor, LogPage};
 pub use self::query::fuzz_condition;
 pub use self::query::{Condition, Fold, GrainFailure, Path, Query, QueryOrder, QueryResult, Reduction, Row, Warning};
 pub use self::restart::Executable;
-pub use self::tickets::{TICKET_LIFETIME, TICKET_PREFIX};
 pub use self::restore_live::{RestoreOptions, RestoreReport};
+pub use self::tickets::{TICKET_LIFETIME, TICKET_PREFIX};
 pub use self::views::{
     Activity, ActivityFilter, BusyGrain, GrainStatus, HostActivity, KeyPage, MemoryStatus, Migration, MigrationList,
     ProgramStatus, WorkOrder,

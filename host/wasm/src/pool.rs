@@ -175,7 +175,10 @@ impl Pool {
         free.now += 1;
         let (now, mut old) = (free.now, Vec::new());
         free.by_module.retain(|_, all| {
-            while all.front().is_some_and(|one| now - one.since > one.age_limit(all.len() == 1)) {
+            while all
+                .front()
+                .is_some_and(|one| now - one.since > one.age_limit(all.len() == 1))
+            {
                 old.extend(all.pop_front());
             }
             !all.is_empty()

@@ -38,7 +38,7 @@ impl UserToken {
             .claims
             .iter()
             .map(claim)
-            .collect::<Result<Map<String, Value>, _>>()?;
+            .collect::<Result<Map<String, Value>, Failure>>()?;
         let body = json!({ "subject": self.subject, "claims": claims, "valid": self.valid });
         let answer = Client::new(&self.target).send(Method::POST, "/v1/dev/token", body.to_string().into_bytes())?;
         out!("{}", answer.value()?["token"].as_str().unwrap_or_default());

@@ -18,6 +18,7 @@ const READ: &str = "read call unscoped";
 const CALL: &str = "call unscoped";
 const CALL_OR_USER: &str = "call unscoped ann";
 const DEPLOY: &str = "deploy unscoped";
+const INSPECT: &str = "unscoped";
 const WATCH: &str = "read unscoped";
 const ADMIN: &str = "";
 
@@ -25,7 +26,7 @@ const ADMIN: &str = "";
 const ROWS: &[(&str, &str)] = &[
     ("GET /v1/grains/counter", READ),
     ("GET /v1/grains/counter/ann", READ),
-    ("GET /v1/grains/counter/ann?state=true", "unscoped"),
+    ("GET /v1/grains/counter/ann?state=true", INSPECT),
     ("GET /v1/grains/counter/ann?effects=true", READ),
     ("DELETE /v1/grains/counter/ann", CALL),
     ("GET /v1/grains/counter/ann/get", READ),
@@ -42,6 +43,15 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /v1/events/counter/ann/absent", READ),
     // A handshake may leave the token for its first message; `sockets.rs` in the end-to-end tests covers that.
     ("GET /v1/socket", ANY_TOKEN),
+    ("GET /v1/states/counter/ann", INSPECT),
+    ("POST /v1/states/counter", INSPECT),
+    ("POST /v1/states/counter/ann/fork?to=bob", INSPECT),
+    ("GET /v1/states/counter/ann/image", INSPECT),
+    ("PUT /v1/states/counter/ann/image", INSPECT),
+    ("GET /v1/history/counter/ann", INSPECT),
+    ("POST /v1/history/counter/ann/get?seq=1", INSPECT),
+    ("POST /v1/restore/counter/ann?seq=1", DEPLOY),
+    ("POST /v1/restore/counter?at_ms=1", DEPLOY),
     ("GET /v1/dead-letters", WATCH),
     ("GET /v1/dead-letters?type=counter", READ),
     ("DELETE /v1/dead-letters/counter/ann", DEPLOY),
@@ -51,6 +61,7 @@ const ROWS: &[(&str, &str)] = &[
     ("PUT /v1/modules/counter", DEPLOY),
     ("DELETE /v1/modules/counter", DEPLOY),
     ("POST /v1/modules/counter/dry-run", DEPLOY),
+    ("GET /v1/modules/counter/footprint", DESCRIBE),
     ("POST /v1/modules/counter/rollback", DEPLOY),
     ("GET /v1/modules/counter/upgrade", DESCRIBE),
     ("POST /v1/modules/counter/upgrade", DEPLOY),
@@ -65,6 +76,8 @@ const ROWS: &[(&str, &str)] = &[
     ("POST /v1/cluster/token", ADMIN),
     ("POST /v1/cluster/rotate", ADMIN),
     ("POST /v1/cluster/drain", ADMIN),
+    ("POST /v1/cluster/backup", ADMIN),
+    ("POST /v1/cluster/resume", ADMIN),
     ("POST /v1/cluster/migrate", ADMIN),
     ("POST /v1/cluster/move", ADMIN),
     ("POST /v1/cluster/restart", ADMIN),
@@ -82,6 +95,8 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /dashboard/", EVERYBODY),
     ("GET /dashboard/main.js", EVERYBODY),
 ];
+
+const WILDCARD: &str = "{*rest}";
 
 const SERVICE_TOKENS: [(&str, &str); 6] = [
     ("read", "read"),
@@ -160,6 +175,9 @@ async fn every_route_has_a_row() {
         "/v1/grains/{type}/{key}/{method}",
     ]);
     let fits = |path: &str, template: &str| {
+        if let Some(prefix) = template.strip_suffix(WILDCARD) {
+            return path.starts_with(prefix);
+        }
         let (path, template) = (path.split('?').next().unwrap().split('/'), template.split('/'));
         let is_alike = |(part, wanted): (&str, &str)| part == wanted || (wanted.starts_with('{') && !part.is_empty());
         path.clone().count() == template.clone().count() && path.zip(template).all(is_alike)
@@ -174,6 +192,10 @@ async fn every_route_has_a_row() {
     for template in templates {
         let of_template: Vec<(&str, &str)> = rows().filter(|(_, path)| fits(path, template)).collect();
         let (_, path) = of_template.first().unwrap_or_else(|| panic!("add {template} to ROWS"));
+        if template.ends_with(WILDCARD) {
+            // One handler takes all verbs and paths below, and checks the caller before it tells them apart.
+            continue;
+        }
         for verb in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] {
             let has_row = of_template.iter().any(|(known, _)| *known == verb);
             assert!(
