@@ -114,7 +114,6 @@ pub enum Ended {
 /// A running host.
 pub struct Host {
     address: SocketAddr,
-    url: String,
     /// The configured address for other hosts.
     cluster_listen: Option<SocketAddr>,
     sockets: Sockets,
@@ -167,7 +166,6 @@ impl Host {
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
         let facts = Arc::new(facts(&parts, address));
         let (reloader, reloads) = http::reloader();
-        let url = config.http.url(address).to_string();
         let http = HttpParts {
             calls,
             operations: operations.clone(),
@@ -183,7 +181,6 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
-            url,
             cluster_listen: config.cluster.map(|cluster| cluster.listen),
             sockets: Sockets {
                 port,
@@ -210,7 +207,7 @@ impl Host {
 
     /// Returns the host's URL.
     pub fn url(&self) -> String {
-        self.url.clone()
+        self.server.url()
     }
 
     /// Returns the host's id in hex digits.

@@ -99,6 +99,11 @@ impl Server {
         })
     }
 
+    /// The host's URL.
+    pub fn url(&self) -> String {
+        self.api.config.url(self.api.facts.address).to_string()
+    }
+
     /// Answers requests until `end` is ready, then lets the open ones end, for `drain_timeout` at most. Returns the
     /// sockets if the host restarts.
     pub async fn serve(self, sockets: Sockets, end: impl Future<Output = Ending> + Send) -> Option<Sockets> {

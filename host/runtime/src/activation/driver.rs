@@ -47,6 +47,7 @@ pub struct Driver {
     state: Mutex<DriverState>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "a box would cost every call an allocation")]
 enum Job {
     Load,
     Run(Request),

@@ -36,16 +36,7 @@ impl Operations {
                 prefix,
                 after,
                 limit,
-            } => {
-                let after = after.and_then(|after| GrainKey::new(&after).ok());
-                let kind = GrainType::new(&kind).ok()?;
-                let page = self.list_here(&kind, &prefix, after.as_ref(), limit).await;
-                let keys = |page: KeyPage| {
-                    let is_more = page.next.is_some();
-                    (page.keys.iter().map(|key| key.as_str().to_owned()).collect(), is_more)
-                };
-                ViewResponse::Keys(page.ok().map(keys))
-            }
+            } => self.answer_list(&kind, &prefix, after, limit).await?,
             ViewRequest::Upgrades {
                 types,
                 version,
@@ -83,6 +74,23 @@ impl Operations {
             | ViewRequest::ReadPlanned(..) => self.answer_query(ask).await?,
         };
         Some(encode(&told))
+    }
+
+    async fn answer_list(
+        self: &Arc<Self>,
+        kind: &str,
+        prefix: &str,
+        after: Option<String>,
+        limit: usize,
+    ) -> Option<ViewResponse> {
+        let after = after.and_then(|after| GrainKey::new(&after).ok());
+        let kind = GrainType::new(kind).ok()?;
+        let page = self.list_here(&kind, prefix, after.as_ref(), limit).await;
+        let keys = |page: KeyPage| {
+            let is_more = page.next.is_some();
+            (page.keys.iter().map(|key| key.as_str().to_owned()).collect(), is_more)
+        };
+        Some(ViewResponse::Keys(page.ok().map(keys)))
     }
 
     /// Returns the host that has the grain in question, if it isn't this one.
