@@ -53,7 +53,7 @@ fn watchers_share_evaluations_and_end_at_the_last_value() {
     });
     call(&host, "counter/a/add", json!([1]));
     assert_eq!(watchers[0].expect(""), 31);
-    assert_eq!(granary(&host, &["watch", "counter/a", "get", "-n", "1"]).ok(), "31\n");
+    assert_eq!(granary(&host, &["watch", "counter/a", "get", "-n", "1"]).ok(), "31");
     client.send(&Request::new("DELETE", "/v1/grains/counter/a"));
     assert_eq!(watchers[0].expect(""), 0);
 
@@ -95,7 +95,7 @@ fn a_subscriber_resumes_without_a_gap_or_is_told_what_is_gone() {
     let mut events = resume(&host, &format!("{NEWS}?cursor=start"), &third.id.unwrap());
     assert_eq!(events.expect(""), 4);
     let printed = granary(&host, &["subscribe", "courier/a", "news", "--cursor", first, "-n", "3"]);
-    assert_eq!(printed.ok(), "\"two\\nlines\"\n3\n4\n");
+    assert_eq!(printed.ok(), "\"two\\nlines\"\n3\n4");
 
     // A live subscriber gets more than the history keeps.
     call(&host, "courier/a/publish_many", json!([1030, 1]));
