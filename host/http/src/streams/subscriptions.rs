@@ -64,6 +64,9 @@ pub(super) struct Checked {
 /// The next update of the stream with this id, or why that stream has ended.
 pub(super) type Next = (u64, Result<Arc<Shared>, HttpError>);
 
+/// A running check. Its result comes with the stream's id and the check's number.
+type Check = BoxFuture<'static, (u64, u64, Result<Checked, HttpError>)>;
+
 /// One connection's streams, by the ids that its client has chosen.
 pub(super) struct Subscriptions<H> {
     api: Arc<Api<H>>,
@@ -71,7 +74,7 @@ pub(super) struct Subscriptions<H> {
     entries: BTreeMap<u64, Box<Entry>>,
     /// The client's id for each id in the inbox.
     ids: BTreeMap<u64, u64>,
-    checks: FuturesUnordered<BoxFuture<'static, (u64, u64, Result<Checked, HttpError>)>>,
+    checks: FuturesUnordered<Check>,
     last_check: u64,
     taken: VecDeque<(u64, Arc<Shared>)>,
     ready: VecDeque<Next>,
