@@ -59,7 +59,7 @@ fn watchers_share_evaluations_and_end_at_the_last_value() {
 
     watchers.truncate(1);
     wait::until_equal("closed streams end", Some(1.0), || host.metric("granary_watches"));
-    host.owner().send(&Request::new("DELETE", "/v1/modules/counter"));
+    client.send(&Request::new("DELETE", "/v1/modules/counter?confirm=counter"));
     assert_eq!(watchers[0].expect("end")["code"], "unknown_type");
     assert_eq!(watchers[0].next(), None);
 }
