@@ -17,10 +17,14 @@ fn archiving(archive: &tempfile::TempDir, guests: &[(&str, &str)]) -> Host {
         "200ms",
     ]);
     for (kind, guest) in guests {
-        host.client().deploy(kind, &built::module_bytes(guest)).expect(201);
+        deploy(&host, kind, guest);
     }
     archived(&host, guests[0].0);
     host
+}
+
+fn deploy(host: &Host, kind: &str, guest: &str) {
+    host.client().deploy(kind, &built::module_bytes(guest)).expect(201);
 }
 
 fn call(host: &Host, path: &str, args: &str) -> Value {
@@ -39,9 +43,7 @@ fn a_grains_past_is_listed_read_and_forked_across_a_deletion_and_an_upgrade() {
     call(&host, "shape/a/add", "[5]");
     call(&host, "shape/a/add", "[2]");
     let then = archived(&host, "shape");
-    host.client()
-        .deploy("shape", &built::module_bytes("shape-2"))
-        .expect(201);
+    deploy(&host, "shape", "shape-2");
     call(&host, "shape/a/add", "[1]");
     granary(&host, &["rm", "shape/a"]).ok();
     archived(&host, "shape");
@@ -123,9 +125,7 @@ fn a_type_is_restored_with_its_changed_deleted_and_new_grains() {
         call(&host, &format!("{grain}/add"), "[5]");
     }
     let then = archived(&host, "shape");
-    host.client()
-        .deploy("shape", &built::module_bytes("shape-2"))
-        .expect(201);
+    deploy(&host, "shape", "shape-2");
     let keyed = Request::new("POST", "/v1/grains/shape/changed/add").header("idempotency-key", "k");
     let keyed = keyed.body("[1]");
     host.client().send(&keyed).expect(200);
