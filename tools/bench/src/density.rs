@@ -1,6 +1,7 @@
 //! What a resident grain costs in memory, for guests of several kinds, and what garbage costs in the log.
 //!
 //! Memory is all that the host takes more than before: its PSS, its page tables and the unmapped pages of its memory file.
+//! With few grains the allocator's free pages distort that, and the heap in use is the better figure.
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::load::{self, Call};
 const GRAINS: usize = 100_000;
 /// Grains made before the first measurement, which pay for the host's own first use of everything.
 const WARM_UP: usize = 500;
-/// Long enough for the pool to drop the instances of a burst.
-const SETTLING: Duration = Duration::from_secs(6);
+/// Long enough for the pool to drop the instances of a burst, and the allocator to return what the upload took.
+const SETTLING: Duration = Duration::from_secs(15);
 
 pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
     let grains = Effort { is_quick }.grains(GRAINS)?;
@@ -30,13 +31,15 @@ pub(crate) fn measure(is_quick: bool) -> Outcome<()> {
         format!(r#"["customer.{key}@example.org"]"#).into()
     });
     let add = Call::add("counter", "key-");
-    println!("| guest | after | grains | parked | KiB each | of it state | page tables | log bytes | loaded again |");
-    println!("|---|---|---|---|---|---|---|---|---|");
+    println!(
+        "| guest | after | grains | parked | KiB each | heap in use | of it state | page tables | log bytes | loaded again |"
+    );
+    println!("|---|---|---|---|---|---|---|---|---|---|");
     rows(("counter", "counter"), std::slice::from_ref(&add), grains)?;
     rows(("order", "order.init/order"), &[add_line, set_email], grains)?;
     match module("counter/counter") {
         Ok(_) => rows(("Go counter", "counter/counter"), &[add], grains.div_ceil(10))?,
-        Err(_) => println!("| Go counter | skipped: `go` is not installed | | | | | | | |"),
+        Err(_) => println!("| Go counter | skipped: `go` is not installed | | | | | | | | |"),
     }
     garbage()
 }
@@ -53,16 +56,18 @@ fn rows((guest, file): (&str, &str), calls: &[Call], grains: usize) -> Outcome<(
     load::touch(server.address(), &warm_up, WARM_UP)?;
     std::thread::sleep(SETTLING);
     let before = Usage::of(server.pid())?;
+    let heap_before = server.metric("granary_heap_used_bytes")?;
     let state_before = server.metric("granary_parked_bytes")?;
     for call in calls {
         load::touch(server.address(), call, grains)?;
         std::thread::sleep(SETTLING);
         let after = Usage::of(server.pid())?;
         println!(
-            "| {guest} | {} | {grains} | {} | {:.1} | {:.1} | {:.2} | {} | {} |",
+            "| {guest} | {} | {grains} | {} | {:.1} | {:.1} | {:.1} | {:.2} | {} | {} |",
             call.method,
             server.metric("granary_parked_grains")? - WARM_UP as f64,
             after.each(&before, grains),
+            (server.metric("granary_heap_used_bytes")? - heap_before) / 1024.0 / grains as f64,
             (server.metric("granary_parked_bytes")? - state_before) / 1024.0 / grains as f64,
             after.tables.saturating_sub(before.tables) as f64 / grains as f64,
             last_commit_bytes(&server, &format!("{kind}/key-0"))?,

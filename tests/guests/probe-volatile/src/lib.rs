@@ -2,6 +2,10 @@
 
 use granary_sdk::prelude::*;
 
+/// The SDK must leave the choice of an allocator to the program.
+#[global_allocator]
+static ALLOCATOR: std::alloc::System = std::alloc::System;
+
 /// A number.
 #[derive(Default, Serialize, Deserialize)]
 pub struct ProbeVolatile {
