@@ -109,12 +109,14 @@ impl Archive {
     }
 }
 
-/// The old hosts went on numbering messages and HTTP requests after the recovery point. Using those numbers again would
-/// repeat idempotency keys that remote servers have seen.
+/// The old hosts went on numbering messages, HTTP requests and events after the recovery point. Using those numbers again
+/// would repeat idempotency keys that remote servers have seen, and let old cursors skip new events.
 fn skip_numbers(image: &mut Commit, count: u64) {
     for edit in image.system.effects.iter_mut().flat_map(|effects| &mut effects.edits) {
-        if let Edit::Counters(counters) = edit {
-            counters.last_number = counters.last_number.saturating_add(count);
+        match edit {
+            Edit::Counters(counters) => counters.last_number = counters.last_number.saturating_add(count),
+            Edit::Topic(_, Some(head)) => head.epoch = head.epoch.wrapping_add(count).max(1),
+            _ => {}
         }
     }
 }
