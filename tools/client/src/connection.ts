@@ -1,0 +1,243 @@
+// One authenticated WebSocket at a time: connecting, heartbeats, token renewal and reconnecting.
+// What is sent again after a reconnection is up to each `Operation`.
+
+import { CLOSED, disconnected, GranaryError, type Problem } from './error.js';
+import { after, backoffMs, type Timer } from './timers.js';
+
+/** The part of a WebSocket that the client uses. */
+export interface Socket {
+  send(text: string): void;
+  close(): void;
+  addEventListener(type: 'message', listener: (event: { data: unknown }) => void): void;
+  addEventListener(type: 'open' | 'close' | 'error', listener: () => void): void;
+}
+
+export type SocketConstructor = new (url: string) => Socket;
+
+export type Status = 'connecting' | 'open' | 'closed';
+
+export interface ConnectionOptions {
+  /** A host's URL, with any sub-path. Given several, the client moves to the next after each disconnection. */
+  url: string | readonly string[];
+  /** A token, or a function that returns a fresh one for each connection and before the last one expires. */
+  token?: string | (() => string | Promise<string>);
+  /** Required where there is no global `WebSocket`, as in Node.js 20: pass that of the package `ws`. */
+  WebSocket?: SocketConstructor;
+  /** Called when the connection opens, after each failure with its cause, and when the client closes. */
+  onStatus?: (status: Status, cause?: GranaryError) => void;
+}
+
+/** A message from the host. Which fields it has depends on `op`. */
+export interface Message {
+  op: string;
+  id?: number;
+  value?: unknown;
+  data?: unknown;
+  cursor?: string;
+  missed?: number;
+  expires_in_ms?: number;
+  error: Problem;
+}
+
+/** A call or stream, which outlives sockets. */
+export interface Operation {
+  /** Sends the request. Runs once the connection is open, and after each reconnection. */
+  start(): void;
+  receive(message: Message): void;
+  /** The socket is gone. */
+  interrupt(): void;
+  /** The client is closed for good. */
+  fail(problem: Problem): void;
+}
+
+const CONNECT_TIMEOUT_MS = 10_000;
+/** The host sends a heartbeat every 15 s. */
+const SILENCE_TIMEOUT_MS = 35_000;
+/** A connection that ends sooner counts as a failure, so that a host that accepts and closes gets a backoff too. */
+const STABLE_MS = 5000;
+const RENEW_AT = 0.8;
+/** Bounds the rate of renewals when the provider keeps returning a token that is about to expire. */
+const MIN_RENEW_MS = 250;
+const AUTH_ID = 0;
+
+export class Connection {
+  status: Status = 'connecting';
+  readonly #options: ConnectionOptions;
+  readonly #urls: string[];
+  readonly #WebSocket: SocketConstructor;
+  /** In the order of their creation, which is the order in which they are sent again. */
+  readonly #operations = new Set<Operation>();
+  readonly #sent = new Map<number, Operation>();
+  #socket: Socket | undefined;
+  /** Counts the sockets that were given up. Callbacks of an earlier one are ignored. */
+  #generation = 0;
+  #nextId = AUTH_ID + 1;
+  #failures = 0;
+  #openedAt = 0;
+  #closedBy = CLOSED;
+  /** The connect timeout, the silence timeout or the backoff, depending on the state. */
+  #timer: Timer | undefined;
+  #renewal: Timer | undefined;
+
+  constructor(options: ConnectionOptions) {
+    this.#options = options;
+    this.#urls = [options.url].flat().map(socketUrl);
+    this.#WebSocket = options.WebSocket ?? globalThis.WebSocket;
+    if (this.#urls.length === 0) throw new TypeError('`url` is empty: give the URL of at least one host');
+    if (!this.#WebSocket) throw new TypeError('there is no global WebSocket: pass that of the package `ws`');
+    void this.#connect();
+  }
+
+  add(operation: Operation): void {
+    if (this.status === 'closed') {
+      queueMicrotask(() => operation.fail(this.#closedBy));
+      return;
+    }
+    this.#operations.add(operation);
+    if (this.status === 'open') operation.start();
+  }
+
+  remove(operation: Operation, id: number | undefined): void {
+    this.#operations.delete(operation);
+    if (id !== undefined) this.#sent.delete(id);
+  }
+
+  /** Sends a request, given as the JSON of an object without `id`. IDs are never reused. */
+  send(operation: Operation, request: string): number {
+    const id = this.#nextId++;
+    this.#sent.set(id, operation);
+    this.#socket?.send(`{"id":${id},${request.slice(1)}`);
+    return id;
+  }
+
+  cancel(id: number): void {
+    this.#socket?.send(JSON.stringify({ op: 'cancel', id }));
+  }
+
+  /** Whether the request may succeed if it is sent again. An expired token is replaced when the client reconnects. */
+  canRetry(problem: Problem): boolean {
+    return problem.retryable === true || (problem.code === 'unauthenticated' && this.#renews());
+  }
+
+  close(problem = CLOSED): void {
+    if (this.status === 'closed') return;
+    this.#dropSocket();
+    this.status = 'closed';
+    this.#closedBy = problem;
+    for (const operation of [...this.#operations]) operation.fail(problem);
+    this.#options.onStatus?.('closed', problem === CLOSED ? undefined : new GranaryError(problem));
+  }
+
+  #renews(): boolean {
+    return typeof this.#options.token === 'function';
+  }
+
+  /** The first message. Without a token, a ping shows whether the host accepts the connection. */
+  async #greeting(): Promise<string> {
+    const source = this.#options.token;
+    const token = typeof source === 'function' ? await source() : source;
+    return JSON.stringify({ op: token === undefined ? 'ping' : 'auth', id: AUTH_ID, token });
+  }
+
+  async #connect(): Promise<void> {
+    const generation = this.#generation;
+    const isCurrent = (): boolean => generation === this.#generation;
+    const url = this.#urls[generation % this.#urls.length] as string;
+    this.#expectMessage(CONNECT_TIMEOUT_MS);
+    try {
+      const greeting = await this.#greeting();
+      if (!isCurrent()) return;
+      const socket = new this.#WebSocket(url);
+      this.#socket = socket;
+      const lost = (): void => {
+        if (isCurrent()) this.#reconnect(disconnected(`the connection to ${url} failed`));
+      };
+      socket.addEventListener('open', () => isCurrent() && socket.send(greeting));
+      socket.addEventListener('message', ({ data }) => isCurrent() && this.#receive(String(data)));
+      socket.addEventListener('close', lost);
+      socket.addEventListener('error', lost);
+    } catch (error) {
+      if (isCurrent()) this.#reconnect(disconnected(`cannot connect to ${url}: ${error}`));
+    }
+  }
+
+  #receive(text: string): void {
+    const message = parse(text);
+    if (!message) {
+      this.#reconnect(disconnected('the server sent a message that is not a JSON object'));
+      return;
+    }
+    if (this.status === 'open') this.#expectMessage(SILENCE_TIMEOUT_MS);
+    const { op, id } = message;
+    if (op === 'close' || (id === AUTH_ID && op === 'error')) {
+      const isRefusal = ['unauthenticated', 'forbidden'].includes(message.error.code);
+      if (isRefusal && !this.#renews()) this.close(message.error);
+      else this.#reconnect(message.error);
+    } else if (id === AUTH_ID && op === 'ok') {
+      this.#authenticated(message.expires_in_ms);
+    } else if (id !== undefined) {
+      const operation = this.#sent.get(id);
+      if (op === 'result' || op === 'error') this.#sent.delete(id);
+      operation?.receive(message);
+    }
+  }
+
+  #authenticated(expiresInMs: number | undefined): void {
+    if (typeof expiresInMs === 'number' && this.#renews()) {
+      this.#renewal = after(Math.max(expiresInMs * RENEW_AT, MIN_RENEW_MS), () => void this.#renew(0));
+    }
+    if (this.status === 'open') return;
+    this.status = 'open';
+    this.#openedAt = Date.now();
+    this.#expectMessage(SILENCE_TIMEOUT_MS);
+    for (const operation of [...this.#operations]) operation.start();
+    this.#options.onStatus?.('open');
+  }
+
+  async #renew(failures: number): Promise<void> {
+    const generation = this.#generation;
+    const greeting = await this.#greeting().catch(() => undefined);
+    if (generation !== this.#generation) return;
+    // If the provider stays down until the token expires, the host closes the connection and `onStatus` reports it.
+    if (greeting === undefined) this.#renewal = after(backoffMs(failures), () => void this.#renew(failures + 1));
+    else this.#socket?.send(greeting);
+  }
+
+  #expectMessage(withinMs: number): void {
+    clearTimeout(this.#timer);
+    this.#timer = after(withinMs, () => this.#reconnect(disconnected(`no response within ${withinMs / 1000} s`)));
+  }
+
+  #reconnect(cause: Problem): void {
+    if (this.status === 'open' && Date.now() - this.#openedAt >= STABLE_MS) this.#failures = 0;
+    this.#dropSocket();
+    this.status = 'connecting';
+    this.#timer = after(backoffMs(this.#failures++), () => void this.#connect());
+    for (const operation of [...this.#operations]) operation.interrupt();
+    this.#options.onStatus?.('connecting', new GranaryError(cause));
+  }
+
+  #dropSocket(): void {
+    this.#generation++;
+    clearTimeout(this.#timer);
+    clearTimeout(this.#renewal);
+    this.#sent.clear();
+    this.#socket?.close();
+    this.#socket = undefined;
+  }
+}
+
+function socketUrl(base: string): string {
+  const url = new URL(base, globalThis.location?.href);
+  if (!/^(http|ws)s?:$/.test(url.protocol)) throw new TypeError(`invalid url \`${base}\`: expected http:// or https://`);
+  return `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/+$/, '')}/v1/socket`;
+}
+
+function parse(text: string): Message | undefined {
+  try {
+    const message = JSON.parse(text);
+    return typeof message?.op === 'string' ? message : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,43 @@
+/** Whether a failed call's effect on its grain persists. */
+export type Committed = 'yes' | 'no' | 'unknown';
+
+/** The fields of a problem document that the client uses. */
+export interface Problem {
+  code: string;
+  detail?: string;
+  committed?: Committed;
+  retryable?: boolean;
+  request_id?: string;
+  error?: unknown;
+}
+
+/** Why a call, a stream or a connection failed. */
+export class GranaryError extends Error {
+  override readonly name = 'GranaryError';
+  /** One of the host's error codes, or the client's own `disconnected`, `closed` or `gap`. */
+  readonly code: string;
+  /** Covers all attempts of a call. */
+  readonly committed: Committed;
+  readonly retryable: boolean;
+  readonly requestId: string | undefined;
+  /** The method's own error value, if `code` is `guest_error`. */
+  readonly error: unknown;
+  /** Repeat the call with this key to resolve `committed: 'unknown'`. */
+  readonly idempotencyKey: string | undefined;
+
+  constructor(problem: Problem, idempotencyKey?: string) {
+    super(problem.detail ?? problem.code);
+    this.code = problem.code;
+    this.committed = problem.committed ?? 'no';
+    this.retryable = problem.retryable ?? false;
+    this.requestId = problem.request_id;
+    this.error = problem.error;
+    this.idempotencyKey = idempotencyKey;
+  }
+}
+
+export const CLOSED: Problem = { code: 'closed', detail: 'the client was closed' };
+
+export function disconnected(detail: string): Problem {
+  return { code: 'disconnected', detail, retryable: true };
+}

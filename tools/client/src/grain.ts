@@ -1,0 +1,140 @@
+// The typed handle of one grain.
+
+import { Call, type CallOptions, type Target } from './calls.js';
+import type { Connection } from './connection.js';
+import { GranaryError } from './error.js';
+import {
+  report,
+  type Stream,
+  type StreamHandlers,
+  type SubscribeHandlers,
+  Subscription,
+  Watch,
+  type WatchHandlers,
+} from './streams.js';
+
+interface Method {
+  kind: 'read' | 'write';
+  args: unknown;
+  result: unknown;
+  error: unknown;
+}
+
+/** What `granary-types` generates for each grain type. */
+export interface GrainType {
+  methods: object;
+  topics: object;
+}
+
+/** The types of a client without generated ones. */
+export type AnyGrains = Record<string, { methods: Record<string, Method>; topics: Record<string, unknown> }>;
+
+type Methods<T extends GrainType> = keyof T['methods'] & string;
+type Topics<T extends GrainType> = keyof T['topics'] & string;
+type Part<T extends GrainType, M extends Methods<T>, P extends keyof Method> = T['methods'][M] extends Method
+  ? T['methods'][M][P]
+  : never;
+type Reads<T extends GrainType> = { [M in Methods<T>]: 'read' extends Part<T, M, 'kind'> ? M : never }[Methods<T>];
+/** Reads that need no argument and return a `cursor`. */
+type Snapshots<T extends GrainType> = {
+  [M in Reads<T>]: Record<never, never> extends Part<T, M, 'args'>
+    ? unknown extends Part<T, M, 'result'>
+      ? M
+      : Part<T, M, 'result'> extends { cursor: string }
+        ? M
+        : never
+    : never;
+}[Reads<T>];
+/** The arguments may be left out if none is required. */
+type CallParameters<Args> =
+  Record<never, never> extends Args ? [args?: Args, options?: CallOptions] : [args: Args, options?: CallOptions];
+
+/** A method's value, or its own error. */
+export type Outcome<Value, Failure> = { ok: true; value: Value } | { ok: false; error: Failure };
+
+export interface FollowHandlers<State, Event> extends StreamHandlers {
+  /** Replace what you have with this state. Runs first, and again after each gap. */
+  onState: (state: State) => void;
+  /** Gets exactly the events that the last state does not reflect. */
+  onEvent: (event: Event) => void;
+}
+
+export class Grain<T extends GrainType> {
+  readonly #connection: Connection;
+  readonly #target: Target;
+
+  constructor(connection: Connection, target: Target) {
+    this.#connection = connection;
+    this.#target = target;
+  }
+
+  /** Calls a method, which takes effect once however often it is retried. Rejects with a `GranaryError`. */
+  async call<M extends Methods<T>>(
+    method: M,
+    ...[args, options]: CallParameters<Part<T, M, 'args'>>
+  ): Promise<Part<T, M, 'result'>> {
+    return new Call(this.#connection, this.#target, method, args, options ?? {}).result as Promise<Part<T, M, 'result'>>;
+  }
+
+  /** Like `call`, but returns the method's own error, with its type, instead of rejecting with it. */
+  async tryCall<M extends Methods<T>>(
+    method: M,
+    ...parameters: CallParameters<Part<T, M, 'args'>>
+  ): Promise<Outcome<Part<T, M, 'result'>, Part<T, M, 'error'>>> {
+    try {
+      return { ok: true, value: await this.call(method, ...parameters) };
+    } catch (error) {
+      if (!(error instanceof GranaryError) || error.code !== 'guest_error') throw error;
+      return { ok: false, error: error.error as Part<T, M, 'error'> };
+    }
+  }
+
+  /** Watches a read method. While any stream to a grain is open, its user is present there. */
+  watch<M extends Reads<T>>(method: M, args: Part<T, M, 'args'>, handlers: WatchHandlers<Part<T, M, 'result'>>): Stream {
+    return new Watch(this.#connection, this.#target, method, args, handlers);
+  }
+
+  /** Subscribes to a topic. After a reconnection it resumes behind the last event. */
+  subscribe<N extends Topics<T>>(topic: N, handlers: SubscribeHandlers<T['topics'][N]>): Stream {
+    return new Subscription(this.#connection, this.#target, topic, handlers);
+  }
+
+  /** Reads a state that has the topic's `cursor`, subscribes from there, and starts over after a gap. */
+  follow<M extends Snapshots<T>, N extends Topics<T>>(
+    method: M,
+    topic: N,
+    handlers: FollowHandlers<Part<T, M, 'result'>, T['topics'][N]>,
+  ): Stream {
+    let current: Stream;
+    const subscribe = (state: Part<T, M, 'result'>): void => {
+      const cursor = (state as { cursor?: unknown } | null)?.cursor;
+      if (typeof cursor !== 'string') {
+        report(handlers.onError, new GranaryError({ code: 'bad_cursor', detail: `\`${method}\` returned no \`cursor\`` }));
+        return;
+      }
+      const onGap = (): void => {
+        current.close();
+        read();
+      };
+      current = this.subscribe(topic, { cursor, onEvent: handlers.onEvent, onError: handlers.onError, onGap });
+      handlers.onState(state);
+    };
+    // A call and not a live read, whose values are limited in size while the host is short of memory.
+    const read = (): void => {
+      let wanted = true;
+      const call = new Call(this.#connection, this.#target, method, undefined, { timeoutMs: Infinity, read: 'fresh' });
+      current = {
+        close: () => {
+          wanted = false;
+          call.fail({ code: 'closed' });
+        },
+      };
+      call.result.then(
+        (state) => wanted && subscribe(state as Part<T, M, 'result'>),
+        (error: GranaryError) => wanted && error.code !== 'closed' && report(handlers.onError, error),
+      );
+    };
+    read();
+    return { close: () => current.close() };
+  }
+}

@@ -1,0 +1,146 @@
+// Live reads and subscriptions: opened again after a reconnection or a retryable error.
+
+import { encode, type Target } from './calls.js';
+import type { Connection, Message, Operation } from './connection.js';
+import { CLOSED, GranaryError, type Problem } from './error.js';
+import { after, backoffMs, type Timer } from './timers.js';
+
+export interface Stream {
+  /** Ends the stream. No handler runs afterwards. */
+  close(): void;
+}
+
+export interface StreamHandlers {
+  /** The stream has ended for good, such as with `forbidden`. Without this handler the error is logged. */
+  onError?: (error: GranaryError) => void;
+}
+
+export interface WatchHandlers<Value> extends StreamHandlers {
+  /** Gets the current value, then each change, and the current value again after a reconnection. */
+  onValue: (value: Value) => void;
+  /** The read has failed, and runs again after the grain's next change. Without this handler the error is logged. */
+  onFailed?: (error: GranaryError) => void;
+}
+
+/** Events are missing: `missed` of them are no longer kept, or the topic's history was reset. */
+export type Gap = { kind: 'gap'; missed: number } | { kind: 'reset' };
+
+export interface SubscribeHandlers<Event> extends StreamHandlers {
+  /** Where to begin: a cursor or `start`. By default with the next event. */
+  cursor?: string;
+  /** An ephemeral event has no cursor. */
+  onEvent: (event: Event, cursor: string | undefined) => void;
+  /** The events that are still kept follow. Without this handler, a gap ends the subscription with an error. */
+  onGap?: (gap: Gap) => void;
+  /** The subscription has begun or resumed. Ephemeral events from before were not delivered. */
+  onReady?: () => void;
+}
+
+export function report(handler: StreamHandlers['onError'], error: GranaryError): void {
+  if (handler) handler(error);
+  else console.error(error);
+}
+
+abstract class Reopening implements Operation, Stream {
+  readonly #connection: Connection;
+  readonly #handlers: StreamHandlers;
+  #id: number | undefined;
+  #backoff: Timer | undefined;
+  #failures = 0;
+  #closed = false;
+
+  constructor(connection: Connection, handlers: StreamHandlers) {
+    this.#connection = connection;
+    this.#handlers = handlers;
+  }
+
+  protected abstract request(): string;
+  protected abstract deliver(message: Message): void;
+
+  start(): void {
+    this.#id = this.#connection.send(this, this.request());
+  }
+
+  receive(message: Message): void {
+    if (message.op !== 'error') {
+      this.#failures = 0;
+      this.deliver(message);
+      return;
+    }
+    this.#id = undefined;
+    if (this.#connection.canRetry(message.error)) this.#backoff = after(backoffMs(this.#failures++), () => this.start());
+    else this.fail(message.error);
+  }
+
+  interrupt(): void {
+    clearTimeout(this.#backoff);
+    this.#id = undefined;
+  }
+
+  fail(problem: Problem): void {
+    if (this.#closed) return;
+    this.close();
+    if (problem !== CLOSED) report(this.#handlers.onError, new GranaryError(problem));
+  }
+
+  close(): void {
+    this.#closed = true;
+    if (this.#id !== undefined) this.#connection.cancel(this.#id);
+    this.#connection.remove(this, this.#id);
+    this.interrupt();
+  }
+}
+
+export class Watch<Value> extends Reopening {
+  readonly #request: string;
+  readonly #handlers: WatchHandlers<Value>;
+
+  constructor(connection: Connection, target: Target, method: string, args: unknown, handlers: WatchHandlers<Value>) {
+    super(connection, handlers);
+    this.#request = encode({ op: 'watch', ...target, method, args });
+    this.#handlers = handlers;
+    connection.add(this);
+  }
+
+  protected request(): string {
+    return this.#request;
+  }
+
+  protected deliver(message: Message): void {
+    if (message.op === 'value') this.#handlers.onValue(message.value as Value);
+    else if (message.op === 'failed') report(this.#handlers.onFailed, new GranaryError(message.error));
+  }
+}
+
+export class Subscription<Event> extends Reopening {
+  readonly #request: object;
+  readonly #handlers: SubscribeHandlers<Event>;
+  #cursor: string | undefined;
+
+  constructor(connection: Connection, target: Target, topic: string, handlers: SubscribeHandlers<Event>) {
+    super(connection, handlers);
+    this.#request = { op: 'subscribe', ...target, topic };
+    this.#handlers = handlers;
+    this.#cursor = handlers.cursor;
+    // Throws now if it is too large, and not when the connection opens.
+    encode({ ...this.#request, cursor: this.#cursor });
+    connection.add(this);
+  }
+
+  protected request(): string {
+    return JSON.stringify({ ...this.#request, cursor: this.#cursor });
+  }
+
+  protected deliver({ op, cursor, data, missed = 0 }: Message): void {
+    this.#cursor = cursor ?? this.#cursor;
+    if (op === 'event') this.#handlers.onEvent(data as Event, cursor);
+    else if (op === 'ready') this.#handlers.onReady?.();
+    else if (op === 'gap') this.#gap({ kind: 'gap', missed });
+    else if (op === 'reset') this.#gap({ kind: 'reset' });
+  }
+
+  #gap(gap: Gap): void {
+    if (this.#handlers.onGap) this.#handlers.onGap(gap);
+    else this.fail({ code: 'gap', detail: 'the subscription has missed events: pass `onGap`, or use `follow`' });
+  }
+}

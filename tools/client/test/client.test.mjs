@@ -1,0 +1,241 @@
+// The client against a mock socket, in virtual time.
+
+import assert from 'node:assert/strict';
+import { afterEach, beforeEach, mock, test } from 'node:test';
+
+import { Client } from '../dist/index.js';
+
+let sockets;
+
+class MockSocket extends EventTarget {
+  sent = [];
+  closed = false;
+
+  constructor(url) {
+    super();
+    this.url = url;
+    sockets.push(this);
+  }
+
+  send(text) {
+    this.sent.push(JSON.parse(text));
+  }
+
+  close() {
+    this.closed = true;
+  }
+
+  emit(type, message) {
+    this.dispatchEvent(Object.assign(new Event(type), { data: JSON.stringify(message) }));
+  }
+
+  /** Responds to the last request. */
+  reply(op, fields) {
+    this.emit('message', { id: this.sent.at(-1).id, op, ...fields });
+  }
+}
+
+const settle = () => new Promise(setImmediate);
+
+async function pass(ms) {
+  mock.timers.tick(ms);
+  await settle();
+}
+
+/** Waits for the client's next socket, and accepts its greeting. */
+async function accept(fields) {
+  await settle();
+  for (let waited = 0; sockets.at(-1).closed; waited += 50) {
+    assert.ok(waited <= 5000, 'the client reconnects');
+    await pass(50);
+  }
+  const socket = sockets.at(-1);
+  socket.emit('open');
+  socket.reply('ok', fields);
+  return socket;
+}
+
+function connect(options) {
+  const client = new Client({ url: 'http://a.test', WebSocket: MockSocket, ...options });
+  return { client, room: client.grain('chat', 'lobby') };
+}
+
+const problem = (code, committed, retryable) => ({ error: { code, committed, retryable } });
+
+beforeEach(() => {
+  sockets = [];
+  mock.timers.enable({ apis: ['setTimeout', 'Date'] });
+});
+afterEach(() => mock.timers.reset());
+
+test('unanswered calls go to the next host in order, with the same keys and arguments', async () => {
+  const { room } = connect({ url: ['http://a.test', 'https://b.test/granary/'] });
+  const args = { text: 'two' };
+  const calls = [room.call('say', { text: 'one' }), room.call('say', args), room.call('say', { text: 'three' })];
+  const first = await accept();
+  first.emit('message', { id: first.sent[1].id, op: 'result', value: 1 });
+  args.text = 'changed';
+  first.emit('close');
+  const second = await accept();
+  assert.deepEqual([first.url, second.url], ['ws://a.test/v1/socket', 'wss://b.test/granary/v1/socket']);
+  const withoutId = ({ id: _, ...request }) => request;
+  assert.deepEqual(second.sent.slice(1).map(withoutId), first.sent.slice(2).map(withoutId));
+  assert.equal(new Set(first.sent.slice(1).map((call) => call.idempotency_key)).size, 3);
+  first.reply('result', { value: 'from the old socket' });
+  for (const { id, args } of second.sent.slice(1)) second.emit('message', { id, op: 'result', value: args.text });
+  assert.deepEqual(await Promise.all(calls), [1, 'two', 'three']);
+});
+
+test('a retryable error is retried, and a later refusal does not hide that it may have committed', async () => {
+  const call = connect().room.call('say', {}, { idempotencyKey: 'k' });
+  const socket = await accept();
+  socket.reply('error', problem('no_quorum', 'unknown', true));
+  assert.equal(socket.sent.length, 2);
+  await pass(100);
+  assert.equal(socket.sent[2].idempotency_key, 'k');
+  socket.reply('error', problem('forbidden', 'no', false));
+  await assert.rejects(call, { code: 'forbidden', committed: 'unknown', idempotencyKey: 'k' });
+});
+
+test('a call that times out says whether it was sent, and is not sent later', async () => {
+  const { room } = connect();
+  const unsent = assert.rejects(room.call('say', {}, { timeoutMs: 500 }), { code: 'deadline', committed: 'no' });
+  await pass(500);
+  assert.equal((await accept()).sent.length, 1);
+  const sent = assert.rejects(room.call('say', {}, { timeoutMs: 500 }), { code: 'deadline', committed: 'unknown' });
+  await pass(500);
+  await Promise.all([unsent, sent]);
+});
+
+test('a call without retries has no key and fails with its connection', async () => {
+  const call = connect().room.call('point', {}, { retry: false });
+  const socket = await accept();
+  assert.equal(socket.sent[1].idempotency_key, undefined);
+  socket.emit('error');
+  await assert.rejects(call, { code: 'disconnected', committed: 'unknown' });
+});
+
+test('tryCall returns the error of the method, and an oversized call is not sent', async () => {
+  const { room } = connect();
+  const socket = await accept();
+  await assert.rejects(room.call('say', { text: '€'.repeat(400_000) }), { code: 'too_large', committed: 'no' });
+  assert.equal(socket.sent.length, 1);
+  const call = room.tryCall('say');
+  socket.reply('error', { error: { code: 'guest_error', committed: 'yes', error: { Missing: 12 } } });
+  assert.deepEqual(await call, { ok: false, error: { Missing: 12 } });
+});
+
+test('a subscription resumes from its last cursor, reports gaps and stops when closed', async () => {
+  const seen = [];
+  const note = (value) => seen.push(value);
+  const stream = connect().room.subscribe('messages', { onEvent: note, onGap: note });
+  let socket = await accept();
+  socket.reply('ready', { cursor: 'c1' });
+  socket.emit('close');
+  socket = await accept();
+  assert.equal(socket.sent[1].cursor, 'c1');
+  socket.reply('gap', { cursor: 'c4', missed: 3 });
+  socket.reply('event', { cursor: 'c5', data: 'durable' });
+  socket.reply('event', { data: 'ephemeral' });
+  socket.reply('from a later release');
+  socket.reply('error', problem('moved', 'no', true));
+  await pass(100);
+  assert.equal(socket.sent[2].cursor, 'c5');
+  stream.close();
+  assert.deepEqual(socket.sent[3], { op: 'cancel', id: socket.sent[2].id });
+  socket.reply('event', { cursor: 'c6', data: 'late' });
+  assert.deepEqual(seen, [{ kind: 'gap', missed: 3 }, 'durable', 'ephemeral']);
+});
+
+test('a gap without a handler ends the subscription with an error', async () => {
+  const errors = [];
+  connect().room.subscribe('messages', { onEvent: assert.fail, onError: (error) => errors.push(error.code) });
+  const socket = await accept();
+  socket.reply('reset', { cursor: 'start' });
+  assert.deepEqual([errors, socket.sent.at(-1).op], [['gap'], 'cancel']);
+});
+
+test('follow subscribes from the cursor of the state, and reads it again after a gap', async () => {
+  const seen = [];
+  const handlers = { onState: ({ cursor }) => seen.push(cursor), onEvent: (event) => seen.push(event) };
+  const stream = connect().room.follow('history', 'messages', handlers);
+  const socket = await accept();
+  for (const cursor of ['c1', 'c9']) {
+    socket.reply('result', { value: { cursor } });
+    await settle();
+    assert.equal(socket.sent.at(-1).cursor, cursor);
+    socket.reply('event', { cursor: 'c', data: `after ${cursor}` });
+    socket.reply('gap', { cursor: 'c', missed: 1 });
+  }
+  socket.reply('result', { value: { cursor: 'late' } });
+  stream.close();
+  await settle();
+  assert.deepEqual(seen, ['c1', 'after c1', 'c9', 'after c9']);
+});
+
+test('a watch survives a failed read and a silent host, but not a refusal', async () => {
+  const seen = [];
+  const note = (value) => seen.push(value.code ?? value);
+  connect().room.watch('online', {}, { onValue: note, onFailed: note, onError: note });
+  const first = await accept();
+  first.reply('failed', problem('trap'));
+  await pass(30_000);
+  first.emit('message', { op: 'heartbeat' });
+  await pass(30_000);
+  assert.ok(!first.closed);
+  await pass(5000);
+  assert.ok(first.closed);
+  const second = await accept();
+  second.reply('value', { value: 2 });
+  second.reply('error', problem('forbidden', 'no', false));
+  second.emit('close');
+  assert.deepEqual([seen, (await accept()).sent.length], [['trap', 2, 'forbidden'], 1]);
+});
+
+test('a token is renewed before it expires, even if the provider fails once', async () => {
+  let issued = 0;
+  connect({ token: async () => (++issued === 2 ? Promise.reject(new Error('down')) : `t${issued}`) });
+  const socket = await accept({ expires_in_ms: 10_000 });
+  await pass(8000);
+  await pass(100);
+  socket.reply('ok', { expires_in_ms: 2 ** 40 });
+  await pass(10_000);
+  assert.deepEqual(socket.sent.map(({ token }) => token), ['t1', 't3']);
+  socket.emit('message', { op: 'close', ...problem('unauthenticated') });
+  assert.equal((await accept()).sent[0].token, 't4');
+});
+
+test('a refused fixed token closes the client', async () => {
+  const { client, room } = connect({ token: 'expired' });
+  const call = room.call('say');
+  await settle();
+  sockets[0].emit('message', { op: 'close', ...problem('unauthenticated', 'no', false) });
+  await assert.rejects(call, { code: 'unauthenticated', committed: 'no' });
+  await assert.rejects(room.call('say'), { code: 'unauthenticated' });
+  await pass(60_000);
+  assert.deepEqual([client.status, sockets.length], ['closed', 1]);
+});
+
+test('reconnections back off with jitter up to 5 s, and end with the client', async (context) => {
+  context.mock.method(Math, 'random', () => 0);
+  const { client, room } = connect();
+  await settle();
+  for (const delay of [50, 100, 200, 400, 800, 1600, 2500, 2500]) {
+    const count = sockets.length;
+    sockets.at(-1).emit('error');
+    await pass(delay - 1);
+    assert.equal(sockets.length, count);
+    await pass(1);
+    assert.equal(sockets.length, count + 1);
+  }
+  const call = room.call('say');
+  client.close();
+  await assert.rejects(call, { code: 'closed', committed: 'no' });
+  await pass(60_000);
+  assert.ok(sockets.every((socket) => socket.closed));
+});
+
+test('bad options name their cause', () => {
+  assert.throws(() => connect({ url: [] }), /at least one host/);
+  assert.throws(() => connect({ url: 'localhost:7777' }), /expected http/);
+});

@@ -1,0 +1,80 @@
+// The packed client, installed in an empty project: it loads, and its types catch mistakes.
+
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+
+import { generate } from '../dist/generate.js';
+
+const client = join(import.meta.dirname, '..');
+const integer = { type: 'integer' };
+const object = (properties, rest) => ({ type: 'object', properties, required: Object.keys(properties), ...rest });
+const item = object({ sku: { type: 'string', tsType: 'not code' } }, { title: 'Item', description: 'Ends */ early' });
+const tree = object({ children: { type: 'array', items: { $ref: '#' } }, value: integer }, { title: 'Tree' });
+const link = object({ next: { anyOf: [{ $ref: '#/$defs/Link' }, { type: 'null' }] } });
+const CART = {
+  name: 'shop-cart',
+  methods: [
+    {
+      name: 'add',
+      kind: 'write',
+      params: [{ name: 'item', schema: item, required: true }, { name: 'count', schema: integer }],
+      result: { type: 'array', prefixItems: [item, integer], minItems: 2, maxItems: 2 },
+      error: { title: 'CartError', oneOf: [{ const: 'Closed' }, object({ Missing: integer })] },
+    },
+    { name: 'tree', kind: 'read', result: tree, error: null },
+    { name: 'links', kind: 'read', result: { type: 'object', additionalProperties: { $ref: '#/$defs/Link' }, $defs: { Link: link } } },
+    { name: 'expire', kind: 'write', visibility: 'internal' },
+  ],
+  topics: [{ name: 'added', event: item }],
+};
+
+const PROGRAM = `
+import { Client } from 'granary-client';
+import type { Grains, Item } from './grains.js';
+
+const cart = new Client<Grains>({ url: '' }).grain('shop-cart', 'a');
+const [item, count]: [Item, number] = await cart.call('add', { item: { sku: 'x' } });
+const outcome = await cart.tryCall('add', { item, count });
+if (!outcome.ok && outcome.error !== 'Closed') outcome.error.Missing.toFixed();
+(await cart.call('tree')).children[0].children[0].value.toFixed();
+cart.watch('links', {}, { onValue: (links) => links.first.next?.next });
+cart.subscribe('added', { onEvent: ({ sku }) => sku.length });
+new Client({ url: '' }).grain('any', 'a').follow('state', 'topic', { onState() {}, onEvent() {} });
+// @ts-expect-error an argument is missing
+cart.call('add');
+// @ts-expect-error an argument has the wrong type
+cart.call('add', { item: { sku: 1 } });
+// @ts-expect-error the method is internal
+cart.call('expire');
+// @ts-expect-error the method is not a read
+cart.watch('add', { item }, { onValue() {} });
+// @ts-expect-error there is no such topic
+cart.subscribe('removed', { onEvent() {} });
+// @ts-expect-error the result has no cursor
+cart.follow('tree', 'added', { onState() {}, onEvent() {} });
+`;
+
+test('the tarball installs without dependencies, loads, and is typed by generated declarations', async (context) => {
+  const cwd = mkdtempSync(join(tmpdir(), 'granary-client-'));
+  context.after(() => rmSync(cwd, { recursive: true }));
+  const run = (command, ...args) => execFileSync(command, args, { cwd, encoding: 'utf8' }).trim();
+  writeFileSync(join(cwd, 'package.json'), '{"type": "module"}');
+  // Without scripts, because other tests are using what `prepack` has built.
+  run('npm', 'install', '--offline', '--silent', run('npm', 'pack', '--silent', '--ignore-scripts', client));
+  const exported = "console.log(Object.keys(await import('granary-client')).join())";
+  assert.equal(run('node', '--input-type=module', '--eval', exported), 'Client,GranaryError');
+  const bin = spawnSync(join(cwd, 'node_modules/.bin/granary-types'), { encoding: 'utf8' });
+  assert.match(bin.stderr, /npm install --save-dev json-schema-to-typescript/);
+
+  const types = await generate([CART, { name: 'empty', methods: [] }]);
+  assert.doesNotMatch(types, /Item1|not code/);
+  writeFileSync(join(cwd, 'grains.ts'), types);
+  writeFileSync(join(cwd, 'main.ts'), PROGRAM);
+  const flags = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'es2022', 'main.ts'];
+  const tsc = spawnSync(join(client, 'node_modules/.bin/tsc'), flags, { cwd, encoding: 'utf8' });
+  assert.equal(tsc.status, 0, `${tsc.stdout}\n${types}`);
+});
