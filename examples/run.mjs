@@ -1,0 +1,65 @@
+// `node examples/run.mjs NAME [FLAG]...`: builds the host and the page, and runs `granary dev` with the flags.
+
+import { execFileSync, spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+
+import { configure, startModel } from './agent/model.mjs';
+import { bundleOptions } from './bundle.mjs';
+
+const [name, ...flags] = process.argv.slice(2);
+if (!['chat', 'editor', 'agent'].includes(name)) {
+  console.error('usage: node examples/run.mjs chat|editor|agent [--listen ADDR]');
+  process.exit(2);
+}
+const examples = import.meta.dirname;
+const directory = join(examples, name);
+
+/** @type {(command: string, ...args: string[]) => string} */
+const run = (command, ...args) =>
+  execFileSync(command, args, { cwd: examples, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
+
+/** @returns {string} The path of the binary. */
+function buildHost() {
+  if (!existsSync(run('rustc', '--print', 'target-libdir', '--target', 'wasm32-wasip1').trim())) {
+    run('rustup', 'target', 'add', 'wasm32-wasip1');
+  }
+  run('cargo', 'build', '--locked', '--package', 'granary');
+  return join(
+    JSON.parse(run('cargo', 'metadata', '--no-deps', '--format-version=1')).target_directory,
+    'debug/granary',
+  );
+}
+
+const granary = process.env.GRANARY ?? buildHost();
+if (!existsSync(join(examples, 'node_modules/.package-lock.json'))) run('npm', 'ci', '--ignore-scripts');
+const esbuild = await import('esbuild');
+const page = join(directory, 'target/web');
+const bundler = await esbuild.context(bundleOptions(name, page));
+await bundler.rebuild();
+await bundler.watch();
+
+const dev = spawn(granary, ['dev', '--static', page, ...flags], {
+  cwd: directory,
+  stdio: ['inherit', 'pipe', 'inherit'],
+});
+dev.on('exit', (code) => process.exit(code ?? 1));
+process.on('exit', () => dev.kill());
+// Ctrl-C reaches the host too, and this process ends after it.
+process.on('SIGINT', () => {});
+process.on('SIGTERM', () => dev.kill());
+
+let url;
+for await (const line of createInterface({ input: dev.stdout })) {
+  console.log(line);
+  if (line.startsWith('granary ready ')) {
+    url = line.split(' ')[2];
+    if (name === 'agent') {
+      const { MODEL_URL, MODEL_KEY = '', MODEL_NAME = '' } = process.env;
+      const model = MODEL_URL ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME } : await startModel();
+      configure(model, (args, input) => execFileSync(granary, [...args, '--host', url], { input }));
+    }
+  }
+  if (line.startsWith('deployed in ')) console.log(`\nOpen ${url} in a browser.\n`);
+}
