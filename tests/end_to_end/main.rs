@@ -11,6 +11,7 @@ mod arguments;
 mod backups;
 mod bank;
 mod bench;
+mod browser;
 mod builds;
 mod command_line;
 mod compatibility;

@@ -4,6 +4,7 @@
 #![allow(clippy::print_stdout, reason = "a command line talks on stdout")]
 
 mod bench;
+mod browser;
 mod check;
 mod counts;
 mod dashboard;
@@ -40,6 +41,7 @@ usage: cargo xtask COMMAND
   soak            run the long tests on an idle machine: --minutes N, --shipped, --upgrade or --faults
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
+  browser         test the examples in Chromium while a host is killed: --screenshots DIR
   package         build the release packages into target/package: --out DIR, --binary FILE, --test
   bench [ARGS]    run the benchmarks: --quick, --only CASE
 ";
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         ["soak", rest @ ..] => soak::run(rest),
         ["openapi", rest @ ..] => openapi::run(rest),
         ["dashboard", rest @ ..] => dashboard::run(rest),
+        ["browser", rest @ ..] => browser::run(rest),
         ["package", rest @ ..] => package::run(rest),
         ["bench", rest @ ..] => bench::run(rest),
         ["help" | "--help" | "-h"] => {

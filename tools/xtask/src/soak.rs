@@ -18,7 +18,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::work::in_words;
 use crate::workspace::Workspace;
-use crate::{fuzz, host, simulate, test};
+use crate::{browser, fuzz, host, simulate, test};
 
 const DEFAULT_MINUTES: u64 = 30;
 /// Shares of the time, in percent; the measured tests get the rest.
@@ -94,6 +94,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     soak.test(&workspace, BUCKET_OUTAGE, &[]);
     soak.covered
         .push("a restore from SeaweedFS, and a bucket outage of five minutes".to_owned());
+    soak.browser();
     soak.faults(&workspace, time * FAULTS_PERCENT / 100);
     soak.chaos(&workspace, time * CHAOS_PERCENT / 100);
     soak.lifetimes(&workspace, time * LIFETIMES_PERCENT / 100);
@@ -148,6 +149,13 @@ struct Soak {
 }
 
 impl Soak {
+    fn browser(&mut self) {
+        if let Err(error) = browser::run(&[]) {
+            self.found.push(format!("  cargo xtask browser: {error}"));
+        }
+        self.covered.push("the examples in Chromium on three hosts".to_owned());
+    }
+
     fn faults(&mut self, workspace: &Workspace, time: Duration) {
         let (seed, seconds) = (drawn().to_string(), time.as_secs().to_string());
         let args = ["--seed", &seed, "--seconds", &seconds];

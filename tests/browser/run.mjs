@@ -1,0 +1,61 @@
+// `run.mjs client|short|long DIR`: copies the scripts to DIR, installs their packages there, and runs one suite.
+//
+// `cargo xtask test` and `cargo xtask browser` call this, with the paths of the binary and the modules in the environment.
+
+import { spawnSync } from 'node:child_process';
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, delimiter, join, resolve } from 'node:path';
+
+const [suite, directory] = process.argv.slice(2);
+const repository = join(import.meta.dirname, '../..');
+// Suites run concurrently, so each has its own copy.
+const copy = resolve(directory, suite);
+
+/** @type {(cwd: string, command: string, ...args: string[]) => void} */
+function run(cwd, command, ...args) {
+  const { status, error } = spawnSync(command, args, { cwd: join(copy, cwd), stdio: 'inherit' });
+  if (status === 0) return;
+  console.error(`\`${command} ${args.join(' ')}\` failed in ${join(copy, cwd)}`, error?.message ?? '');
+  process.exit(1);
+}
+
+/** Replaces the copy of a directory, but keeps its packages while its lock file is unchanged. @param {string} path */
+function stage(path) {
+  const [from, to] = [join(repository, path), join(copy, path)];
+  mkdirSync(to, { recursive: true });
+  for (const name of readdirSync(to)) {
+    if (name !== 'node_modules') rmSync(join(to, name), { recursive: true });
+  }
+  const filter = (file) => !['node_modules', 'target', 'dist'].includes(basename(file));
+  cpSync(from, to, { recursive: true, filter });
+}
+
+/** @param {string} path */
+function install(path) {
+  const lock = readFileSync(join(copy, path, 'package-lock.json'), 'utf8');
+  const installed = join(copy, path, 'node_modules/.installed');
+  if (existsSync(installed) && readFileSync(installed, 'utf8') === lock) return;
+  run(path, 'npm', 'ci', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund');
+  writeFileSync(installed, lock);
+}
+
+const tool = (name) => join(copy, 'tools/client/node_modules/.bin', name);
+const test = (...files) => run('.', 'node', '--test', '--test-reporter=spec', ...files);
+
+for (const path of ['tools/client', 'examples', 'tests/browser', 'tests/dashboard']) stage(path);
+install('tools/client');
+install('examples');
+run('tools/client', tool('tsc'));
+if (suite === 'client') {
+  cpSync(join(copy, 'tools/client/biome.json'), join(copy, 'biome.json'));
+  rmSync(join(copy, 'tools/client/biome.json'));
+  run('.', tool('biome'), 'ci', '--error-on-warnings', '--colors=off', 'tools/client', 'examples', 'tests/browser');
+  run('examples', tool('tsc'));
+  test('tools/client/test/client.test.mjs', 'tools/client/test/package.test.mjs');
+} else {
+  install('tests/dashboard');
+  const candidates = process.env.PATH.split(delimiter).map((path) => join(path, 'chromium'));
+  process.env.CHROMIUM ??= candidates.find((path) => existsSync(path));
+  if (process.env.GRANARY_SCREENSHOTS) mkdirSync(process.env.GRANARY_SCREENSHOTS, { recursive: true });
+  test(`tests/browser/${suite}.test.mjs`);
+}
