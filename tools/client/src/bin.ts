@@ -19,7 +19,8 @@ async function get<Body>(host: string, path: string): Promise<Body> {
     throw new Error(`cannot reach ${host}: ${error.cause ?? error.message}`);
   });
   const body = await response.json().catch(() => undefined);
-  if (!response.ok || !body) throw new Error(`GET ${url}: ${body?.detail ?? `unexpected response (${response.status})`}`);
+  if (!response.ok || !body)
+    throw new Error(`GET ${url}: ${body?.detail ?? `unexpected response (${response.status})`}`);
   return body;
 }
 

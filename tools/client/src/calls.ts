@@ -54,7 +54,11 @@ export class Call implements Operation {
     const timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#deadline = after(timeoutMs, () => {
       const cause = this.#lastProblem ? `; last error: ${this.#lastProblem.detail ?? this.#lastProblem.code}` : '';
-      this.fail({ code: 'deadline', detail: `no reply to \`${method}\` within ${timeoutMs} ms${cause}`, retryable: true });
+      this.fail({
+        code: 'deadline',
+        detail: `no reply to \`${method}\` within ${timeoutMs} ms${cause}`,
+        retryable: true,
+      });
     });
     connection.add(this);
   }

@@ -229,7 +229,8 @@ export class Connection {
 
 function socketUrl(base: string): string {
   const url = new URL(base, globalThis.location?.href);
-  if (!/^(http|ws)s?:$/.test(url.protocol)) throw new TypeError(`invalid url \`${base}\`: expected http:// or https://`);
+  if (!/^(http|ws)s?:$/.test(url.protocol))
+    throw new TypeError(`invalid url \`${base}\`: expected http:// or https://`);
   return `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/+$/, '')}/v1/socket`;
 }
 

@@ -102,7 +102,9 @@ class Definitions {
       else if (NESTED.includes(keyword)) converted[keyword] = convert(value);
       else if (keyword === '$ref') converted.$ref = `${root}${String(value).slice(1)}`;
       else if (NAMED.includes(keyword)) {
-        converted[keyword] = Object.fromEntries(Object.entries(value as object).map(([name, part]) => [name, convert(part)]));
+        converted[keyword] = Object.fromEntries(
+          Object.entries(value as object).map(([name, part]) => [name, convert(part)]),
+        );
       }
     }
     // The library knows tuples only in the syntax of draft 7.

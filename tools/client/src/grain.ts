@@ -73,7 +73,9 @@ export class Grain<T extends GrainType> {
     method: M,
     ...[args, options]: CallParameters<Part<T, M, 'args'>>
   ): Promise<Part<T, M, 'result'>> {
-    return new Call(this.#connection, this.#target, method, args, options ?? {}).result as Promise<Part<T, M, 'result'>>;
+    return new Call(this.#connection, this.#target, method, args, options ?? {}).result as Promise<
+      Part<T, M, 'result'>
+    >;
   }
 
   /** Like `call`, but returns the method's own error, with its type, instead of rejecting with it. */
@@ -90,7 +92,11 @@ export class Grain<T extends GrainType> {
   }
 
   /** Watches a read method. While any stream to a grain is open, its user is present there. */
-  watch<M extends Reads<T>>(method: M, args: Part<T, M, 'args'>, handlers: WatchHandlers<Part<T, M, 'result'>>): Stream {
+  watch<M extends Reads<T>>(
+    method: M,
+    args: Part<T, M, 'args'>,
+    handlers: WatchHandlers<Part<T, M, 'result'>>,
+  ): Stream {
     return new Watch(this.#connection, this.#target, method, args, handlers);
   }
 
@@ -109,7 +115,10 @@ export class Grain<T extends GrainType> {
     const subscribe = (state: Part<T, M, 'result'>): void => {
       const cursor = (state as { cursor?: unknown } | null)?.cursor;
       if (typeof cursor !== 'string') {
-        report(handlers.onError, new GranaryError({ code: 'bad_cursor', detail: `\`${method}\` returned no \`cursor\`` }));
+        report(
+          handlers.onError,
+          new GranaryError({ code: 'bad_cursor', detail: `\`${method}\` returned no \`cursor\`` }),
+        );
         return;
       }
       const onGap = (): void => {

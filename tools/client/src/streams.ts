@@ -68,7 +68,8 @@ abstract class Reopening implements Operation, Stream {
       return;
     }
     this.#id = undefined;
-    if (this.#connection.canRetry(message.error)) this.#backoff = after(backoffMs(this.#failures++), () => this.start());
+    if (this.#connection.canRetry(message.error))
+      this.#backoff = after(backoffMs(this.#failures++), () => this.start());
     else this.fail(message.error);
   }
 

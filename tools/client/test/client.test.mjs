@@ -200,7 +200,10 @@ test('a token is renewed before it expires, even if the provider fails once', as
   await pass(100);
   socket.reply('ok', { expires_in_ms: 2 ** 40 });
   await pass(10_000);
-  assert.deepEqual(socket.sent.map(({ token }) => token), ['t1', 't3']);
+  assert.deepEqual(
+    socket.sent.map(({ token }) => token),
+    ['t1', 't3'],
+  );
   socket.emit('message', { op: 'close', ...problem('unauthenticated') });
   assert.equal((await accept()).sent[0].token, 't4');
 });

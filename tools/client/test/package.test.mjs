@@ -21,12 +21,19 @@ const CART = {
     {
       name: 'add',
       kind: 'write',
-      params: [{ name: 'item', schema: item, required: true }, { name: 'count', schema: integer }],
+      params: [
+        { name: 'item', schema: item, required: true },
+        { name: 'count', schema: integer },
+      ],
       result: { type: 'array', prefixItems: [item, integer], minItems: 2, maxItems: 2 },
       error: { title: 'CartError', oneOf: [{ const: 'Closed' }, object({ Missing: integer })] },
     },
     { name: 'tree', kind: 'read', result: tree, error: null },
-    { name: 'links', kind: 'read', result: { type: 'object', additionalProperties: { $ref: '#/$defs/Link' }, $defs: { Link: link } } },
+    {
+      name: 'links',
+      kind: 'read',
+      result: { type: 'object', additionalProperties: { $ref: '#/$defs/Link' }, $defs: { Link: link } },
+    },
     { name: 'expire', kind: 'write', visibility: 'internal' },
   ],
   topics: [{ name: 'added', event: item }],
