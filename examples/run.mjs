@@ -14,6 +14,7 @@ if (!['chat', 'editor', 'agent'].includes(name)) {
   process.exit(2);
 }
 const examples = import.meta.dirname;
+if (!examples) throw new Error(`the examples need Node.js 20.11 or later, and this is ${process.version}`);
 const directory = join(examples, name);
 
 /** @type {(command: string, ...args: string[]) => string} */
@@ -51,15 +52,16 @@ process.on('SIGINT', () => {});
 process.on('SIGTERM', () => dev.kill());
 
 let url;
+let isAnnounced = false;
 for await (const line of createInterface({ input: dev.stdout })) {
   console.log(line);
-  if (line.startsWith('granary ready ')) {
-    url = line.split(' ')[2];
-    if (name === 'agent') {
-      const { MODEL_URL, MODEL_KEY = '', MODEL_NAME = '' } = process.env;
-      const model = MODEL_URL ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME } : await startModel();
-      configure(model, (args, input) => execFileSync(granary, [...args, '--host', url], { input }));
-    }
+  if (line.startsWith('granary ready ')) url = line.split(' ')[2];
+  if (isAnnounced || !line.startsWith('deployed in ')) continue;
+  if (name === 'agent') {
+    const { MODEL_URL, MODEL_KEY = '', MODEL_NAME = '' } = process.env;
+    const model = MODEL_URL ? { url: MODEL_URL, key: MODEL_KEY, name: MODEL_NAME } : await startModel();
+    configure(model, (args, input) => execFileSync(granary, [...args, '--host', url], { input }));
   }
-  if (line.startsWith('deployed in ')) console.log(`\nOpen ${url} in a browser.\n`);
+  console.log(`\nOpen ${url} in a browser.\n`);
+  isAnnounced = true;
 }

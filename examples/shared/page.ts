@@ -61,7 +61,7 @@ export async function signIn<Grains extends Record<keyof Grains, GrainType>>(): 
 
 /** The grain that the URL's fragment names. */
 export function keyFromUrl(fallback: string): string {
-  const key = location.hash.slice(1) || fallback;
+  const key = decodeURIComponent(location.hash.slice(1)) || fallback;
   addEventListener('hashchange', () => location.reload());
   find('h1').textContent = key;
   return key;

@@ -7,6 +7,10 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, write
 import { basename, delimiter, join, resolve } from 'node:path';
 
 const [suite, directory] = process.argv.slice(2);
+if (!import.meta.dirname) {
+  console.log(`\nskipped: browser::${suite} wants Node.js 20.11 or later`);
+  process.exit(suite === 'long' ? 1 : 0);
+}
 const repository = join(import.meta.dirname, '../..');
 // Suites run concurrently, so each has its own copy.
 const copy = resolve(directory, suite);
