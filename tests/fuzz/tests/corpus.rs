@@ -93,23 +93,24 @@ macro_rules! replays {
 }
 
 replays! {
+    archives: "archive";
+    bundles: "bundle";
     commits_and_patches: "commit";
     query_conditions: "condition";
     effects: "effects";
-    float_states: "floats";
-    bundles: "bundle";
     export_lines: "export";
-    binary_states: "state";
+    float_states: "floats";
     head_values: "head";
     http_arguments: "http";
     image_files: "image";
     log_replay: "log";
     modules: "module";
-    archives: "archive";
     pooled_instances: "pool";
     outgoing_requests: "request";
     secret_files: "secret";
     settings: "settings";
+    socket_messages: "socket";
+    binary_states: "state";
 }
 
 #[test]

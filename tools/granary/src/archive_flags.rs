@@ -13,7 +13,7 @@ use crate::units;
 /// How to reach a backup or archive. The access key is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ArchiveAccess {
-    /// URL of an S3-compatible server [default: AWS_ENDPOINT_URL, or else AWS]
+    /// URL of an S3-compatible server [default: AWS_ENDPOINT_URL or else AWS]
     #[arg(long, env = "GRANARY_ARCHIVE_ENDPOINT", value_name = "URL")]
     archive_endpoint: Option<String>,
     /// Region of the bucket [default: AWS_REGION or us-east-1]

@@ -18,7 +18,6 @@ const READ: &str = "read call unscoped";
 const CALL: &str = "call unscoped";
 const CALL_OR_USER: &str = "call unscoped ann";
 const DEPLOY: &str = "deploy unscoped";
-const INSPECT: &str = "unscoped";
 const WATCH: &str = "read unscoped";
 const ADMIN: &str = "";
 
@@ -26,7 +25,7 @@ const ADMIN: &str = "";
 const ROWS: &[(&str, &str)] = &[
     ("GET /v1/grains/counter", READ),
     ("GET /v1/grains/counter/ann", READ),
-    ("GET /v1/grains/counter/ann?state=true", INSPECT),
+    ("GET /v1/grains/counter/ann?state=true", "unscoped"),
     ("GET /v1/grains/counter/ann?effects=true", READ),
     ("DELETE /v1/grains/counter/ann", CALL),
     ("GET /v1/grains/counter/ann/get", READ),
@@ -43,13 +42,13 @@ const ROWS: &[(&str, &str)] = &[
     ("GET /v1/events/counter/ann/absent", READ),
     // A handshake may leave the token for its first message; `sockets.rs` in the end-to-end tests covers that.
     ("GET /v1/socket", ANY_TOKEN),
-    ("GET /v1/states/counter/ann", INSPECT),
-    ("POST /v1/states/counter", INSPECT),
-    ("POST /v1/states/counter/ann/fork?to=bob", INSPECT),
-    ("GET /v1/states/counter/ann/image", INSPECT),
-    ("PUT /v1/states/counter/ann/image", INSPECT),
-    ("GET /v1/history/counter/ann", INSPECT),
-    ("POST /v1/history/counter/ann/get?seq=1", INSPECT),
+    ("GET /v1/states/counter/ann", DEPLOY),
+    ("POST /v1/states/counter", DEPLOY),
+    ("POST /v1/states/counter/ann/fork?to=bob", DEPLOY),
+    ("GET /v1/states/counter/ann/image", DEPLOY),
+    ("PUT /v1/states/counter/ann/image", DEPLOY),
+    ("GET /v1/history/counter/ann", DEPLOY),
+    ("POST /v1/history/counter/ann/get?seq=1", DEPLOY),
     ("POST /v1/restore/counter/ann?seq=1", DEPLOY),
     ("POST /v1/restore/counter?at_ms=1", DEPLOY),
     ("GET /v1/dead-letters", WATCH),
