@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use granary_tests::cli::granary;
 use granary_tests::past::archived;
 use granary_tests::seed::Random;
+use granary_tests::streams::Events;
 use granary_tests::{Host, Request, built, seed, soak};
 use serde_json::{Value, json};
 
@@ -33,6 +34,23 @@ fn call(host: &Host, path: &str, args: &str) -> Value {
 
 fn digest(host: &Host, grain: &str) -> Value {
     host.client().fetch(&format!("/v1/grains/{grain}?digest=true")).value()["digest"].take()
+}
+
+#[test]
+fn subscribers_of_a_restored_grain_get_a_reset() {
+    let archive = tempfile::tempdir().unwrap();
+    let host = archiving(&archive, &[("courier", "courier")]);
+    call(&host, "courier/a/announce", "[1]");
+    call(&host, "courier/a/announce", "[2]");
+    archived(&host, "courier");
+    let mut events = Events::open(&host, "/v1/events/courier/a/news");
+    events.expect("ready");
+    granary(&host, &["restore", "--grain", "courier/a", "--commit", "1"]).ok();
+    events.expect("reset");
+    call(&host, "courier/a/announce", "[3]");
+    assert_eq!(events.expect(""), 3);
+    let mistake = granary(&host, &["fork", "courier/a", "courier/b"]);
+    assert!(mistake.expect(2).stderr.contains("give only its key, `b`"));
 }
 
 #[test]

@@ -53,7 +53,8 @@ export class Call implements Operation {
     });
     const timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#deadline = after(timeoutMs, () => {
-      const cause = this.#lastProblem ? `; last error: ${this.#lastProblem.detail ?? this.#lastProblem.code}` : '';
+      const last = connection.problem ?? this.#lastProblem;
+      const cause = last ? `; last error: ${last.detail ?? last.code}` : '';
       this.fail({
         code: 'deadline',
         detail: `no reply to \`${method}\` within ${timeoutMs} ms${cause}`,

@@ -9,7 +9,7 @@ export interface Socket {
   send(text: string): void;
   close(): void;
   addEventListener(type: 'message', listener: (event: { data: unknown }) => void): void;
-  addEventListener(type: 'open' | 'close' | 'error', listener: () => void): void;
+  addEventListener(type: 'open' | 'close' | 'error', listener: (event?: object) => void): void;
 }
 
 export type SocketConstructor = new (url: string) => Socket;
@@ -62,6 +62,8 @@ const AUTH_ID = 0;
 
 export class Connection {
   status: Status = 'connecting';
+  /** Why the connection is not open. */
+  problem: Problem | undefined;
   readonly #options: ConnectionOptions;
   readonly #urls: string[];
   readonly #WebSocket: SocketConstructor;
@@ -149,8 +151,10 @@ export class Connection {
       if (!isCurrent()) return;
       const socket = new this.#WebSocket(url);
       this.#socket = socket;
-      const lost = (): void => {
-        if (isCurrent()) this.#reconnect(disconnected(`the connection to ${url} failed`));
+      const lost = (event?: object): void => {
+        // Browsers keep the reason to themselves.
+        const reason = event && 'message' in event && event.message ? `: ${event.message}` : '';
+        if (isCurrent()) this.#reconnect(disconnected(`the connection to ${url} failed${reason}`));
       };
       socket.addEventListener('open', () => isCurrent() && socket.send(greeting));
       socket.addEventListener('message', ({ data }) => isCurrent() && this.#receive(String(data)));
@@ -188,6 +192,7 @@ export class Connection {
     }
     if (this.status === 'open') return;
     this.status = 'open';
+    this.problem = undefined;
     this.#openedAt = Date.now();
     this.#expectMessage(SILENCE_TIMEOUT_MS);
     for (const operation of [...this.#operations]) operation.start();
@@ -212,6 +217,7 @@ export class Connection {
     if (this.status === 'open' && Date.now() - this.#openedAt >= STABLE_MS) this.#failures = 0;
     this.#dropSocket();
     this.status = 'connecting';
+    this.problem = cause;
     this.#timer = after(backoffMs(this.#failures++), () => void this.#connect());
     for (const operation of [...this.#operations]) operation.interrupt();
     this.#options.onStatus?.('connecting', new GranaryError(cause));

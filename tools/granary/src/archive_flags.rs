@@ -65,6 +65,10 @@ pub(crate) struct ArchiveSection {
 }
 
 impl ArchiveAccess {
+    pub(crate) fn key_file(&self) -> Option<&PathBuf> {
+        self.archive_key_file.as_ref()
+    }
+
     /// The flags, or else the standard `AWS_` variables.
     pub(crate) fn options(&self) -> Result<Options, String> {
         let given = |value: &Option<String>| value.clone().filter(|value| !value.is_empty());
@@ -84,6 +88,10 @@ impl ArchiveAccess {
 }
 
 impl ArchiveFlags {
+    pub(crate) fn key_file(&self, file: &ArchiveSection) -> Option<PathBuf> {
+        self.access.key_file().or(file.key_file.as_ref()).cloned()
+    }
+
     /// The flags, or else the settings of the file.
     pub(crate) fn config(self, file: ArchiveSection) -> Result<Option<ArchiveConfig>, String> {
         let Some(url) = self.archive.or(file.url).filter(|url| !url.is_empty()) else {

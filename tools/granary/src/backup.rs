@@ -76,7 +76,17 @@ impl Backup {
         drop(progress);
         let (time, size) = (format_time(time_ms), units::size(bytes));
         let shown = json!({ "recovery_point": time, "bytes": bytes });
-        let words = || format!("backed up to {} ({size} of grains), as of {time}", self.dest);
+        let protection = if self.access.key_file().is_some() {
+            "encrypted"
+        } else {
+            "not encrypted"
+        };
+        let words = || {
+            format!(
+                "backed up to {} ({size} of grains, {protection}), as of {time}",
+                self.dest
+            )
+        };
         self.format.print(shown, words);
         Ok(())
     }

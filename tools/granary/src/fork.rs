@@ -41,6 +41,16 @@ impl Fork {
         let (client, (kind, key)) = (Client::new(&self.target), self.grain.parts());
         let (from, when) = (format!("/v1/states/{}", self.grain.segments()), self.when.query());
         let (key, overwrite) = (self.new_key.as_deref().unwrap_or(key), self.overwrite);
+        if let Some(bare) = self
+            .new_key
+            .as_deref()
+            .and_then(|key| key.strip_prefix(&format!("{kind}/")))
+            && !self.grain.parts().1.starts_with(&format!("{kind}/"))
+        {
+            return Err(Failure::Usage(format!(
+                "the copy has the same type: give only its key, `{bare}`"
+            )));
+        }
         let answer = match self.to_host {
             None => {
                 let path = format!("{from}/fork?to={}&overwrite={overwrite}{when}", segment(key));

@@ -48,7 +48,7 @@ pub(crate) struct Membership {
         env = "GRANARY_CLUSTER_SECRET_FILE",
         value_name = "FILE"
     )]
-    secret_file: Option<PathBuf>,
+    pub(crate) secret_file: Option<PathBuf>,
     /// Number of hosts in the deployment. They create a cluster once all of them are present and none belongs to one
     #[arg(
         id = "cluster_size",

@@ -12,7 +12,7 @@ use serde::Deserialize;
 pub(crate) struct Outgoing {
     /// File with the key that encrypts secrets: the same on every host, and outside the data directory
     #[arg(long, env = "GRANARY_SECRET_KEY_FILE", value_name = "FILE")]
-    secret_key_file: Option<PathBuf>,
+    pub(crate) secret_key_file: Option<PathBuf>,
     /// PEM certificates to trust for guests' HTTPS requests, in addition to the system's
     #[arg(id = "outgoing-ca-file", long, env = "GRANARY_OUTGOING_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf, absolute};
 use granary_host::config::HostConfig;
 use granary_host::http::KeySource;
 
-/// Refuses a directory that is missing, or that would publish the host's data or keys.
-pub(crate) fn check(config: &HostConfig) -> Result<(), String> {
+/// Refuses a directory that is missing, or that would publish the host's data or keys. `key_files` are those whose
+/// paths `config` no longer has.
+pub(crate) fn check(config: &HostConfig, key_files: &[Option<PathBuf>]) -> Result<(), String> {
     let http = &config.http;
     let Some(directory) = &http.static_dir else {
         return Ok(());
@@ -18,10 +19,22 @@ pub(crate) fn check(config: &HostConfig) -> Result<(), String> {
         _ => None,
     });
     let tls_key = http.tls.as_ref().map(|tls| &tls.key);
-    let private = [Some(&config.data), http.token_file.as_ref(), tls_key, user_secret];
+    let archive = config
+        .archive
+        .as_ref()
+        .filter(|archive| !archive.url.starts_with("s3://"));
+    let archive = archive.map(|archive| PathBuf::from(&archive.url));
+    let private = [
+        Some(&config.data),
+        archive.as_ref(),
+        http.token_file.as_ref(),
+        tls_key,
+        user_secret,
+    ];
+    let private = private.into_iter().chain(key_files.iter().map(Option::as_ref));
     let root = resolved(directory);
     let overlaps = |path: &&PathBuf| resolved(path).starts_with(&root) || root.starts_with(resolved(path));
-    match private.into_iter().flatten().find(overlaps) {
+    match private.flatten().find(overlaps) {
         Some(path) => Err(invalid(&format!(
             "it would publish {}: put the page in a directory of its own",
             path.display()

@@ -168,8 +168,15 @@ impl Up {
             .clone()
             .collector(file.traces.clone(), |name| std::env::var(name).ok())
             .map_err(usage)?;
+        let key_files = [
+            self.archive.key_file(&file.archive),
+            self.outgoing.secret_key_file.clone(),
+            file.outgoing.secret_key_file.clone(),
+            self.cluster.secret_file.clone(),
+            file.cluster.secret_file.clone(),
+        ];
         let mut config = self.config(file).map_err(usage)?;
-        static_dir::check(&config).map_err(usage)?;
+        static_dir::check(&config, &key_files).map_err(usage)?;
         config
             .http
             .ca_file

@@ -37,7 +37,7 @@ impl Activation {
         }
         let is_appending = matches!(
             self.phase,
-            Phase::Committing(..) | Phase::Recording(..) | Phase::Leaving
+            Phase::Committing(..) | Phase::Recording(..) | Phase::Switching(..) | Phase::Leaving
         );
         if !is_appending {
             self.queue_publication(now, None);

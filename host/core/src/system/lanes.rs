@@ -65,6 +65,8 @@ pub struct Lanes {
     /// Acknowledged messages that are still in the outbox.
     acknowledged: Vec<u64>,
     acknowledged_bytes: usize,
+    /// Messages up to this number are from earlier activations.
+    inherited: u64,
 }
 
 #[derive(Debug, Default)]
@@ -78,6 +80,14 @@ struct Lane {
 }
 
 impl Lanes {
+    /// The lanes of an activation that starts with messages up to the number `inherited`.
+    pub(super) fn new(inherited: u64) -> Lanes {
+        Lanes {
+            inherited,
+            ..Lanes::default()
+        }
+    }
+
     /// Adds a message whose commit is durable. Numbers must ascend.
     pub(super) fn push(&mut self, number: u64, message: Arc<Message>) {
         let lane = self.lanes.entry(message.target.clone()).or_insert_with(|| {
@@ -151,7 +161,10 @@ impl Lanes {
     pub(super) fn wants_commit(&self, is_busy: bool, exists: bool) -> bool {
         let is_quiet = self.in_flight == 0 && self.ready.is_empty() && !is_busy;
         let count = self.acknowledged.len();
-        let can_wait = count == 0 || (exists && count <= LAZY_MESSAGES && self.acknowledged_bytes <= LAZY_BYTES);
+        let is_small = count <= LAZY_MESSAGES && self.acknowledged_bytes <= LAZY_BYTES;
+        // A grain that is always evicted before its wake-up would otherwise deliver the same messages for ever.
+        let is_first_time = || self.acknowledged.iter().all(|number| *number > self.inherited);
+        let can_wait = count == 0 || (exists && is_small && is_first_time());
         count >= BATCH_MESSAGES || (is_quiet && !can_wait)
     }
 

@@ -99,10 +99,10 @@ impl Ledger {
         let mut rng = Rng::new(seed);
         Ledger {
             gate: state.iter().map(|state| (lsn, state.counters.last_number)).collect(),
+            lanes: Lanes::new(state.as_ref().map_or(0, |state| state.counters.last_number)),
             state,
             edits: Vec::new(),
             released: 0,
-            lanes: Lanes::default(),
             listed: 0,
             lsn,
             is_appending: false,
@@ -383,13 +383,18 @@ impl Ledger {
     /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
     pub(crate) fn vacate(&mut self) {
         self.remove_fetches();
-        self.remove_topics();
-        self.remove_presence();
+        self.reset_streams();
         self.remove_acknowledged();
         let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
         for name in names.collect::<Vec<_>>() {
             self.edit(Edit::Schedule(name, None));
         }
+    }
+
+    /// Drops the topics and the users, which describe a memory that is gone. Subscribers get a reset and join again.
+    pub(crate) fn reset_streams(&mut self) {
+        self.remove_topics();
+        self.remove_presence();
     }
 
     /// Forgets everything, for a commit that leaves nothing of the grain.

@@ -227,6 +227,14 @@ fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
         assert!(ledger.wants_commit(false, false), "a deleted sender does not wait");
         assert!(ledger.asleep().is_none(), "a wake-up must commit them");
         assert_eq!(ledger.listing(0).message_count, 0);
+
+        let mut next = Ledger::new(ledger.state().cloned(), Lsn(1), 8);
+        let target = next.next_shipment(Lsn(1)).unwrap().target;
+        next.delivered(target, Some(Receipt::Through(count)));
+        assert!(
+            next.wants_commit(false, true),
+            "after an eviction, they do not wait again"
+        );
         assert!(!ledger.take_change(false).unwrap().header.agenda.is_sending);
     }
 }

@@ -75,16 +75,14 @@ pub(super) fn messages(effort: Effort) -> Outcome<Found> {
         holds: Some(sends >= calls),
     };
     let (count, started) = (effort.of(10_000), Instant::now());
-    let before = server.metric("granary_messages_delivered_total")?;
+    let before = server.metric(TURNS)?;
     let burst = format!(r#"["burst",{count}]"#);
     server.request(
         "POST",
         "/v1/grains/courier/burst-sender/send_numbered",
         burst.as_bytes(),
     )?;
-    until(&server, "granary_messages_delivered_total", |now| {
-        now >= before + count as f64
-    })?;
+    until(&server, TURNS, |turns| turns > before + count as f64)?;
     let burst_rate = thousands(count as f64 / started.elapsed().as_secs_f64());
     Ok(Found {
         rows: vec![row],

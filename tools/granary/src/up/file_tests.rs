@@ -105,6 +105,22 @@ fn an_error_names_the_key_its_line_and_the_cause() {
 }
 
 #[test]
+fn static_files_never_include_the_archive_or_a_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let (page, key) = (directory.path(), directory.path().join("key"));
+    std::fs::write(&key, "k".repeat(64)).unwrap();
+    for private in [
+        format!("[archive]\nurl = {:?}", page.join("archive")),
+        format!("[archive]\nurl = 'elsewhere'\nkey-file = {key:?}"),
+        format!("[outgoing]\nsecret-key-file = {key:?}"),
+        format!("[cluster]\nseed = ['granary:7778']\nsecret-file = {key:?}"),
+    ] {
+        let refusal = load(&format!("static = {page:?}\n{private}")).err().unwrap();
+        assert!(refusal.contains("it would publish"), "{private}: {refusal}");
+    }
+}
+
+#[test]
 fn the_sample_changes_nothing_as_shipped() {
     assert_eq!(toml::from_str::<File>(SAMPLE).unwrap(), File::default());
     load(SAMPLE).unwrap();
