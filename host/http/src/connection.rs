@@ -329,7 +329,8 @@ pub(super) async fn last_words(
     let said = tokio::time::timeout(Duration::from_secs(1), async {
         stream.write_all(&reply).await?;
         stream.shutdown().await?;
-        let mut left = [0; 4096];
+        // On the heap, or every connection's task would have room for it.
+        let mut left = vec![0; 4096];
         let mut length = 0;
         while length < LINGER_LIMIT {
             match stream.read(&mut left).await? {

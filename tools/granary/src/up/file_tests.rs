@@ -113,7 +113,7 @@ fn static_files_never_include_the_archive_or_a_key() {
         format!("[archive]\nurl = {:?}", page.join("archive")),
         format!("[archive]\nurl = 'elsewhere'\nkey-file = {key:?}"),
         format!("[outgoing]\nsecret-key-file = {key:?}"),
-        format!("[cluster]\nseed = ['granary:7778']\nsecret-file = {key:?}"),
+        format!("[cluster]\nseed = ['granary']\nsize = 3\nsecret-file = {key:?}"),
     ] {
         let refusal = load(&format!("static = {page:?}\n{private}")).err().unwrap();
         assert!(refusal.contains("it would publish"), "{private}: {refusal}");
