@@ -133,10 +133,7 @@ pub(super) fn schedules(effort: Effort) -> Outcome<Found> {
 /// The memory and CPU share of a host that has restarted with this many stored grains.
 fn idle_usage(call: &Call, count: usize) -> Outcome<(Usage, f64)> {
     const WINDOW: Duration = Duration::from_secs(10);
-    // The snapshot store's cache is an eighth of the budget. It must be full in both hosts that are compared, or the
-    // difference would include cached copies of the schedules, which are bounded and evictable.
-    let flags = ["--max-resident", "500", "--memory-budget", "128MiB"];
-    let mut server = Server::granary_with(&["courier"], &flags)?;
+    let mut server = Server::granary_with(&["courier"], &["--max-resident", "5000"])?;
     load::touch(server.address(), call, count)?;
     server.kill()?;
     server.start_again()?;
