@@ -1,6 +1,6 @@
 //! Follows grains for this host's clients: live reads, subscriptions to topics, and the presence of users.
 //!
-//! All clients of one grain share a [`Feed`]. `links` registers it with the hosts that may activate the grain and brings
+//! All clients of one grain share a `Feed`. `links` registers it with the hosts that may activate the grain and brings
 //! back their notices, which `topics`, `watches` and `presence` act on. Results go to each connection's [`Inbox`]. An idle
 //! feed has no task and keeps no grain in memory.
 //!
