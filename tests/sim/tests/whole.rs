@@ -4,7 +4,7 @@
 use granary_sim::coverage::Coverage;
 use granary_sim::whole::{Broken, Rule, Whole};
 
-const SEEDS: u64 = 16;
+const SEEDS: u64 = 24;
 /// A broken rule has to be found by so many seeds, from one near to the seed that finds it now.
 const SEEDS_OF_A_RULE: u64 = 60;
 
