@@ -152,6 +152,10 @@ impl Cluster {
                 (reply.status == 200).then_some(())
             });
         }
+        // Placement avoids a host that took long to compile until its next health report.
+        wait::until("no host counts as compiling", || {
+            self.running().all(|host| !sees_compiling(&host.view())).then_some(())
+        });
     }
 
     /// A join token of the first host that runs.
@@ -178,7 +182,7 @@ impl Cluster {
             let members = view["members"].as_array().unwrap();
             let is_in = |member: &&Value| member["in_configuration"] == true && member["state"] == "alive";
             let is_whole = members.iter().filter(is_in).count() == running.len();
-            is_whole && view["cluster"]["slots_arriving"] == 0
+            is_whole && view["cluster"]["slots_arriving"] == 0 && !sees_compiling(&view)
         })
     }
 
@@ -219,4 +223,9 @@ impl Cluster {
             !frozen || procfs::is_stopped(pid)
         });
     }
+}
+
+fn sees_compiling(view: &Value) -> bool {
+    let mut members = view["members"].as_array().unwrap().iter();
+    members.any(|member| member["compiling"] == true)
 }
