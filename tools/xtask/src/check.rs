@@ -63,6 +63,17 @@ fn lint(workspace: &Workspace, what: &str, packages: &[&str]) -> Result<(), Stri
     clippy.args(packages).args(["--", "-D", "warnings"]);
     let mut doc = workspace.cargo(&["doc", "--locked", "--keep-going", "--no-deps"]);
     doc.args(packages).env("RUSTDOCFLAGS", "-D warnings");
+    if packages.contains(&"--workspace") {
+        // Nobody reads the test guests' documentation, and each takes a second.
+        let test_guests = workspace.root.join("tests/guests");
+        for guest in workspace
+            .packages
+            .iter()
+            .filter(|package| package.folder.starts_with(&test_guests))
+        {
+            doc.args(["--exclude", &guest.name]);
+        }
+    }
     all([
         run_quietly(&format!("clippy: {what}"), &mut clippy),
         run_quietly(&format!("rustdoc: {what}"), &mut doc),

@@ -32,7 +32,7 @@ impl Reply {
 }
 
 /// Sends one request over a connection of its own.
-pub(crate) fn request(address: SocketAddr, method: &str, path: &str, body: &str) -> Result<Reply, String> {
+pub(crate) fn request(address: SocketAddr, method: &str, path: &str, body: impl AsRef<[u8]>) -> Result<Reply, String> {
     Client::new(address)
         .request(method, path, body)
         .map_err(|error| format!("no reply from {address}: {error}"))
@@ -57,13 +57,13 @@ impl Client {
     }
 
     /// Sends a request and waits for its reply.
-    pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> Result<Reply, ureq::Error> {
+    pub(crate) fn request(&self, method: &str, path: &str, body: impl AsRef<[u8]>) -> Result<Reply, ureq::Error> {
         let request = Request::builder()
             .method(method)
             .uri(format!("http://{}{path}", self.address));
-        let mut response = match body {
-            "" => self.agent.run(request.body(())?)?,
-            _ => self.agent.run(request.body(body)?)?,
+        let mut response = match body.as_ref() {
+            [] => self.agent.run(request.body(())?)?,
+            body => self.agent.run(request.body(body)?)?,
         };
         Ok(Reply {
             status: response.status().as_u16(),

@@ -4,17 +4,18 @@
 
 mod machine_code;
 mod report;
+mod run;
 mod selection;
 
-use std::fs;
 use std::process::Command;
 
 use self::report::Report;
+use self::run::{Mode, Run};
 use self::selection::Build;
 pub(crate) use self::selection::{ANCHOR, Selection, TOGETHER};
+use crate::guests;
 use crate::work::{run_for_output, run_quietly};
 use crate::workspace::Workspace;
-use crate::{guests, plugin};
 
 const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
 
@@ -22,7 +23,7 @@ const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... 
 #[derive(Debug, Default)]
 pub(crate) struct Options {
     pub(crate) selection: Selection,
-    /// The number of concurrent tests. By default one more than there are CPUs.
+    /// The number of concurrent tests. By default two more than there are CPUs.
     pub(crate) jobs: Option<usize>,
     /// Additional environment variables.
     pub(crate) variables: Vec<(&'static str, String)>,
@@ -36,14 +37,33 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 /// Builds and runs the selected tests.
 pub(crate) fn run_with(workspace: &Workspace, options: &Options) -> Result<(), String> {
     let mut report = Report::default();
+    let mut runs = Vec::new();
     for build in options.selection.builds(workspace)? {
-        report.add_junit(&nextest(workspace, &build, options)?);
+        let mode = if options.is_soak() {
+            Mode::Soak
+        } else if build.is_simulator && !runs.is_empty() {
+            // It runs in virtual time, so it can use the CPU while the other tests wait.
+            Mode::Background
+        } else {
+            Mode::Default
+        };
+        runs.push(prepare(workspace, &build, options, mode)?);
     }
-    if options.selection.is_everything() {
-        let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
-        report.add_doctests(run_for_output("doctests", cargo.args(TOGETHER)));
-    }
-    report.finish()
+    let background = runs.pop_if(|run| run.mode == Mode::Background);
+    std::thread::scope(|scope| {
+        let background = background.map(|run| scope.spawn(|| run.finish(workspace)));
+        for run in runs {
+            report.add_junit(&run.finish(workspace)?);
+        }
+        if options.selection.is_everything() {
+            let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
+            report.add_doctests(run_for_output("doctests", cargo.args(TOGETHER)));
+        }
+        if let Some(background) = background {
+            report.add_junit(&background.join().expect("a run does not panic")?);
+        }
+        report.finish()
+    })
 }
 
 /// Builds what the integration tests start: the guests, the host, and the host with injected faults.
@@ -53,45 +73,17 @@ pub(crate) fn build_binaries(workspace: &Workspace) -> Result<(), String> {
     run_quietly("host", &mut workspace.cargo(&args))
 }
 
-/// Runs the tests of one build and returns the JUnit report.
-fn nextest(workspace: &Workspace, build: &Build, options: &Options) -> Result<String, String> {
-    /// The exit code for "the run finished and some tests failed".
-    const TESTS_FAILED: i32 = 100;
-    let mut nextest = plugin::NEXTEST.command(workspace)?;
+/// Builds what the tests of one build start, and returns their run.
+fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) -> Result<Run, String> {
+    let mut run = Run::new(workspace, build, mode)?;
     if build.starts_hosts {
-        provide_binaries(workspace, &mut nextest)?;
+        provide_binaries(workspace, &mut run.nextest)?;
     }
-    let profile = if options.is_soak() { "soak" } else { "default" };
-    let scratch = std::env::temp_dir().join(format!("granary-tests-{}", std::process::id()));
-    fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
-    nextest
-        .args(["run", "--locked", "--no-tests=pass", "--profile", profile])
+    run.nextest
         .arg(format!("--test-threads={}", options.jobs()))
-        .args(&build.args)
         .args(&options.selection.names)
-        .env("TMPDIR", &scratch)
         .envs(options.variables.iter().cloned());
-    let status = nextest
-        .status()
-        .map_err(|error| format!("cannot start nextest: {error}"))?;
-    if status.success() {
-        let _ = fs::remove_dir_all(&scratch);
-    } else if fs::remove_dir(&scratch).is_err() {
-        // A test that timed out could not print the logs of its hosts.
-        let kept = scratch.with_extension("failed");
-        let kept = if fs::rename(&scratch, &kept).is_ok() {
-            kept
-        } else {
-            scratch
-        };
-        println!("host logs and other files of killed tests are in {}", kept.display());
-    }
-    if !matches!(status.code(), Some(0 | TESTS_FAILED)) {
-        return Err(format!("nextest failed ({status})"));
-    }
-    // nextest writes below the workspace root, wherever the target directory is.
-    let junit = workspace.root.join(format!("target/nextest/{profile}/junit.xml"));
-    fs::read_to_string(&junit).map_err(|error| format!("{}: {error}", junit.display()))
+    Ok(run)
 }
 
 fn provide_binaries(workspace: &Workspace, nextest: &mut Command) -> Result<(), String> {
@@ -126,9 +118,9 @@ pub(crate) fn parse(args: &[&str]) -> Result<Options, String> {
 
 impl Options {
     fn jobs(&self) -> usize {
-        // Tests spend about a third of their time waiting for timeouts and failure detection.
+        // Tests spend about half of their time waiting for timeouts and failure detection.
         let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
-        self.jobs.unwrap_or_else(|| cpus() + 1)
+        self.jobs.unwrap_or_else(|| cpus() + 2)
     }
 
     fn is_soak(&self) -> bool {

@@ -121,7 +121,7 @@ fn add_until_cut_off(client: usize, connection: &Client, acknowledged: &AtomicU6
         let key = format!("key-{:02}", (client * 31 + turn * 7) % KEYS);
         let n = 1 + (turn % 9) as i64;
         let path = format!("/v1/grains/counter/{key}/add");
-        match connection.request("POST", &path, &format!("{{\"n\": {n}}}")) {
+        match connection.request("POST", &path, format!("{{\"n\": {n}}}")) {
             Ok(reply) if reply.status == 200 => {
                 known.acknowledge(&key, n);
                 acknowledged.fetch_add(1, Ordering::Relaxed);

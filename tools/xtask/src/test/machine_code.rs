@@ -10,8 +10,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::host::Host;
+use crate::http;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
+
+/// Other modules that many tests upload, as a guest and the bytes appended to it. `granary deploy` runs the init hook of
+/// `probe_relaxed` and uploads the result, whereas most tests upload the file itself.
+const VARIANTS: [(&str, &[u8]); 2] = [("probe_relaxed", &[]), ("values", &[0, 3, 1, b'x', 0])];
 
 /// The folder of compiled modules that hosts begin with. The folder is made anew when the binary or a guest has
 /// changed.
@@ -34,6 +39,14 @@ pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
         deploy.arg("deploy").arg(module).args(["--host", &url]);
         let name = module.file_stem().unwrap_or_default().to_string_lossy();
         run_quietly(&format!("machine code of {name}"), &mut deploy)?;
+    }
+    for (index, (guest, appended)) in VARIANTS.into_iter().enumerate() {
+        let file = workspace.modules().join(format!("{guest}.wasm"));
+        let module = [&fs::read(&file).map_err(|error| said(&file, error))?, appended].concat();
+        let reply = http::request(host.address(), "PUT", &format!("/v1/modules/variant-{index}"), module)?;
+        if reply.status != 201 {
+            return Err(format!("cannot deploy a variant of {guest}: {}", reply.body));
+        }
     }
     host.stop();
     fs::write(&mark, content).map_err(|error| said(&mark, error))?;

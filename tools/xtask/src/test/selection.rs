@@ -33,6 +33,7 @@ pub(super) struct Build {
     pub(super) args: Vec<String>,
     /// Whether its tests need the host binary and the guests.
     pub(super) starts_hosts: bool,
+    pub(super) is_simulator: bool,
 }
 
 impl Selection {
@@ -72,6 +73,7 @@ impl Selection {
         (!packages.is_empty()).then(|| Build {
             args: args.into_iter().collect(),
             starts_hosts: packages.iter().any(|package| package.name == "granary-tests"),
+            is_simulator: packages.iter().any(|package| package.name == SIMULATOR),
         })
     }
 

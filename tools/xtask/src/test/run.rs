@@ -1,0 +1,103 @@
+//! One nextest run, in the foreground or at a low priority beside another.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+
+use super::selection::Build;
+use crate::plugin;
+use crate::workspace::{Workspace, command};
+
+/// The niceness of a background run. It still gets a tenth of a busy CPU, so it finishes on a saturated machine.
+const NICENESS: &str = "10";
+/// nextest's exit code for "the run finished and some tests failed".
+const TESTS_FAILED: i32 = 100;
+
+/// How to run a build's tests. Each has a profile in `.config/nextest.toml`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Default,
+    Soak,
+    Background,
+}
+
+/// A run that has not started yet.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) mode: Mode,
+    pub(super) nextest: Command,
+}
+
+impl Mode {
+    fn profile(self) -> &'static str {
+        match self {
+            Mode::Default => "default",
+            Mode::Soak => "soak",
+            Mode::Background => "background",
+        }
+    }
+}
+
+impl Run {
+    pub(super) fn new(workspace: &Workspace, build: &Build, mode: Mode) -> Result<Run, String> {
+        let mut nextest = plugin::NEXTEST.command(workspace)?;
+        if mode == Mode::Background {
+            let mut nice = command("nice");
+            nice.current_dir(&workspace.root).args(["-n", NICENESS]);
+            nice.arg(nextest.get_program()).args(nextest.get_args());
+            nextest = nice;
+        }
+        nextest
+            .args(["run", "--locked", "--no-tests=pass", "--profile", mode.profile()])
+            .args(&build.args);
+        Ok(Run { mode, nextest })
+    }
+
+    /// Builds and runs the tests, and returns the JUnit report. A background run prints its output at its end.
+    pub(super) fn finish(mut self, workspace: &Workspace) -> Result<String, String> {
+        let profile = self.mode.profile();
+        let scratch = std::env::temp_dir().join(format!("granary-tests-{}", self.scratch_name()));
+        fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
+        self.nextest.env("TMPDIR", &scratch);
+        let status = match self.mode {
+            Mode::Background => self.nextest.output().map(|output| {
+                eprint!("{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+                output.status
+            }),
+            Mode::Default | Mode::Soak => self.nextest.status(),
+        };
+        let status = status.map_err(|error| format!("cannot start nextest: {error}"))?;
+        clean_up(&scratch, status);
+        if !matches!(status.code(), Some(0 | TESTS_FAILED)) {
+            return Err(format!("nextest failed ({status})"));
+        }
+        // nextest writes below the workspace root, wherever the target directory is.
+        let junit = workspace.root.join(format!("target/nextest/{profile}/junit.xml"));
+        fs::read_to_string(&junit).map_err(|error| format!("{}: {error}", junit.display()))
+    }
+
+    /// Short in the foreground, where it is part of the paths of Unix sockets.
+    fn scratch_name(&self) -> String {
+        let suffix = if self.mode == Mode::Background {
+            "-background"
+        } else {
+            ""
+        };
+        format!("{}{suffix}", std::process::id())
+    }
+}
+
+fn clean_up(scratch: &Path, status: ExitStatus) {
+    if status.success() {
+        let _ = fs::remove_dir_all(scratch);
+    } else if fs::remove_dir(scratch).is_err() {
+        // A test that timed out could not print the logs of its hosts.
+        let renamed = scratch.with_extension("failed");
+        let kept = if fs::rename(scratch, &renamed).is_ok() {
+            &renamed
+        } else {
+            scratch
+        };
+        println!("host logs and other files of killed tests are in {}", kept.display());
+    }
+}
