@@ -19,7 +19,7 @@ fn hosts_are_killed_in_turn_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
     let writers = Writers::start(&cluster, 8, 6, &mut random);
-    for round in 0..6 {
+    for round in 0..soak::or(3, 6) {
         writers.until_acknowledged(500);
         let dies = round % 3;
         cluster.hosts[dies].kill();

@@ -37,7 +37,7 @@ fn what_clients_saw_of_counters_that_are_deleted_and_made_again_is_one_order_of_
     cluster.deploy("counter");
     let targets = Arc::new(Targets::new(&cluster));
     let clients = start(&targets, &mut random);
-    let end = Instant::now() + Duration::from_secs(number("GRANARY_LIFETIMES_SECONDS", soak::or(40, 600)));
+    let end = Instant::now() + Duration::from_secs(number("GRANARY_LIFETIMES_SECONDS", soak::or(15, 600)));
     let mut struck = [0; 3];
     while Instant::now() < end {
         struck[strike(&mut cluster, &targets, &mut random)] += 1;

@@ -8,7 +8,7 @@ fn first() -> Vec<u8> {
     built::module_bytes("values")
 }
 
-/// The same code as another module.
+/// The same code as another module. xtask precompiles exactly these bytes.
 fn second() -> Vec<u8> {
     let custom_section = [0, 3, 1, b'x', 0];
     [&first()[..], &custom_section].concat()

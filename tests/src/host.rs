@@ -190,8 +190,16 @@ impl Host {
         std::fs::create_dir_all(&own).unwrap();
         for file in std::fs::read_dir(made).unwrap() {
             let file = file.unwrap();
+            let (from, to) = (file.path(), own.join(file.file_name()));
+            // Hosts replace these files and never change them. Copies would be 50 MB for each host.
+            if from.extension().is_some_and(|extension| extension == "code") {
+                let _ = std::fs::remove_file(&to);
+                if std::fs::hard_link(&from, &to).is_ok() {
+                    continue;
+                }
+            }
             // The mode is copied, too: a key that others may read is none.
-            if let Err(error) = std::fs::copy(file.path(), own.join(file.file_name())) {
+            if let Err(error) = std::fs::copy(from, to) {
                 // A running host may have renamed a temporary file.
                 assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
             }

@@ -8,6 +8,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use granary_core::commit::{CommitChange, Delta, Head};
 use granary_core::page::{PAGE_SIZE, Patches};
@@ -78,7 +79,8 @@ fn grow(total: u64, pages: usize, bytes: usize) -> u64 {
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
                 most.fetch_max(disk_bytes(dir.path()), Ordering::Relaxed);
-                std::thread::yield_now();
+                // Far less than a megabyte is written meanwhile, and spinning would take a whole CPU.
+                std::thread::sleep(Duration::from_millis(1));
             }
         });
         write_all(&*storage, total, pages, bytes);
