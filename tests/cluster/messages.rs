@@ -101,6 +101,8 @@ fn a_host_that_joins_later_gets_the_schedules_with_the_grains() {
     cluster.join();
     cluster.join();
     cluster.settle();
+    // Hosts fetch modules in the background, and so far the first may have the only copy.
+    cluster.deploy("courier");
     cluster.hosts[0].kill();
     let host = &cluster.hosts[1];
     let runs = read(host, "a", "count").as_u64().unwrap();

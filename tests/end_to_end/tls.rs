@@ -10,7 +10,7 @@ use granary_tests::cli::{granary, run};
 use granary_tests::collector::Collector;
 use granary_tests::host::signal;
 use granary_tests::openssl::{Keys, user_flags};
-use granary_tests::{Client, Host, built, tool, wait};
+use granary_tests::{Client, Host, built, port, tool, wait};
 use serde_json::{Value, json};
 
 fn curl(keys: &Keys, words: &[&str]) -> Command {
@@ -85,14 +85,13 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// Takes the port of `reserved`. `more` goes into the recipe's `server` block.
-    fn start(keys: &Keys, reserved: TcpListener, upstream: SocketAddr, more: &str) -> Option<Nginx> {
+    /// `more` goes into the recipe's `server` block.
+    fn start(keys: &Keys, address: SocketAddr, upstream: SocketAddr, more: &str) -> Option<Nginx> {
         let runs = |program: &&str| Command::new(program).arg("-v").output().is_ok();
         let Some(program) = ["nginx", "/usr/sbin/nginx"].into_iter().find(runs) else {
             tool::skip("the nginx recipe", "nginx");
             return None;
         };
-        let address = reserved.local_addr().unwrap();
         let recipe = fs::read_to_string(built::repository().join("tools/packaging/nginx.conf")).unwrap();
         let recipe = recipe
             .replace("127.0.0.1:7777", &upstream.to_string())
@@ -103,7 +102,6 @@ impl Nginx {
         let (paths, file) = (paths.concat(), keys.path("nginx.conf"));
         let top = "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}";
         fs::write(&file, format!("{top} http {{ access_log off; {paths}\n{recipe} }}")).unwrap();
-        drop(reserved);
         let process = Command::new(program).args(["-p", &keys.path(""), "-c", &file]).spawn();
         let nginx = Nginx {
             process: process.unwrap(),
@@ -121,17 +119,10 @@ impl Drop for Nginx {
     }
 }
 
-fn free_port() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").unwrap()
-}
-
 #[test]
 fn everything_works_under_a_sub_path_of_nginx() {
-    let (keys, reserved, collector) = (Keys::generate(), free_port(), Collector::start());
-    let (origin, ca_file) = (
-        format!("https://{}", reserved.local_addr().unwrap()),
-        keys.path("cert.pem"),
-    );
+    let (keys, address, collector) = (Keys::generate(), port::own(), Collector::start());
+    let (origin, ca_file) = (format!("https://{address}"), keys.path("cert.pem"));
     // The same nginx puts TLS in front of the collector and the identity provider's keys.
     let (otlp, jwks) = (format!("{origin}/otlp"), format!("{origin}/jwks"));
     let flags = [
@@ -145,7 +136,7 @@ fn everything_works_under_a_sub_path_of_nginx() {
         collector.url(),
         keys.jwks()
     );
-    let Some(_nginx) = Nginx::start(&keys, reserved, host.address(), &more) else {
+    let Some(_nginx) = Nginx::start(&keys, address, host.address(), &more) else {
         return;
     };
     host.deploy("courier");
@@ -190,8 +181,8 @@ fn everything_works_under_a_sub_path_of_nginx() {
 /// The upstream is a script here, so that it can leave out `x-accel-buffering` and wait for the client.
 #[test]
 fn nginx_passes_events_at_once_and_upgrades_connections() {
-    let (keys, upstream) = (Keys::generate(), free_port());
-    let Some(nginx) = Nginx::start(&keys, free_port(), upstream.local_addr().unwrap(), "") else {
+    let (keys, upstream) = (Keys::generate(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let Some(nginx) = Nginx::start(&keys, port::own(), upstream.local_addr().unwrap(), "") else {
         return;
     };
     let (stream, upgrade) = (
