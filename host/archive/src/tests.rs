@@ -450,8 +450,8 @@ async fn an_archive_refuses_the_wrong_key_writer_or_release_and_a_partial_backup
             .to_string()
             .contains("not empty")
     );
-    let stranger = Writer::resume(&url, &options, |_| false).await.unwrap_err();
-    assert!(stranger.to_string().contains("another host or cluster"));
+    let foreign = Writer::resume(&url, &options, |_| false).await.unwrap_err();
+    assert!(foreign.to_string().contains("another host or cluster"));
     let second = Writer::resume(&url, &options, |owner| *owner == OWNER).await.unwrap();
     model.point(Batch::default()).await;
     assert!(matches!(second.check().await, Err(ArchiveError::Superseded)));

@@ -19,6 +19,7 @@ mod effects;
 mod footprint;
 pub(super) mod grains;
 mod history;
+mod images;
 mod import;
 pub(super) mod invoke;
 pub(super) mod logs;
@@ -89,8 +90,8 @@ pub(super) fn table<H: Backend>(api: Arc<Api<H>>) -> Router {
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve::<H>))
         .route("/v1/tickets", post(credentials::ticket::<H>))
         .route("/v1/dev/token", post(credentials::dev_token::<H>))
-        .route("/v1/states/{*rest}", any(states::answer::<H>))
-        .route("/v1/history/{*rest}", any(history::answer::<H>))
+        .route("/v1/states/{*rest}", any(images::answer::<H>))
+        .route("/v1/history/{*rest}", any(images::answer::<H>))
         .route("/v1/restore/{*rest}", post(restore::post::<H>))
         .route("/v1/openapi.json", get(openapi::all::<H>))
         .route("/v1/modules/{type}/openapi.json", get(openapi::one::<H>))

@@ -2,7 +2,7 @@
 //!
 //! The host upgrades the grains, also when nobody looks. This file starts the upgrade and asks again and again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use ureq::http::Method;
@@ -13,11 +13,10 @@ use crate::client::Client;
 use crate::interrupt::Interrupt;
 use crate::output::{Format, out};
 use crate::progress::Progress;
+use crate::workers::retry_while;
 
 /// The pause between two looks at the upgrade.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// How long hosts may take to agree on who is there, when one has died or come: longer than it takes them to notice.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// Failures that are shown; the host keeps some more.
 const FAILURES_SHOWN: usize = 10;
 /// Characters between a bar's ends.
@@ -48,16 +47,10 @@ pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Value, 
 }
 
 /// Asks again while the hosts can't answer. No request has its effect twice.
-fn patiently(interrupt: &Interrupt, mut ask: impl FnMut() -> Result<Value, Failure>) -> Result<Value, Failure> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match ask() {
-            Err(Failure::NotNow(_)) if Instant::now() < deadline && !interrupt.is_heard() => {
-                std::thread::sleep(INTERVAL)
-            }
-            answer => return answer,
-        }
-    }
+fn patiently(interrupt: &Interrupt, ask: impl FnMut() -> Result<Value, Failure>) -> Result<Value, Failure> {
+    retry_while(ask, |result| {
+        matches!(result, Err(Failure::NotNow(_))) && !interrupt.is_heard()
+    })
 }
 
 /// Fails, with exit code 1, if a finished bulk upgrade has left grains behind.

@@ -1,4 +1,4 @@
-//! `granary history`: a grain's archived commits, and what other commands need to select one.
+//! `granary history`: a grain's archived commits.
 
 use clap::Args;
 use granary_host::archive::format_time;
@@ -8,7 +8,8 @@ use ureq::http::Method;
 use crate::address::Address;
 use crate::client::{Answer, Client};
 use crate::output::{Format, note, out};
-use crate::workers::Backoff;
+use crate::when::position;
+use crate::workers::retry_while;
 use crate::{Failure, Target};
 
 /// List a grain's archived commits and what each changed
@@ -31,36 +32,14 @@ pub(crate) struct History {
     target: Target,
 }
 
-/// The query parameter that selects a time or commit, with a leading `&`; empty without either.
-pub(crate) fn moment(at_ms: Option<u64>, commit: Option<&str>) -> String {
-    match (at_ms, commit) {
-        (_, Some(position)) if position.contains('.') => format!("&position={position}"),
-        (_, Some(seq)) => format!("&commit={seq}"),
-        (Some(at_ms), None) => format!("&at_ms={at_ms}"),
-        (None, None) => String::new(),
-    }
-}
-
-/// Accepts `7` and `12.0`.
-pub(crate) fn position(text: &str) -> Result<String, &'static str> {
-    let is_valid = text
-        .splitn(2, '.')
-        .all(|number| !number.starts_with('+') && number.parse::<u64>().is_ok());
-    is_valid
-        .then(|| text.to_owned())
-        .ok_or("expected a number such as 7, or a position such as 12.0")
-}
-
 /// Repeats a request while the host is not ready for it, as when the archive has not yet reached a recent time.
 pub(crate) fn patiently(client: &Client, method: &Method, path: &str, body: &[u8]) -> Result<Answer, Failure> {
-    let mut backoff = Backoff::new();
-    loop {
-        let answer = client.answer(method.clone(), path, body.to_vec())?;
-        let is_early = answer.status == 503 && answer.value().is_ok_and(|problem| problem["committed"] == "no");
-        if !(is_early && backoff.wait()) {
-            return Ok(answer);
-        }
-    }
+    let is_early =
+        |answer: &Answer| answer.status == 503 && answer.value().is_ok_and(|problem| problem["committed"] == "no");
+    retry_while(
+        || client.answer(method.clone(), path, body.to_vec()),
+        |result| result.as_ref().is_ok_and(is_early),
+    )
 }
 
 impl History {

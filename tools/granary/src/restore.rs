@@ -1,22 +1,19 @@
 //! `granary restore`: makes a new host's data directory from a backup or archive.
 
 use std::path::Path;
-use std::time::Duration;
 
 use clap::Args;
 use granary_host::archive::{Archive, format_time};
-use granary_host::clock::wall_millis;
 use granary_host::type_config::TypeConfigs;
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::archive::{block_on, share, throttled};
 use crate::archive_flags::ArchiveAccess;
 use crate::output::{Format, note};
 use crate::progress::Progress;
 use crate::restore_live::Live;
-use crate::{Failure, Target, units};
+use crate::when::time_of;
+use crate::{Failure, Target};
 
 const DATA_HELP: &str = "The new host's data directory, which must be missing or empty; with --type or --grain, that of a \
                          running host to connect to";
@@ -97,36 +94,4 @@ async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format:
         )
     });
     Ok(())
-}
-
-/// Parses a time in RFC 3339, or a duration that says how long ago, into Unix milliseconds.
-pub(crate) fn time_of(flag: &str, text: &str) -> Result<u64, String> {
-    let trimmed = text.trim();
-    if let Ok(time) = OffsetDateTime::parse(&trimmed.replacen(' ', "T", 1), &Rfc3339) {
-        return Ok(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(0));
-    }
-    let ago = units::duration(trimmed.trim_end_matches("ago").trim_end()).map_err(|_| {
-        let expected = "expected a time with its zone, such as 2026-03-01T12:00:00Z, or how long ago, such as 10m";
-        units::invalid(flag, text, expected)
-    })?;
-    Ok(Duration::from_millis(wall_millis()).saturating_sub(ago).as_millis() as u64)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_has_a_zone_or_says_how_long_ago() {
-        for text in ["1970-01-01T00:01:00.5Z", " 1970-01-01 01:01:00.500+01:00"] {
-            assert_eq!(time_of("--at", text), Ok(60_500), "{text}");
-        }
-        for text in ["10m", "10m ago"] {
-            let (before, time, after) = (wall_millis(), time_of("--at", text).unwrap(), wall_millis());
-            assert!((before..=after).contains(&(time + 600_000)), "{text}");
-        }
-        for text in ["", "yesterday", "2026-03-01", "2026-03-01T12:00:00", "1772366400"] {
-            assert!(time_of("--at", text).unwrap_err().contains("with its zone"), "{text}");
-        }
-    }
 }

@@ -8,9 +8,10 @@ use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::history::{self, moment, patiently};
+use crate::history::{self, patiently};
 use crate::output::{Format, note, note_part};
 use crate::progress::Progress;
+use crate::when::{moment, position};
 use crate::{Failure, Target};
 
 /// The counts of a report, and what each means.
@@ -34,7 +35,7 @@ pub(crate) struct Live {
     #[arg(long, value_name = "TYPE/KEY")]
     grain: Option<Address>,
     /// Restore the grain to this commit instead of a time: its number, or its position from `granary history`
-    #[arg(long, value_name = "COMMIT", value_parser = history::position, requires = "grain", conflicts_with = "at")]
+    #[arg(long, value_name = "COMMIT", value_parser = position, requires = "grain", conflicts_with = "at")]
     commit: Option<String>,
     /// Delete grains that did not exist at that time, instead of keeping them
     #[arg(long, requires = "live")]

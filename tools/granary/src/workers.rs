@@ -74,24 +74,25 @@ impl Backoff {
     }
 }
 
-/// Repeats a request while its host is busy or unreachable.
-pub(crate) fn retrying<T>(mut request: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+/// Repeats a request with backoff while its result `is_transient`, and returns the last result.
+pub(crate) fn retry_while<T>(mut request: impl FnMut() -> T, is_transient: impl Fn(&T) -> bool) -> T {
     let mut backoff = Backoff::new();
     loop {
-        match request() {
-            Err(Failure::NotNow(_) | Failure::Unreachable(_)) if backoff.wait() => {}
-            result => return result,
+        let result = request();
+        if !(is_transient(&result) && backoff.wait()) {
+            return result;
         }
     }
 }
 
+/// Repeats a request while its host is busy or unreachable.
+pub(crate) fn retrying<T>(request: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    retry_while(request, |result| {
+        matches!(result, Err(Failure::NotNow(_) | Failure::Unreachable(_)))
+    })
+}
+
 /// Repeats a request while its host is busy, but not if there is no host.
-pub(crate) fn when_ready<T>(mut request: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    let mut backoff = Backoff::new();
-    loop {
-        match request() {
-            Err(Failure::NotNow(_)) if backoff.wait() => {}
-            result => return result,
-        }
-    }
+pub(crate) fn when_ready<T>(request: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    retry_while(request, |result| matches!(result, Err(Failure::NotNow(_))))
 }

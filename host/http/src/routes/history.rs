@@ -2,10 +2,7 @@
 //!
 //! Both need the right to inspect the type, because the past holds data that the grain has since hidden or deleted.
 
-use std::sync::Arc;
-
 use axum::body::Body;
-use axum::extract::{Extension, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
@@ -16,7 +13,7 @@ use granary_runtime::operations::{Changes, CommitInfo};
 use serde_json::{Value, json};
 
 use super::invoke::{deployed, method_of};
-use super::states::{existing, keep, operations, respond, stamp};
+use super::states::{existing, keep, operations, stamp};
 use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::options::{MOMENT, Options};
@@ -29,17 +26,7 @@ use crate::headers;
 const PAGE_DEFAULT: u64 = 20;
 const PAGE_LIMIT: u64 = 1000;
 
-pub(super) async fn answer<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
-    Extension(caller): Extension<Caller>,
-    request: Request,
-) -> Response {
-    let (parts, mut body) = request.into_parts();
-    let answer = route(&api, &caller, &parts, &mut body).await;
-    respond(&api, &caller, (&parts, body), answer).await
-}
-
-async fn route<H: Backend>(
+pub(super) async fn route<H: Backend>(
     api: &Api<H>,
     caller: &Caller,
     parts: &Parts,

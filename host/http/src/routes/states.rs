@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::{Extension, Request, State};
+use axum::extract::Extension;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -18,48 +18,17 @@ use serde_json::json;
 use super::import;
 use super::invoke::deployed;
 use crate::access::{About, Act};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Api, Caller};
 use crate::arguments::body::{self, Limits};
 use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
 use crate::backend::Backend;
 use crate::error::HttpError;
-use crate::{headers, state_lines};
+use crate::state_lines;
 
 const REMEDY: &str = ": start the host with a larger --http-memory";
 
-pub(super) async fn answer<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
-    Extension(caller): Extension<Caller>,
-    request: Request,
-) -> Response {
-    let (parts, mut body) = request.into_parts();
-    let answer = route(&api, &caller, &parts, &mut body).await;
-    respond(&api, &caller, (&parts, body), answer).await
-}
-
-/// Makes the response. A client that is still sending its body gets to see a refusal.
-pub(super) async fn respond<H>(
-    api: &Api<H>,
-    caller: &Caller,
-    (parts, mut body): (&Parts, Body),
-    answer: Result<Response, HttpError>,
-) -> Response {
-    match answer {
-        Ok(mut response) => {
-            headers::not_cached(response.headers_mut());
-            response
-        }
-        Err(refusal) => {
-            if refusal.code() != Code::SlowClient {
-                body::discard(&mut body, &parts.headers, api.config.body_timeout).await;
-            }
-            refuse(refusal, caller)
-        }
-    }
-}
-
-async fn route<H: Backend>(
+pub(super) async fn route<H: Backend>(
     api: &Api<H>,
     caller: &Caller,
     parts: &Parts,

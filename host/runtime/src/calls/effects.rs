@@ -105,10 +105,16 @@ impl Calls {
     pub(crate) async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         let reply = self.system(grain, work).await;
+        self.evict_unless(was_here, grain);
+        reply
+    }
+
+    /// Evicts a grain that was activated for one request. A sweep or an export touches many grains once, and must not
+    /// displace those that are being called.
+    pub(super) fn evict_unless(&self, was_here: bool, grain: &GrainName) {
         if let Some(driver) = self.catalog.find(grain.id()).filter(|_| !was_here) {
             driver.evict();
         }
-        reply
     }
 
     pub(super) async fn send_batch(&self, delivery: Delivery) -> Option<Receipt> {

@@ -113,13 +113,6 @@ impl Calls {
         reply
     }
 
-    /// An export or import touches every grain once, and must not displace those that are being called.
-    fn evict_unless(&self, was_here: bool, grain: &GrainName) {
-        if let Some(driver) = self.catalog.find(grain.id()).filter(|_| !was_here) {
-            driver.evict();
-        }
-    }
-
     /// Returns what to send for an image: itself or a ticket.
     fn offer(&self, image: Vec<u8>, is_fetched_once: bool) -> (Vec<u8>, Option<Held>) {
         if image.len() <= INLINE_LIMIT || self.parts().cluster().is_none() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
-use granary_core::identity::Identity;
+use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work};
 
 use super::{Authorization, Calls, Queued};
@@ -99,8 +99,8 @@ impl Calls {
         };
         // One revision gives both the rule and the target, even if a deploy comes in between.
         let current = revisions.current();
-        if call.identity.user().is_some()
-            && let Err(failure) = Box::pin(self.admit_user(&current, &mut call)).await
+        if let Some(user) = call.identity.user().cloned()
+            && let Err(failure) = Box::pin(self.admit_user(&current, user, &mut call)).await
         {
             return Reply::refused(failure);
         }
@@ -144,14 +144,16 @@ impl Calls {
     }
 
     /// Authorizes a user's call, and takes the time that this needs off its timeout.
-    async fn admit_user(&self, current: &Deployment, call: &mut Invocation) -> Result<(), CallFailure> {
-        let Some(user) = call.identity.user() else {
-            return Ok(());
-        };
+    async fn admit_user(
+        &self,
+        current: &Deployment,
+        user: Arc<User>,
+        call: &mut Invocation,
+    ) -> Result<(), CallFailure> {
         let deadline = self.parts().clock.time().plus_nanos(call.timeout.as_nanos() as u64);
         let asked = Authorization {
             id: call.id,
-            user,
+            user: &user,
             grain: &call.grain,
             action: Action::Call(&call.method),
             timeout: call.timeout,

@@ -33,7 +33,7 @@ impl Ledger {
             }
             let head = run.after.plus(run.events.len() as u64);
             self.edit(Edit::Topic(topic.clone(), Some(head)));
-            while let Some(oldest) = surplus(&self.state_mut().topics, &topic) {
+            while let Some(oldest) = next_to_evict(&self.state_mut().topics, &topic) {
                 self.edit(Edit::Event(oldest, None));
             }
             self.publication().runs.push((topic, Arc::new(run)));
@@ -65,7 +65,7 @@ impl Ledger {
 }
 
 /// The next event to drop after `topic` has grown. The largest topic pays, so a busy one cannot flush a quiet one.
-fn surplus(topics: &Topics, topic: &str) -> Option<(Arc<str>, u64)> {
+fn next_to_evict(topics: &Topics, topic: &str) -> Option<(Arc<str>, u64)> {
     let (topic, ring) = match topics.rings.get_key_value(topic)? {
         (topic, ring) if ring.events.len() > HISTORY_LIMIT => (topic, ring),
         _ if topics.bytes > HISTORY_BYTE_LIMIT => topics.rings.iter().max_by_key(|(_, ring)| ring.bytes)?,
