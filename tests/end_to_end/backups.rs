@@ -199,7 +199,7 @@ fn a_bucket_s_refusals_name_their_cause() {
         bucket
             .granary(READER, &["archive", "verify", &dest])
             .ok()
-            .contains("1 grains")
+            .contains(", 1 grain at")
     );
 
     let mut keyless = Host::prepared(&["--archive", &dest, "--archive-endpoint", bucket.endpoint()]);
@@ -244,6 +244,7 @@ fn an_archive_of_format_1_is_restored() {
     }
     let mut host = restore(text(&scratch.path().join("plain")), &[], &[]);
     start_restored(&mut host);
+    host.has_logged("compiling a module");
     wait::until_equal("the state is as recorded", [70, 30], || {
         ["a", "b"].map(|key| balance(&host, key))
     });

@@ -58,7 +58,11 @@ fn an_export_is_imported_once_and_overwrites_only_on_request() {
     call(&host, "twin/0/fill", "[5000, 7]");
     import(&host, "twin", &export, &["--overwrite"]).ok();
     call(&host, "copy/v/add", "[5]");
-    assert!(granary(&host, &["export", "copy"]).ok().contains(r#""value":5"#));
+    let one = granary(&host, &["export", "copy"]);
+    assert!(
+        one.ok().contains(r#""value":5"#) && one.stderr.contains("exported 1 grain of copy"),
+        "{one:?}"
+    );
     import(&host, "copy", r#"{"key":"v","state":{"value":9}}"#, &["--overwrite"]).ok();
     host.kill();
     host.start_again();
@@ -71,7 +75,12 @@ fn an_export_is_imported_once_and_overwrites_only_on_request() {
 
     let lines = "{\"key\":\"ok\",\"state\":{\"value\":1}}\n\n{\"key\":\"b\",\"state\":{\"value\":\"1\"}}";
     let failed = import(&host, "copy", lines, &[]);
-    assert!(failed.expect(1).stderr.contains("line 3, key \"b\""), "{failed:?}");
+    let said = &failed.expect(1).stderr;
+    let typo = "line 3, key \"b\": the state does not fit `copy`: ";
+    assert!(
+        said.contains(typo) && said.contains("invalid type") && !said.contains("#["),
+        "{said}"
+    );
     let failed = import(&host, "copy", r#"{"key":"c","state":{"value":1,"vlaue":2}}"#, &[]);
     assert!(
         failed.expect(1).stderr.contains("drop the data in `vlaue`"),
@@ -119,7 +128,7 @@ fn a_round_trip_changes_no_value_or_is_refused() {
         "key \"odd\"",
         "`/one`",
         "key \"rounded\": `amount`",
-        "1 grains were written and 2 refused",
+        "1 grain written and 2 refused",
     ] {
         assert!(refused.expect(1).stderr.contains(named), "{named}: {refused:?}");
     }

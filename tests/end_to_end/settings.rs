@@ -75,6 +75,10 @@ fn an_error_names_the_flag_variable_or_key_that_was_used() {
             error(&[], ("GRANARY_HTTP_CALLS", "many"), b""),
             "'many' for 'GRANARY_HTTP_CALLS'",
         ),
+        (
+            error(&["--archive-key-file", "key"], none, b""),
+            "--archive-key-file is set, but there is no archive",
+        ),
         (error(&["--http-calls", "many"], none, b""), "'many' for '--http-calls"),
         (
             error(&[], ("GRANARY_ALLOW_ORIGIN", "https://*"), b""),

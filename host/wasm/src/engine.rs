@@ -169,6 +169,8 @@ impl Engine {
 
     /// Compiles and describes a checked module.
     fn make(&self, hash: ModuleHash, bytes: &[u8], checked: CheckedModule) -> Result<Prepared, ModuleError> {
+        // A host without a cache, as after a restore, does this for every type before it serves.
+        tracing::info!(module = %hash, bytes = bytes.len(), "compiling a module");
         let code = self.compiler.compile(&self.config, &checked.wasm)?;
         let document = self.compiler.describe(&self.config, bytes, &code)?;
         if let Some(cache) = &self.cache {

@@ -5,7 +5,7 @@ use granary_host::archive::{self, ArchiveError, Window, format_time};
 use serde_json::{Value, json};
 
 use crate::archive_flags::ArchiveAccess;
-use crate::output::Format;
+use crate::output::{Format, counted};
 use crate::progress::Progress;
 use crate::{Failure, units};
 
@@ -46,8 +46,9 @@ impl Archive {
                 (shown["objects"], shown["bytes"]) = (objects.into(), verified.bytes.into());
                 (shown["commits"], shown["grains"]) = (commits.into(), grains.into());
                 lines.push(format!(
-                    "verified {objects} objects ({}): {commits} commits and images, {grains} grains at the newest point",
-                    units::size(verified.bytes)
+                    "verified {objects} objects ({}): {commits} commits and images, {} at the newest point",
+                    units::size(verified.bytes),
+                    counted(grains, "grain")
                 ));
             }
             source.format.print(shown, || lines.join("\n"));

@@ -94,7 +94,15 @@ impl ArchiveFlags {
 
     /// The flags, or else the settings of the file.
     pub(crate) fn config(self, file: ArchiveSection) -> Result<Option<ArchiveConfig>, String> {
-        let Some(url) = self.archive.or(file.url).filter(|url| !url.is_empty()) else {
+        let has_key = self.key_file(&file).is_some();
+        let url = self.archive.or(file.url);
+        // An empty location turns off an archive that is configured elsewhere, whatever else is set.
+        if url.is_none() && has_key {
+            return Err(
+                "--archive-key-file is set, but there is no archive: add --archive, or remove the key".to_owned(),
+            );
+        }
+        let Some(url) = url.filter(|url| !url.is_empty()) else {
             return Ok(None);
         };
         let access = ArchiveAccess {

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::address::segment;
 use crate::client::Client;
-use crate::output::{self, note};
+use crate::output::{self, counted, note};
 use crate::progress::Progress;
 use crate::workers::{in_order, retrying, when_ready};
 use crate::{Failure, Target};
@@ -102,10 +102,13 @@ impl Export {
             } else {
                 ". `--binary` exports states that JSON cannot represent"
             };
-            let summary = format!("the export is incomplete: {count} grains were written and {refused} refused");
+            let summary = format!(
+                "the export is incomplete: {} written and {refused} refused",
+                counted(count, "grain")
+            );
             return Err(Failure::Refused(summary + hint));
         }
-        note!("exported {count} grains of {}", self.kind);
+        note!("exported {} of {}", counted(count, "grain"), self.kind);
         Ok(())
     }
 

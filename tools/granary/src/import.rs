@@ -14,7 +14,7 @@ use ureq::http::Method;
 use self::input::{Input, Line};
 use crate::address::segment;
 use crate::client::Client;
-use crate::output::Format;
+use crate::output::{Format, counted};
 use crate::progress::Progress;
 use crate::workers::{Backoff, in_order, retrying};
 use crate::{Failure, Target};
@@ -98,19 +98,21 @@ impl Import {
         let ended = in_order((&self.target, self.jobs), batches(input.lines()?), send, consume);
         drop(progress);
         let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed });
+        let (grains, states) = (counted(total, "grain"), counted(total, "state"));
         self.format.print(counts, || match (dry_run, skipped) {
             _ if total == 0 => "the input has no grains; nothing was imported".to_owned(),
-            (true, _) => format!("{imported} of {total} states can be loaded; nothing was changed"),
-            (false, 0) => format!("imported {imported} of {total} grains"),
+            (true, _) => format!("{imported} of {states} can be loaded; nothing was changed"),
+            (false, 0) => format!("imported {imported} of {grains}"),
             (false, _) => format!(
-                "imported {imported} of {total} grains; skipped {skipped} that already exist (--overwrite replaces them)"
+                "imported {imported} of {grains}; skipped {skipped} that already exist (--overwrite replaces them)"
             ),
         });
         ended?;
         match failed {
             0 => Ok(()),
             _ => Err(Failure::Refused(format!(
-                "{failed} of {total} lines failed: correct them and run the import again"
+                "{failed} of {} failed: correct the input and run the import again",
+                counted(total, "line")
             ))),
         }
     }

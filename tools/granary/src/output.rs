@@ -12,6 +12,11 @@ use clap::Args;
 /// A shell's exit code for a program that a closed pipe ended: 128 and the number of SIGPIPE.
 const PIPE_CLOSED: i32 = 141;
 
+/// A number of things, such as `1 grain` or `2 grains`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Writes a line to stdout; takes what `format!` takes.
 macro_rules! out {
     ($($part:tt)+) => {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::archive::{block_on, share, throttled};
 use crate::archive_flags::ArchiveAccess;
-use crate::output::{Format, note};
+use crate::output::{Format, counted, note};
 use crate::progress::Progress;
 use crate::restore_live::Live;
 use crate::when::time_of;
@@ -87,8 +87,9 @@ async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format:
             0 => "",
             _ => " --secret-key-file FILE\nThe secrets are encrypted: FILE must hold the old hosts' key.",
         };
+        let (grains, types) = (counted(grains, "grain"), counted(types as u64, "type"));
         format!(
-            "restored {grains} grains of {types} types as of {time}\n\
+            "restored {grains} of {types} as of {time}\n\
              Start the new host: granary up --data {data}{key}\n\
              Schedules and outgoing HTTP are paused. Once the old hosts are stopped, run: granary resume"
         )

@@ -67,13 +67,25 @@ async fn load(parts: &Parts, grain: &GrainName, mut new: Box<ResidentInstance>, 
     let (key, request, revision) = (grain.key.as_str(), REQUEST.to_string(), new.deployment.revision.0);
     let may_round = !new.deployment.code().saves_exactly() && Floats::bytes_for(&state.bytes) > 0;
     let floats = may_round.then(|| Floats::of(&state.bytes));
+    let is_own_version = state.version == new.deployment.contract.description.version;
     match new
         .instance
         .load(host.clone(), key, &request, state.version, state.bytes)
         .await
     {
         Ok(Ok(())) => {}
-        Ok(Err(fault)) => return refused(("load", revision), &fault),
+        Ok(Err(fault)) => {
+            return match mismatch(&fault.message).filter(|_| is_own_version) {
+                Some(cause) => {
+                    let detail = format!(
+                        "the state does not fit `{}`: {cause}; correct it in the input",
+                        grain.kind
+                    );
+                    UpgradeOutcome::Failed(CallFailure::before(Code::GuestError, detail))
+                }
+                None => refused(("load", revision), &fault),
+            };
+        }
         Err(failure) => return failed(("load", revision), &failure),
     }
     match new.instance.check(host.clone(), key, &request).await {
@@ -102,6 +114,14 @@ async fn load(parts: &Parts, grain: &GrainName, mut new: Box<ResidentInstance>, 
         }
         _ => UpgradeOutcome::Done(new, delta),
     }
+}
+
+/// Why the Rust SDK could not deserialize a state, without its advice. The SDK cannot tell an import from an upgrade, so
+/// it advises changing the code.
+fn mismatch(message: &str) -> Option<&str> {
+    let (_, rest) = message.split_once(" cannot load a state of version ")?;
+    let (_, rest) = rest.split_once(": ")?;
+    Some(rest.rsplit_once("; the state type has changed")?.0)
 }
 
 fn image_of(outcome: UpgradeOutcome) -> Result<GrainImage, CallFailure> {
