@@ -1,7 +1,9 @@
 //! Trace export follows OpenTelemetry's variables and conventions, as seen by a collector.
 
 use granary_tests::collector::Collector;
+use granary_tests::streams::Socket;
 use granary_tests::{Host, Reply, Request, wait};
+use serde_json::json;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
@@ -66,6 +68,28 @@ fn only_a_server_error_fails_the_server_span() {
     );
     assert_eq!(collector.tree(TRACE), "GET /v1/grains/{type}/{key}/{method} 404\n");
     assert_eq!(collector.service_name().as_deref(), Some("first"));
+}
+
+#[test]
+fn each_call_on_a_socket_starts_a_trace() {
+    let collector = Collector::start();
+    let host = exporting(collector.url(), &[]);
+    let mut socket = Socket::open(&host);
+    for (method, args, start) in [
+        ("absent", json!([]), "WebSocket call\n"),
+        (
+            "mirror",
+            json!(["a"]),
+            "WebSocket call deadlock\n  counter.mirror deadlock\n    turn",
+        ),
+    ] {
+        socket.request("call", 1, &format!("counter/a/{method}"), json!({ "args": args }));
+        let error = socket.expect("error");
+        let trace = error["error"]["request_id"].as_str().unwrap();
+        wait::until_equal("the call's spans arrive", start.to_owned(), || {
+            collector.tree(trace).chars().take(start.len()).collect()
+        });
+    }
 }
 
 #[test]

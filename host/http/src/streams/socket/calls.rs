@@ -68,7 +68,9 @@ impl Calls {
         );
         let before = self.latest.insert(grain.clone(), (id, next)).map(|(_, before)| before);
         let (api, mut caller) = (api.clone(), caller.clone());
-        (caller.id, caller.span) = (request_id::fresh(), None);
+        caller.id = request_id::fresh();
+        let (parent, mut span) = api.spans.begin_request(caller.id, None, || "WebSocket call".to_owned());
+        caller.span = parent;
         self.ids.insert(id);
         self.bytes += bytes;
         self.running.push(Box::pin(async move {
@@ -85,6 +87,13 @@ impl Calls {
                 Err(error) => Err(error),
             };
             let code = answered.as_ref().err().map(HttpError::code);
+            if let Some(span) = &mut span {
+                match code {
+                    // As over HTTP, the client's errors leave the span's status unset.
+                    Some(code) if code.status() < 500 => span.set_attribute("granary.code", code.as_str()),
+                    code => span.fail_with(code),
+                }
+            }
             api.metrics.answered(code, arrived.elapsed());
             let mut output = answered.unwrap_or_else(|error| Output::error(id, error, caller.id));
             output.id = Some(id);
