@@ -1,7 +1,8 @@
 //! The OpenAPI document against a host, without external tools. `cargo xtask openapi` runs real client generators.
 
 use granary_tests::Host;
-use serde_json::Value;
+use granary_tests::streams::Events;
+use serde_json::{Value, json};
 
 /// Calls of every method of the guest `signatures`, with their results.
 const CALLS: &str = include_str!("../openapi/calls.json");
@@ -59,6 +60,35 @@ fn requests_written_as_documented_deliver_their_values() {
             result
         );
     }
+}
+
+#[test]
+fn streams_are_described_and_open_as_documented() {
+    let (host, _) = start();
+    host.deploy("courier");
+    let document = host.client().fetch("/v1/openapi.json").value();
+    check_for_generators(&document, &document);
+    let get = |path: &str| &document["paths"][path]["get"];
+    for call in serde_json::from_str::<Vec<Value>>(CALLS).unwrap() {
+        let method = call["method"].as_str().unwrap();
+        let watch = get(&format!("/v1/watch/signatures/{{key}}/{method}"));
+        assert_eq!(
+            watch.is_null(),
+            get(&format!("/v1/grains/signatures/{{key}}/{method}")).is_null()
+        );
+        if watch.is_object() {
+            let query = query(&watch["parameters"], &call["arguments"]);
+            let mut values = Events::open(&host, &format!("/v1/watch/signatures/a/{method}?{query}"));
+            assert_eq!(values.expect(""), call["result"], "{call}");
+        }
+    }
+    let news = get("/v1/events/courier/{key}/news");
+    assert_eq!(news["x-granary-users"], json!({ "hook": "admits" }));
+    host.client().call("courier/a/announce", "[1]").expect(200);
+    let mut events = Events::open(&host, "/v1/events/courier/a/news?cursor=start");
+    events.expect("ready");
+    assert_eq!(events.expect(""), 1);
+    assert!(get("/v1/watch/courier/{key}/admits").is_null(), "it is internal");
 }
 
 fn check_for_generators(document: &Value, part: &Value) {

@@ -6,6 +6,7 @@
 mod components;
 mod query;
 mod schema;
+mod streams;
 
 use granary_runtime::description::{Method, MethodKind};
 use serde_json::{Map, Value, json};
@@ -39,6 +40,19 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
                     operations.as_message(),
                 );
             }
+            if method.kind == MethodKind::Read && !description.stateless {
+                paths.insert(
+                    format!("/v1/watch/{kind}/{{key}}/{}", method.name),
+                    streams::watch(kind, method, operations.in_query(), &operations.result),
+                );
+            }
+        }
+        for topic in &description.topics {
+            let event = schemas.place(&format!("event.{kind}.{}", topic.name), &topic.event);
+            paths.insert(
+                format!("/v1/events/{kind}/{{key}}/{}", topic.name),
+                streams::events(kind, topic, &event),
+            );
         }
     }
     let tags = types.iter().map(|deployed| {
@@ -68,6 +82,7 @@ struct Operations<'a> {
     method: &'a Method,
     /// The schemas of the parameters as they stand in the document.
     params: Vec<Value>,
+    result: Value,
     responses: Value,
 }
 
@@ -85,13 +100,14 @@ impl<'a> Operations<'a> {
                 .map(|(index, param)| place(&format!("argument-{index}"), &param.schema))
                 .collect(),
             responses: json!({ "200": components::value(&result), "default": components::problem(error) }),
+            result,
         }
     }
 
     fn of_path(&self) -> Value {
         let mut path = json!({ "parameters": [components::parameter("key")], "post": self.by_body() });
         if self.method.kind == MethodKind::Read {
-            path["get"] = self.by_query();
+            path["get"] = self.call("get", self.in_query());
         }
         if let Some(rule) = &self.method.users {
             let calls = path.as_object_mut().into_iter().flat_map(Map::values_mut);
@@ -126,10 +142,9 @@ impl<'a> Operations<'a> {
         call
     }
 
-    fn by_query(&self) -> Value {
+    fn in_query(&self) -> Vec<Value> {
         let params = self.method.params.iter().zip(&self.params);
-        let query = params.map(|(param, schema)| query::parameter(param, schema));
-        self.call("get", query.collect())
+        params.map(|(param, schema)| query::parameter(param, schema)).collect()
     }
 
     /// What both verbs have.

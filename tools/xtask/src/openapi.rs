@@ -79,6 +79,8 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     command
         .arg("run")
         .arg(&file)
+        // These responses never end.
+        .args(["--exclude-path-regex", "^/v1/(watch|events)/"])
         .args(["--url", &url, "--checks", "all", "--max-time", seconds, "--no-color"]);
     let status = command
         .status()
