@@ -243,7 +243,8 @@ fn an_archive_of_format_1_is_restored() {
         offline(&[&["archive", "verify", text(&source)], flags].concat()).ok();
     }
     let mut host = restore(text(&scratch.path().join("plain")), &[], &[]);
-    start_restored(&mut host);
+    // Without the guests' machine code, as after a real restore.
+    host.start_again();
     host.has_logged("compiling a module");
     wait::until_equal("the state is as recorded", [70, 30], || {
         ["a", "b"].map(|key| balance(&host, key))

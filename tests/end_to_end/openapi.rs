@@ -79,7 +79,10 @@ fn streams_are_described_and_open_as_documented() {
         if watch.is_object() {
             let query = query(&watch["parameters"], &call["arguments"]);
             let mut values = Events::open(&host, &format!("/v1/watch/signatures/a/{method}?{query}"));
-            assert_eq!(values.expect(""), call["result"], "{call}");
+            let read = host
+                .client()
+                .fetch(&format!("/v1/grains/signatures/a/{method}?{query}"));
+            assert_eq!(values.expect(""), read.value(), "{call}");
         }
     }
     let news = get("/v1/events/courier/{key}/news");

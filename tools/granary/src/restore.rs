@@ -87,7 +87,7 @@ async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format:
             0 => "",
             _ => " --secret-key-file FILE\nThe secrets are encrypted: FILE must hold the old hosts' key.",
         };
-        let (grains, types) = (counted(grains, "grain"), counted(types as u64, "type"));
+        let (grains, types) = (counted(grains, "grain"), counted(types, "type"));
         format!(
             "restored {grains} of {types} as of {time}\n\
              Start the new host: granary up --data {data}{key}\n\
