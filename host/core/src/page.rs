@@ -10,6 +10,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::codec::{DecodeError, Reader, put_varint};
 
@@ -109,13 +110,18 @@ impl Patches {
 
     /// Writes the patches into `memory`. Pages beyond its end are an error; pages before that one are written.
     pub fn apply(&self, memory: &mut [u8]) -> Result<(), DecodeError> {
-        for patch in self.iter() {
-            let start = patch.index as usize * PAGE_SIZE;
-            let page = memory.get_mut(start..).and_then(<[u8]>::first_chunk_mut);
-            patch.lay(page.ok_or(DecodeError {
+        // Not through `iter`, which reads each patch once more to find its end.
+        let mut reader = Reader::new(&self.bytes);
+        while !reader.is_empty() {
+            let (index, over) = read_header(&mut reader)?;
+            let page = memory
+                .get_mut(index as usize * PAGE_SIZE..)
+                .and_then(<[u8]>::first_chunk_mut);
+            let page = page.ok_or(DecodeError {
                 expected: "a page inside the memory",
                 bytes_left: 0,
-            })?);
+            })?;
+            lay(over, &mut reader, page);
         }
         Ok(())
     }
@@ -144,12 +150,7 @@ impl Patches {
 impl<'a> Patch<'a> {
     /// Changes `page` by the patch.
     pub fn lay(&self, page: &mut Page) {
-        if self.over == Over::Zeros {
-            page.fill(0);
-        }
-        for (offset, run) in self.runs() {
-            page[offset..offset + run.len()].copy_from_slice(run);
-        }
+        lay(self.over, &mut self.runs.clone(), page);
     }
 
     /// Offset in the page and bytes of each run, in rising order.
@@ -164,13 +165,29 @@ impl<'a> Patch<'a> {
     }
 }
 
-fn read_patch<'a>(reader: &mut Reader<'a>) -> Result<Patch<'a>, DecodeError> {
+/// Applies the runs of one patch, and leaves `runs` behind them.
+fn lay(over: Over, runs: &mut Reader<'_>, page: &mut Page) {
+    if over == Over::Zeros {
+        page.fill(0);
+    }
+    let mut at = 0;
+    while let Some((offset, run)) = read_run(runs, at).expect("checked when it was made") {
+        at = offset + run.len();
+        page[offset..at].copy_from_slice(run);
+    }
+}
+
+fn read_header(reader: &mut Reader<'_>) -> Result<(u32, Over), DecodeError> {
     let index = reader.varint()?;
-    let over = match reader.byte()? {
-        0 => Over::Previous,
-        1 => Over::Zeros,
-        _ => return Err(reader.error("a patch base of 0 or 1")),
-    };
+    match reader.byte()? {
+        0 => Ok((index, Over::Previous)),
+        1 => Ok((index, Over::Zeros)),
+        _ => Err(reader.error("a patch base of 0 or 1")),
+    }
+}
+
+fn read_patch<'a>(reader: &mut Reader<'a>) -> Result<Patch<'a>, DecodeError> {
+    let (index, over) = read_header(reader)?;
     let patch = Patch {
         index,
         over,
@@ -203,13 +220,24 @@ fn read_run<'a>(reader: &mut Reader<'a>, at: usize) -> Result<Option<(usize, &'a
 /// The first byte at or after `at` that differs, looking a cache line at a time: most of a page is equal.
 fn next_difference(before: &Page, after: &Page, at: usize) -> Option<usize> {
     let aligned = at.next_multiple_of(LINE).min(PAGE_SIZE);
-    if let Some(found) = (at..aligned).find(|&i| before[i] != after[i]) {
+    if let Some(found) = difference_in(before, after, at..aligned) {
         return Some(found);
     }
     let (before_lines, after_lines) = (before[aligned..].as_chunks().0, after[aligned..].as_chunks().0);
     let line = before_lines.iter().zip(after_lines).position(|(b, a)| differ(b, a))?;
     let start = aligned + line * LINE;
-    (start..start + LINE).find(|&i| before[i] != after[i])
+    difference_in(before, after, start..start + LINE)
+}
+
+/// The first byte in `range` that differs, looking a word at a time. The range must end at a multiple of eight.
+fn difference_in(before: &Page, after: &Page, range: Range<usize>) -> Option<usize> {
+    let (before, after) = (before.as_chunks::<8>().0, after.as_chunks::<8>().0);
+    let mut wanted = u64::MAX << (range.start % 8 * 8);
+    (range.start / 8..range.end / 8).find_map(|word| {
+        let bits = (u64::from_le_bytes(before[word]) ^ u64::from_le_bytes(after[word])) & wanted;
+        wanted = u64::MAX;
+        (bits != 0).then(|| word * 8 + bits.trailing_zeros() as usize / 8)
+    })
 }
 
 /// Without a branch for each word the compiler makes a few wide instructions of this; a comparison of slices would be a
