@@ -32,10 +32,9 @@ use crate::time::Time;
 const BUCKETS: usize = 4096;
 /// Calls that one grain may have in the main lanes. A grain runs one turn at a time, so more would only wait.
 const CALLS_PER_GRAIN: u8 = 8;
-/// Scheduling delay from which the workers count as saturated. Shorter delays keep group commit batches too small.
-const SATURATED_NANOS: u64 = 10_000_000;
-/// The lowest such threshold that a latency target can set: the probe's timer is only accurate to 2 ms.
-const MIN_SATURATED_NANOS: u64 = 3_000_000;
+/// Scheduling delay from which the workers count as saturated. The probe's timer is only accurate to 2 ms. A longer delay
+/// lets so many calls run that their state no longer fits the CPU caches.
+const SATURATED_NANOS: u64 = 3_000_000;
 /// The weight of one call in a lane's mean run time is one over this.
 const SMOOTHING: u64 = 16;
 
@@ -58,12 +57,6 @@ impl Settings {
             target_nanos: None,
             refusals_per_second: (threads as u64).saturating_mul(1_000),
         }
-    }
-
-    fn saturated_nanos(&self) -> u64 {
-        // A running call waits for a worker about four times.
-        let for_target = |target: u64| (target / 4).clamp(MIN_SATURATED_NANOS, SATURATED_NANOS);
-        self.target_nanos.map_or(SATURATED_NANOS, for_target)
     }
 }
 
@@ -199,7 +192,7 @@ impl Admission {
 
     /// Adjusts the limits to a probe that waited `delay_nanos` for a worker, and refuses the calls that have expired.
     pub fn probed(&mut self, now: Time, delay_nanos: u64, out: &mut Vec<(Ticket, Verdict)>) {
-        let is_saturated = delay_nanos >= self.settings.saturated_nanos();
+        let is_saturated = delay_nanos >= SATURATED_NANOS;
         let slots = self.settings.slots;
         let step = slots.div_ceil(4);
         for index in 0..self.lanes.len() {

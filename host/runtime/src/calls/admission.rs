@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use self::forwarding::ForwardLimit;
 use super::scheduling_delay;
+use crate::activation::cohort;
 
 /// Connections are refused this much faster than calls, because health checks queue behind them in the listen backlog.
 const CONNECTION_REFUSAL_FACTOR: u64 = 4;
@@ -38,12 +39,14 @@ struct State {
     pacer: Pacer,
     connection_pacer: Pacer,
     waiters: HashMap<Ticket, oneshot::Sender<Verdict>>,
+    /// Calls that may start, and are woken together.
+    starting: Vec<Ticket>,
     is_probing: bool,
 }
 
 /// A call's place in admission control, given up when dropped.
 pub struct AdmittedCall<'a> {
-    control: &'a AdmissionControl,
+    control: &'a Arc<AdmissionControl>,
     /// `None` once the call has been refused.
     ticket: Option<Ticket>,
     /// `Some` while the call waits for its verdict.
@@ -63,6 +66,7 @@ impl AdmissionControl {
                 pacer: Pacer::new(settings.refusals_per_second),
                 connection_pacer: Pacer::new(CONNECTION_REFUSAL_FACTOR * settings.refusals_per_second),
                 waiters: HashMap::new(),
+                starting: Vec::new(),
                 is_probing: false,
             }),
             forwarding: ForwardLimit::default(),
@@ -71,12 +75,12 @@ impl AdmissionControl {
 
     /// Waits until a call may start, or fails with `overloaded` well before its `timeout`. Must be polled in the
     /// context of the runtime that runs turns.
-    pub async fn admit(
-        self: &Arc<Self>,
+    pub async fn admit<'a>(
+        self: &'a Arc<Self>,
         source: Source,
         grain: &GrainName,
         timeout: Duration,
-    ) -> Result<AdmittedCall<'_>, CallFailure> {
+    ) -> Result<AdmittedCall<'a>, CallFailure> {
         let mut call = self.arrive(source, grain, timeout);
         let Some(verdict) = &mut call.verdict else {
             return Ok(call);
@@ -109,7 +113,7 @@ impl AdmissionControl {
         Duration::from_nanos(state.connection_pacer.refused(now))
     }
 
-    fn arrive(self: &Arc<Self>, source: Source, grain: &GrainName, timeout: Duration) -> AdmittedCall<'_> {
+    fn arrive<'a>(self: &'a Arc<Self>, source: Source, grain: &GrainName, timeout: Duration) -> AdmittedCall<'a> {
         let (now, grain) = (self.now(), hash(grain));
         let timeout = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         let mut state = self.lock();
@@ -140,11 +144,34 @@ impl AdmissionControl {
             let (now, mut verdicts) = (self.now(), Vec::new());
             let mut state = self.lock();
             state.admission.probed(now, delay, &mut verdicts);
-            state.notify(verdicts);
+            self.pass_on(&mut state, verdicts);
             state.is_probing = state.admission.has_waiting();
             if !state.is_probing {
                 return;
             }
+        }
+    }
+
+    /// Refuses calls at once, and starts them as a cohort. Woken one by one, each new call would run between two replies,
+    /// and the steps of a call would push each other's code out of the CPU caches.
+    fn pass_on(self: &Arc<Self>, state: &mut State, verdicts: Vec<(Ticket, Verdict)>) {
+        let has_task = !state.starting.is_empty();
+        for (ticket, verdict) in verdicts {
+            match verdict {
+                Verdict::Start => state.starting.push(ticket),
+                Verdict::Refuse => state.notify(ticket, verdict),
+            }
+        }
+        if !has_task && !state.starting.is_empty() {
+            tokio::spawn(self.clone().start_cohort());
+        }
+    }
+
+    async fn start_cohort(self: Arc<Self>) {
+        cohort::join().await;
+        let mut state = self.lock();
+        for ticket in std::mem::take(&mut state.starting) {
+            state.notify(ticket, Verdict::Start);
         }
     }
 
@@ -158,12 +185,10 @@ impl AdmissionControl {
 }
 
 impl State {
-    fn notify(&mut self, verdicts: Vec<(Ticket, Verdict)>) {
-        for (ticket, verdict) in verdicts {
-            if let Some(waiter) = self.waiters.remove(&ticket) {
-                // Cannot fail: a call removes its waiter under this lock before it drops the receiver.
-                let _ = waiter.send(verdict);
-            }
+    fn notify(&mut self, ticket: Ticket, verdict: Verdict) {
+        if let Some(waiter) = self.waiters.remove(&ticket) {
+            // Cannot fail: a call removes its waiter under this lock before it drops the receiver.
+            let _ = waiter.send(verdict);
         }
     }
 }
@@ -190,7 +215,7 @@ impl Drop for AdmittedCall<'_> {
         let Some(ticket) = self.ticket else { return };
         let (now, mut verdicts) = (self.control.now(), Vec::new());
         let mut state = self.control.lock();
-        // Verdicts are sent under the lock, so a call that is cancelled while it waits sees here whether it got one.
+        // Refusals are sent under the lock, so a call that is cancelled while it waits sees here whether it got one.
         match self.verdict.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Ok(Verdict::Refuse)) => return,
             Some(Err(_)) => drop(state.waiters.remove(&ticket)),
@@ -201,7 +226,7 @@ impl Drop for AdmittedCall<'_> {
         }
         let ran = (self.is_answered && !self.ran_elsewhere).then(|| now.nanos_since(self.started));
         state.admission.leave(now, ticket, ran, &mut verdicts);
-        state.notify(verdicts);
+        self.control.pass_on(&mut state, verdicts);
     }
 }
 
@@ -266,13 +291,38 @@ mod tests {
     async fn a_cancelled_call_frees_its_place_whatever_its_verdict() {
         let (control, grain) = (one_slot(), grain());
         let arrive = |timeout| control.arrive(Source::Client, &grain, timeout);
-        let [running, refused, started, queued] = [TIMEOUT, Duration::ZERO, TIMEOUT, TIMEOUT].map(arrive);
-        tokio::time::advance(Duration::from_micros(1)).await;
-        running.answered();
-        assert_eq!(control.lock().waiters.len(), 1);
-        drop((queued, refused, started));
-        assert!(control.lock().waiters.is_empty());
-        let next = [TIMEOUT; 2].map(arrive);
-        assert_eq!(next.each_ref().map(|call| call.verdict.is_none()), [true, false]);
+        for is_woken in [false, true] {
+            let [running, refused, started, queued] = [TIMEOUT, Duration::ZERO, TIMEOUT, TIMEOUT].map(arrive);
+            tokio::time::advance(Duration::from_micros(1)).await;
+            running.answered();
+            if is_woken {
+                control.clone().start_cohort().await;
+            }
+            assert_eq!(control.lock().waiters.len(), if is_woken { 1 } else { 2 });
+            drop((queued, refused, started));
+            assert!(control.lock().waiters.is_empty());
+            let next = [TIMEOUT; 2].map(arrive);
+            assert_eq!(next.each_ref().map(|call| call.verdict.is_none()), [true, false]);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queued_calls_start_after_the_replies_that_are_ready() {
+        let settings = Settings {
+            slots: 2,
+            ..Settings::of_threads(1)
+        };
+        let (control, grain) = (Arc::new(AdmissionControl::new(settings)), grain());
+        let [first, second, mut queued @ ..] =
+            [TIMEOUT; 4].map(|timeout| control.arrive(Source::Client, &grain, timeout));
+        first.answered();
+        second.answered();
+        let verdicts = queued.each_mut().map(|call| call.verdict.as_mut().unwrap());
+        assert!(verdicts.iter().all(|verdict| verdict.is_empty()));
+        let began = Instant::now();
+        for verdict in verdicts {
+            assert_eq!(verdict.await, Ok(Verdict::Start));
+        }
+        assert!(began.elapsed().is_zero(), "they did not wait for the probe");
     }
 }
