@@ -194,7 +194,8 @@ where
     let is_load = |error: &HttpError| matches!(error.code(), Code::Overloaded | Code::MailboxFull);
     let called = match api.admission_control.admit(Source::Client, &grain, timeout).await {
         Ok(mut admitted) => {
-            let called = invoke::call(api, caller, parts, (grain, method), body, &mut admitted).await;
+            // Boxed, so that a connection or a queued call does not hold this state, nor push it out of the CPU cache.
+            let called = Box::pin(invoke::call(api, caller, parts, (grain, method), body, &mut admitted)).await;
             if !called.as_ref().is_err_and(is_load) {
                 admitted.answered();
             }

@@ -13,6 +13,7 @@ mod record;
 mod replace;
 mod state;
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ use super::jobs::load::{Before, Restored, Unsaved, load};
 use super::jobs::turn::{self, Turn};
 use super::jobs::upgrade::{UpgradeOutcome, upgrade};
 use super::release::AwaitsDurable;
-use super::resident_instance::ResidentInstance;
+use super::resident_instance::{ParkedInstance, ResidentInstance};
 use super::turn_history::{Asked, TurnRecord};
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
 use crate::modules::{TypeRevisions, UpgradeFailure};
@@ -183,7 +184,11 @@ impl Driver {
     /// What the grain takes of this host, if it was called lately.
     pub(crate) fn measured_work(&self) -> Option<GrainWork> {
         let mut state = self.lock();
-        let memory = state.memory_bytes;
+        // Moving a parked grain frees its differences from the base image, not the length of its memory.
+        let memory = state
+            .parked
+            .as_ref()
+            .map_or(state.memory_bytes, ParkedInstance::heap_bytes);
         state.work.work(self.grain.parts.clock.time(), self.grain.id, memory)
     }
 
@@ -410,9 +415,15 @@ impl Driver {
         self.step(state, Input::Wake);
     }
 
-    /// Does jobs until there are none.
+    /// The grain's task.
     async fn work(self: Arc<Self>) {
         cohort::join().await;
+        // Boxed after the wait: the turns of a cohort then reuse one allocation, which stays in the CPU cache.
+        Box::pin(self.do_jobs()).await;
+    }
+
+    /// Does jobs until there are none.
+    async fn do_jobs(self: &Arc<Self>) {
         loop {
             match self.next_job().await {
                 None => return,
@@ -466,8 +477,8 @@ impl Driver {
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
-        let turn = turn::run(&self.grain, seq, &mut resident, request, effects);
-        let ((Turn { end, changes, seen }, effects), time) = work_meter::measure(turn).await;
+        let ((Turn { end, changes, seen }, effects), time) =
+            work_meter::measure(pin!(turn::run(&self.grain, seq, &mut resident, request, effects))).await;
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);

@@ -1,6 +1,6 @@
 //! Measures how long a grain's turns run and take, for the balance between hosts and for those who look.
 
-use std::pin::pin;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 /// How long a turn was at work.
@@ -13,9 +13,8 @@ pub(super) struct TurnTime {
     pub(super) whole: Duration,
 }
 
-/// Runs a turn and measures it.
-pub(super) async fn measure<T>(turn: impl Future<Output = T>) -> (T, TurnTime) {
-    let mut turn = pin!(turn);
+/// Runs a turn and measures it. The caller pins it, because an `async fn` that pins its argument has room for it twice.
+pub(super) async fn measure<T>(mut turn: Pin<&mut impl Future<Output = T>>) -> (T, TurnTime) {
     let (mut first, mut time) = (None, TurnTime::default());
     let ended = std::future::poll_fn(|cx| {
         let began = Instant::now();
