@@ -33,7 +33,7 @@ const SLICE: u64 = 250;
 /// Seeds of one slice of clusters of whole machines, of which each takes far longer.
 const WHOLE_SLICE: u64 = 4;
 /// Tests that are larger here, or that measure; the ones that say most first.
-const MEASURED: [&str; 14] = [
+const MEASURED: [&str; 15] = [
     "--test faults upgrades::thousands_of_grains",
     "--test faults crash::nothing_acknowledged_is_lost",
     "-p storage tests::growth",
@@ -43,6 +43,7 @@ const MEASURED: [&str; 14] = [
     "--test faults memory::thousands_of_small",
     "--test faults histories::",
     "--test end_to_end time_travel::random_commits",
+    "--test end_to_end messages::one_turn_reaches_many",
     "--test cluster circles",
     "--test cluster deaths::hosts_are_killed",
     "--test cluster stopping::each_host_stops",
