@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const EMBEDDED: [&str; 20] = [
+const EMBEDDED: [&str; 25] = [
     "Cargo.lock",
     "guest-sdk/Cargo.toml",
     "guest-sdk/src",
@@ -19,6 +19,11 @@ const EMBEDDED: [&str; 20] = [
     "guest-sdk/zig",
     "guest-sdk/go",
     "guest-sdk/assemblyscript",
+    "guest-sdk/typescript/build",
+    "guest-sdk/typescript/build.mjs",
+    "guest-sdk/typescript/engine",
+    "guest-sdk/typescript/src",
+    "guest-sdk/typescript/templates",
     "examples/counter/src",
     "examples/bank/src",
     "examples/checkout-order/README.md",

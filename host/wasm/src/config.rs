@@ -16,7 +16,8 @@ pub struct WasmConfig {
     pub memory_limit: usize,
     /// The most instances alive at a time. Address space is taken for all of them; where the system refuses, for fewer.
     pub max_instances: usize,
-    /// Stack for a guest's native frames, in bytes. Stops infinite recursion.
+    /// Stack for a guest's native frames, in bytes. Stops infinite recursion. The JavaScript engine's own
+    /// limit, which scripts can catch, must be reached first.
     pub wasm_stack: usize,
     /// Stack for the host's own work on a guest's stack (WASI, logging, waking tasks), in bytes.
     pub host_stack: usize,
@@ -103,7 +104,7 @@ impl Default for WasmConfig {
         WasmConfig {
             memory_limit: 64 << 20,
             max_instances: 100_000,
-            wasm_stack: 256 << 10,
+            wasm_stack: 1 << 20,
             host_stack: 256 << 10,
             turn_cpu: Duration::from_secs(5),
             describe_cpu: Duration::from_secs(1),

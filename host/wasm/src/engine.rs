@@ -146,14 +146,19 @@ impl Engine {
                 Ok((checked, kept, bytes))
             })
             .await?;
-        if let Some(Kept { code, document }) = kept
-            && let Some(document) = document
-        {
-            let module = Module::new(hash, checked.facts, &code, &self.linker).map(Arc::new)?;
-            return Ok(Prepared { module, document });
-        }
+        let code = match kept {
+            Some(Kept {
+                code,
+                document: Some(document),
+                ..
+            }) => {
+                let module = Module::new(hash, checked.facts, &code, &self.linker).map(Arc::new)?;
+                return Ok(Prepared { module, document });
+            }
+            kept => kept.map(|kept| kept.machine_code),
+        };
         let _turn = self.compiler.turn().await?;
-        self.aside(move |engine| engine.make(hash, &bytes, checked)).await
+        self.aside(move |engine| engine.make(hash, &bytes, checked, code)).await
     }
 
     /// Runs long work on a thread that may block.
@@ -167,12 +172,22 @@ impl Engine {
             .unwrap_or_else(|error| Err(ModuleError::CompileCrash(error.to_string())))
     }
 
-    /// Compiles and describes a checked module.
-    fn make(&self, hash: ModuleHash, bytes: &[u8], checked: CheckedModule) -> Result<Prepared, ModuleError> {
-        let code = self.compiler.compile(&self.config, &checked.wasm)?;
+    /// Describes a checked module, and compiles it unless the cache had its `code`.
+    fn make(
+        &self,
+        hash: ModuleHash,
+        bytes: &[u8],
+        checked: CheckedModule,
+        code: Option<Vec<u8>>,
+    ) -> Result<Prepared, ModuleError> {
+        let is_cached = code.is_some();
+        let code = code.map_or_else(|| self.compiler.compile(&self.config, &checked.wasm), Ok)?;
         let document = self.compiler.describe(&self.config, bytes, &code)?;
         if let Some(cache) = &self.cache {
-            cache.store(&self.wasmtime, (&hash, &checked.wasm), &document, &code);
+            cache.store_document(&self.wasmtime, &hash, &checked.wasm, &document);
+            if !is_cached {
+                cache.store_code(&self.wasmtime, &checked.wasm, &code);
+            }
         }
         let module = self.load(hash, checked, &code)?;
         Ok(Prepared { module, document })
@@ -192,7 +207,7 @@ impl Engine {
         }
         let code = machine_code(&self.wasmtime, &checked.wasm)?;
         if let Some(cache) = &self.cache {
-            cache.store(&self.wasmtime, (&hash, &checked.wasm), &[], &code);
+            cache.store_code(&self.wasmtime, &checked.wasm, &code);
         }
         self.load(hash, checked, &code)
     }

@@ -219,6 +219,7 @@ impl UsedUp {
 fn told(trap: Trap, place: &str, words: Option<&Words>) -> String {
     match words {
         Some(Words::Panic(said)) if trap == Trap::UnreachableCodeReached => format!("{said}{place}"),
+        Some(Words::Exception(said)) if trap == Trap::UnreachableCodeReached => said.clone(),
         Some(words) => format!("{trap}{place}; last output: {}", words.text()),
         None => format!("{trap}{place}"),
     }

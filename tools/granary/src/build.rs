@@ -82,7 +82,7 @@ pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failur
     for guest in guests {
         let modules = match &guest.builder {
             Builder::Cargo { id } => modules_of_crate(guest, id, aim)?,
-            Builder::Command(settings) => vec![settings.build(&guest.folder)?],
+            Builder::Command(settings) => settings.build(&guest.folder)?,
         };
         for module in &modules {
             if let Some(kind) = type_name::written(&read(module)?)

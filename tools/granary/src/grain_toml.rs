@@ -7,19 +7,26 @@ use std::process::{Command, Stdio};
 use granary_host::text_file;
 use serde::Deserialize;
 
-use crate::{Failure, toml_error};
+use crate::{Failure, script, toml_error};
 
 /// The file's name, in the guest's folder.
 const NAME: &str = "grain.toml";
 
 /// What the file says.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum GrainToml {
+    /// The shell command that makes the module, and the module. Both are relative to the guest's folder.
+    Command { build: String, module: PathBuf },
+    /// The TypeScript or JavaScript file that exports the grain types.
+    Script(PathBuf),
+}
+
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct GrainToml {
-    /// The shell command that makes the module, run in the guest's folder.
-    build: String,
-    /// The module, from there.
-    module: PathBuf,
+struct Keys {
+    build: Option<String>,
+    module: Option<PathBuf>,
+    script: Option<PathBuf>,
 }
 
 impl GrainToml {
@@ -27,36 +34,44 @@ impl GrainToml {
     pub(crate) fn read(folder: &Path) -> Result<Option<GrainToml>, Failure> {
         let path = folder.join(NAME);
         let wrong = |error: &dyn std::fmt::Display| Failure::Usage(format!("{}: {error}", path.display()));
-        match text_file::read(&path) {
-            Ok(text) => toml::from_str(&text)
-                .map(Some)
-                .map_err(|error| wrong(&toml_error::describe(error, &text))),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(wrong(&error)),
+        let text = match text_file::read(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(wrong(&error)),
+        };
+        let keys: Keys = toml::from_str(&text).map_err(|error| wrong(&toml_error::describe(error, &text)))?;
+        match (keys.build, keys.module, keys.script) {
+            (Some(build), Some(module), None) => Ok(Some(GrainToml::Command { build, module })),
+            (None, None, Some(script)) => Ok(Some(GrainToml::Script(script))),
+            _ => Err(wrong(&"expected either `script`, or both `build` and `module`")),
         }
     }
 
-    /// Builds the module and returns where it is.
-    pub(crate) fn build(&self, folder: &Path) -> Result<PathBuf, Failure> {
-        let mut shell = Command::new("sh");
-        // The only thing that a build says on stdout is the module's path.
-        shell
-            .args(["-c", &self.build])
-            .current_dir(folder)
-            .stdout(Stdio::from(stderr()));
-        let status = shell.status();
-        let status = status.map_err(|error| Failure::Refused(format!("cannot run `sh`: {error}")))?;
-        let module = folder.join(&self.module);
-        match status.success() {
-            true if module.is_file() => Ok(module),
-            true => Err(Failure::Refused(format!(
-                "the build did not produce {}: check `module` in {NAME}",
-                module.display()
-            ))),
-            false => Err(Failure::Refused(format!(
-                "the build failed: see the output above and `build` in {NAME}"
-            ))),
+    /// Builds the modules and returns where they are.
+    pub(crate) fn build(&self, folder: &Path) -> Result<Vec<PathBuf>, Failure> {
+        match self {
+            GrainToml::Command { build, module } => Ok(vec![run(folder, build, module)?]),
+            GrainToml::Script(script) => script::build(folder, script),
         }
+    }
+}
+
+fn run(folder: &Path, build: &str, module: &Path) -> Result<PathBuf, Failure> {
+    let mut shell = Command::new("sh");
+    // The only thing that a build says on stdout is the module's path.
+    shell.args(["-c", build]).current_dir(folder).stdout(Stdio::from(stderr()));
+    let status = shell.status();
+    let status = status.map_err(|error| Failure::Refused(format!("cannot run `sh`: {error}")))?;
+    let module = folder.join(module);
+    match status.success() {
+        true if module.is_file() => Ok(module),
+        true => Err(Failure::Refused(format!(
+            "the build did not produce {}: check `module` in {NAME}",
+            module.display()
+        ))),
+        false => Err(Failure::Refused(format!(
+            "the build failed: see the output above and `build` in {NAME}"
+        ))),
     }
 }
 
@@ -74,7 +89,7 @@ mod tests {
     fn the_command_makes_the_module() {
         let folder = folder("build = \"echo x > a.wasm\"\nmodule = \"a.wasm\"");
         let settings = GrainToml::read(folder.path()).unwrap().unwrap();
-        let module = settings.build(folder.path()).unwrap();
+        let module = settings.build(folder.path()).unwrap().remove(0);
         assert_eq!(std::fs::read_to_string(module).unwrap(), "x\n");
     }
 
@@ -85,7 +100,7 @@ mod tests {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::fs::write(folder.path().join(NAME), utf16).unwrap();
         let settings = GrainToml::read(folder.path()).unwrap().unwrap();
-        assert_eq!(settings.build, "echo x > a.wasm\n");
+        assert!(matches!(settings, GrainToml::Command { build, .. } if build == "echo x > a.wasm\n"));
     }
 
     #[test]
@@ -101,6 +116,10 @@ mod tests {
         }
         let failure = GrainToml::read(folder("build = 5").path()).unwrap_err().to_string();
         assert!(failure.contains("grain.toml"), "{failure}");
+        for text in ["build = 'make'", "script = 'a.ts'\nmodule = 'a.wasm'"] {
+            let failure = GrainToml::read(folder(text).path()).unwrap_err().to_string();
+            assert!(failure.contains("either `script`"), "{failure}");
+        }
         assert_eq!(GrainToml::read(Path::new("/nowhere")).ok(), Some(None));
     }
 }

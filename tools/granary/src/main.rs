@@ -26,6 +26,7 @@ mod doctor;
 mod drain;
 mod dry_run;
 mod early_answer;
+mod embedded;
 mod export;
 mod file;
 mod flags;
@@ -59,6 +60,7 @@ mod resume;
 mod rm;
 mod rollback;
 mod rollout;
+mod script;
 mod secret;
 mod send;
 #[allow(clippy::print_stdout, reason = "a host says once that it is ready")]

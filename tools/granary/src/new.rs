@@ -1,6 +1,5 @@
 //! `granary new`: a guest that builds and deploys as it is.
 
-mod embedded;
 mod language;
 mod template;
 
@@ -54,6 +53,7 @@ impl New {
         let folder = self.folder.display();
         let next = match self.lang {
             Language::Rust => "cargo test     # run the tests; no host needed",
+            Language::Typescript => "npm install\n  npm test       # run the tests; no host needed",
             _ => "cat sdk/README.md    # build requirements",
         };
         out!("created {folder}\n\n  cd {folder}\n  {next}\n  granary dev    # serve it and redeploy on every change");
@@ -61,17 +61,22 @@ impl New {
     }
 
     fn files(&self, name: &str) -> Result<Vec<File>, Failure> {
+        let unavailable = || {
+            Failure::Usage(match self.template {
+                Template::Chat => "this --template is available in TypeScript only: add --lang typescript".to_owned(),
+                _ => "this --template is available in Rust only: use counter or bank".to_owned(),
+            })
+        };
         if self.lang == Language::Rust {
             let sdk = self.sdk.as_deref().map(sdk_in).transpose()?;
-            return Ok(self.template.files(name, sdk.as_deref()));
+            return self.template.files(name, sdk.as_deref()).ok_or_else(unavailable);
         }
         if self.sdk.is_some() {
             let what =
-                "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project's `sdk` directory";
+                "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project";
             return Err(Failure::Usage(what.to_owned()));
         }
-        let files = self.lang.files(self.template, name);
-        files.ok_or_else(|| Failure::Usage("this --template is available in Rust only: use counter or bank".to_owned()))
+        self.lang.files(self.template, name).ok_or_else(unavailable)
     }
 }
 

@@ -24,6 +24,8 @@ const ENDINGS: [&str; 6] = [
 pub(crate) enum Words {
     /// A panic's message, known as one by its own words.
     Panic(String),
+    /// A script's exception with its own stack trace, which says more than the interpreter's.
+    Exception(String),
     /// A line on standard error; whether it has to do with the trap isn't sure.
     Line(String),
 }
@@ -32,7 +34,7 @@ impl Words {
     /// The text of the message.
     pub(crate) fn text(&self) -> &str {
         match self {
-            Words::Panic(said) | Words::Line(said) => said,
+            Words::Panic(said) | Words::Exception(said) | Words::Line(said) => said,
         }
     }
 }
@@ -52,6 +54,9 @@ impl LastWords {
             LogSource::Log if level == LogLevel::Error && message.starts_with("panicked") => {
                 self.words = Some(Words::Panic(escaped(message, LENGTH)));
                 self.is_continued = false;
+            }
+            LogSource::Log if level == LogLevel::Error && message.starts_with("Uncaught ") => {
+                self.words = Some(Words::Exception(escaped(message, LENGTH)));
             }
             LogSource::Stderr => self.hear_line(message),
             LogSource::Log | LogSource::Stdout => {}

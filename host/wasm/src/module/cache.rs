@@ -3,9 +3,9 @@
 //! Machine code is trusted like the host's own: who can put a file here could run anything in the host. So each file
 //! carries a keyed hash under a key that only this host's user can read. A file that doesn't match is compiled anew.
 //!
-//! The name of a file is the hash of all that its content depends on. The uploaded module is a part of it, since
-//! `describe` reads data that the code doesn't have. The others are the wasm that this release makes of the module, and
-//! everything that shapes the code: engine, settings, CPU.
+//! The name of a file is the hash of all that its content depends on. For machine code that is the wasm which this
+//! release makes of the module, and everything that shapes the code: engine, settings, CPU. That wasm has no data, so
+//! scripts that differ only in their interpreter's memory share a file. A description depends on the uploaded module too.
 #![allow(
     unsafe_code,
     reason = "loads machine code that this host compiled itself, checked by a keyed hash"
@@ -23,14 +23,17 @@ use granary_core::id::ModuleHash;
 use super::ModuleError;
 
 /// The first bytes of a file, before the keyed hash.
-const MAGIC: &[u8; 8] = b"granary\x03";
+const MAGIC: &[u8; 8] = b"granary\x04";
 const HEAD: usize = MAGIC.len() + blake3::OUT_LEN;
-/// Size of the number that the signed part begins with: the description's length. Description and machine code follow.
-const LENGTH: usize = size_of::<u64>();
+/// The extensions of the two kinds of file.
+const CODE: &str = "code";
+const DESCRIPTION: &str = "description";
 
-/// A module's compiled code and description, as kept on the disk.
+/// What the cache has of a module.
 pub(crate) struct Kept {
     pub(crate) code: wasmtime::Module,
+    /// The bytes that `code` was loaded from.
+    pub(crate) machine_code: Vec<u8>,
     /// The module's description, if it was asked for one.
     pub(crate) document: Option<Vec<u8>>,
 }
@@ -108,49 +111,38 @@ impl Cache {
         Ok(key)
     }
 
-    /// The compiled `wasm` and the description of `module`, if a whole file holds them.
+    /// The compiled `wasm` and perhaps the description of `module`, if whole files hold them.
     pub(crate) fn load(&self, engine: &wasmtime::Engine, module: &ModuleHash, wasm: &[u8]) -> Option<Kept> {
-        let name = name(engine, module, wasm);
-        let path = self.path(&name);
-        let bytes = fs::read(&path).ok()?;
-        let Some((document, code)) = self.verify(&name, &bytes) else {
-            tracing::warn!(file = %path.display(), "a cached module is corrupt; recompiling");
-            return None;
-        };
-        match loaded(engine, code) {
-            Ok(code) => {
-                // The time of the last use decides what goes first. Best effort.
-                let _ = fs::File::options()
-                    .append(true)
-                    .open(&path)
-                    .and_then(|file| file.set_modified(wall()));
-                let document = (!document.is_empty()).then(|| document.to_vec());
-                Some(Kept { code, document })
-            }
-            Err(error) => {
-                tracing::warn!(file = %path.display(), %error, "cannot load a cached module; recompiling");
-                None
-            }
-        }
+        let file = name(engine, wasm, None);
+        let machine_code = self.read(&file)?;
+        let code = loaded(engine, &machine_code).inspect_err(|error| {
+            tracing::warn!(file = %self.folder.join(&file).display(), %error, "cannot load a cached module; recompiling");
+        });
+        Some(Kept {
+            code: code.ok()?,
+            machine_code,
+            document: self.read(&name(engine, wasm, Some(module))),
+        })
     }
 
-    /// Keeps the code that [`machine_code`] made of a module's `wasm`, and the module's description. Best effort:
-    /// without it the next start compiles.
-    pub(crate) fn store(
-        &self,
-        engine: &wasmtime::Engine,
-        (module, wasm): (&ModuleHash, &[u8]),
-        document: &[u8],
-        code: &[u8],
-    ) {
-        let kept = self.write(&name(engine, module, wasm), document, code);
-        if let Err(error) = kept.and_then(|()| self.prune()) {
+    /// Keeps the code that [`machine_code`] made of `wasm`. Best effort: without it the next start compiles.
+    pub(crate) fn store_code(&self, engine: &wasmtime::Engine, wasm: &[u8], code: &[u8]) {
+        self.store(&name(engine, wasm, None), code);
+    }
+
+    /// Keeps the description of the module that became `wasm`. Best effort.
+    pub(crate) fn store_document(&self, engine: &wasmtime::Engine, module: &ModuleHash, wasm: &[u8], document: &[u8]) {
+        self.store(&name(engine, wasm, Some(module)), document);
+    }
+
+    fn store(&self, name: &str, content: &[u8]) {
+        if let Err(error) = self.write(name, content).and_then(|()| self.prune()) {
             tracing::warn!(folder = %self.folder.display(), %error, "cannot cache a compiled module");
         }
     }
 
-    fn write(&self, name: &str, document: &[u8], code: &[u8]) -> io::Result<()> {
-        let path = self.path(name);
+    fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        let path = self.folder.join(name);
         let partial = path.with_extension(format!("new-{}", std::process::id()));
         let mut file = fs::OpenOptions::new()
             .write(true)
@@ -158,13 +150,31 @@ impl Cache {
             .truncate(true)
             .mode(0o600)
             .open(&partial)?;
-        let length = (document.len() as u64).to_le_bytes();
         file.write_all(MAGIC)?;
-        file.write_all(self.sign(name, &[&length, document, code]).as_bytes())?;
-        file.write_all(&length)?;
-        file.write_all(document)?;
-        file.write_all(code)?;
+        file.write_all(self.sign(name, content).as_bytes())?;
+        file.write_all(content)?;
         fs::rename(&partial, &path)
+    }
+
+    /// The content of a file, if its bytes are the ones that were written.
+    fn read(&self, name: &str) -> Option<Vec<u8>> {
+        let path = self.folder.join(name);
+        let mut bytes = fs::read(&path).ok()?;
+        // blake3's hashes compare in constant time.
+        let is_whole = bytes
+            .split_at_checked(HEAD)
+            .is_some_and(|(head, content)| head.starts_with(MAGIC) && self.sign(name, content) == head[MAGIC.len()..]);
+        if !is_whole {
+            tracing::warn!(file = %path.display(), "a cached module is corrupt; recompiling");
+            return None;
+        }
+        // The time of the last use decides what goes first. Best effort.
+        let _ = fs::File::options()
+            .append(true)
+            .open(&path)
+            .and_then(|file| file.set_modified(wall()));
+        bytes.drain(..HEAD);
+        Some(bytes)
     }
 
     /// Removes the files that were used longest ago until the rest fits the limit.
@@ -173,7 +183,7 @@ impl Cache {
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
             let facts = entry.metadata()?;
-            if entry.path().extension().is_some_and(|kind| kind == "code") {
+            if entry.path().extension().is_some_and(|kind| kind == CODE || kind == DESCRIPTION) {
                 files.push((facts.modified()?, facts.len(), entry.path()));
             }
         }
@@ -190,42 +200,28 @@ impl Cache {
         Ok(())
     }
 
-    /// Description and machine code of a file, if its bytes are the ones that were written.
-    fn verify<'a>(&self, name: &str, bytes: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
-        let (head, signed) = bytes.split_at_checked(HEAD)?;
-        let (magic, found) = head.split_at(MAGIC.len());
-        // blake3's hashes compare in constant time.
-        if magic != MAGIC || self.sign(name, &[signed]) != *<&[u8; blake3::OUT_LEN]>::try_from(found).ok()? {
-            return None;
-        }
-        let (length, rest) = signed.split_first_chunk::<LENGTH>()?;
-        rest.split_at_checked(u64::from_le_bytes(*length) as usize)
-    }
-
     /// The keyed hash of a file. Covers the name, too: a good file under another's name is not good.
-    fn sign(&self, name: &str, parts: &[&[u8]]) -> blake3::Hash {
+    fn sign(&self, name: &str, content: &[u8]) -> blake3::Hash {
         let mut hash = blake3::Hasher::new_keyed(&self.key);
-        hash.update(name.as_bytes());
-        for part in parts {
-            hash.update(part);
-        }
-        hash.finalize()
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(format!("{name}.code"))
+        hash.update(name.as_bytes()).update(content).finalize()
     }
 }
 
-/// The file name for the code that `engine` compiles from `wasm`, and for the description of `module`.
-fn name(engine: &wasmtime::Engine, module: &ModuleHash, wasm: &[u8]) -> String {
+/// The file name for the code that `engine` compiles from `wasm`, or for the description of a module with that code.
+fn name(engine: &wasmtime::Engine, wasm: &[u8], described: Option<&ModuleHash>) -> String {
     let mut settings = DefaultHasher::new();
     engine.precompile_compatibility_hash().hash(&mut settings);
-    let mut hash = blake3::Hasher::new_derive_key("granary 2026 compiled module");
-    hash.update(&settings.finish().to_le_bytes())
-        .update(&module.0)
-        .update(wasm);
-    hash.finalize().to_hex().to_string()
+    // Guests write descriptions, so no name of one may ever be that of machine code.
+    let (context, extension) = match described {
+        None => ("granary 2026 machine code", CODE),
+        Some(_) => ("granary 2026 module description", DESCRIPTION),
+    };
+    let mut hash = blake3::Hasher::new_derive_key(context);
+    hash.update(&settings.finish().to_le_bytes()).update(wasm);
+    if let Some(module) = described {
+        hash.update(&module.0);
+    }
+    format!("{}.{extension}", hash.finalize().to_hex())
 }
 
 /// Compiles `wasm`. Takes seconds for large modules.
@@ -238,7 +234,7 @@ pub(crate) fn machine_code(engine: &wasmtime::Engine, wasm: &[u8]) -> Result<Vec
 /// Loads code that [`machine_code`] made, in this process or in a child of it.
 pub(crate) fn loaded(engine: &wasmtime::Engine, code: &[u8]) -> Result<wasmtime::Module, ModuleError> {
     // SAFETY: `code` is the output of the engine's own compiler. Either `machine_code` has just returned it, here or in
-    // a child process of this binary over its pipe. Or it's unchanged since `Cache::store` signed it under this host's
+    // a child process of this binary over its pipe. Or it's unchanged since `Cache::store_code` signed it under this host's
     // key.
     unsafe { wasmtime::Module::deserialize(engine, code) }.map_err(|error| ModuleError::Host(format!("{error:#}")))
 }

@@ -154,7 +154,7 @@ fn the_longest_unused_go_first() {
 
 /// The two modules have the same code and different descriptions.
 #[test]
-fn modules_that_differ_in_their_data_only_have_each_its_own_description() {
+fn modules_that_differ_in_their_data_only_share_their_code_but_not_their_description() {
     let folder = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let engine = engine_with(folder.path());
@@ -170,6 +170,6 @@ fn modules_that_differ_in_their_data_only_have_each_its_own_description() {
             let hash = ModuleHash(*blake3::hash(&wasm).as_bytes());
             assert_eq!(run(engine.prepare(hash, wasm)).unwrap().document, said);
         }
-        assert_eq!(compiled(folder.path()).len(), 2);
+        assert_eq!(compiled(folder.path()).len(), 1);
     }
 }

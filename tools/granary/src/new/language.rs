@@ -2,14 +2,16 @@
 
 use clap::ValueEnum;
 
-use super::embedded;
 use super::template::{File, Template};
+use crate::{embedded, script};
 
 /// The language of a new project
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Language {
     #[default]
     Rust,
+    #[value(alias = "ts")]
+    Typescript,
     C,
     Zig,
     Go,
@@ -25,6 +27,9 @@ impl Language {
         let sdk = format!("guest-sdk/{}", self.to_possible_value()?.get_name());
         let example = template.to_possible_value()?.get_name().to_owned();
         let folder = format!("{sdk}/templates/{example}");
+        if self == Language::Typescript {
+            return script_files(&folder, &example, name);
+        }
         let of_template = embedded::below(&folder)
             .map(|(path, text)| File::new(renamed(path, &example, name), self.renamed_source(text, &example, name)));
         let mut files: Vec<File> = of_template.collect();
@@ -49,6 +54,17 @@ impl Language {
             .replace(&format!("module {example}"), &format!("module {name}"))
             .replace(&from, &to)
     }
+}
+
+/// A TypeScript project. It gets the SDK now, so that an editor finds the types before the first build.
+fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> {
+    embedded::below(template).next()?;
+    let (old, new) = (format!("name: '{example}'"), format!("name: '{name}'"));
+    let own = embedded::below(template).chain(embedded::below("guest-sdk/typescript/templates/project"));
+    let mut files: Vec<File> = own.map(|(path, text)| File::new(path, text.replace(&old, &new))).collect();
+    files.extend(script::sdk().map(|(path, text)| File::new(format!("{}/{path}", script::SDK), text)));
+    files.push(File::new(".gitignore", "/.granary\n/target\nnode_modules/\n"));
+    Some(files)
 }
 
 /// A text with the names of the example's files, like `counter.c`, under the project's name.

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use serde_json::Value;
 
-use super::embedded;
+use crate::embedded;
 
 /// An example to begin with
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -13,6 +13,8 @@ pub(super) enum Template {
     Counter,
     /// Accounts that transfer money by messages and return custom errors
     Bank,
+    /// A chat room with events, presence and end users (TypeScript only)
+    Chat,
     /// Orders that reserve stock, charge a payment server over HTTP and expire
     Checkout,
     /// Two types in one workspace: players, and sessions that call them
@@ -40,15 +42,15 @@ impl Template {
     /// The grain types of a crate of this name.
     pub(super) fn types(self, name: &str) -> Vec<String> {
         match self {
-            Template::Counter | Template::Bank => vec![name.to_owned()],
+            Template::Counter | Template::Bank | Template::Chat => vec![name.to_owned()],
             Template::Checkout => vec![format!("{name}-stock"), format!("{name}-order")],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
             Template::Shop => vec![format!("{name}-order"), format!("{name}-stock")],
         }
     }
 
-    /// The crate's files. Without the path of an SDK there is a copy among them.
-    pub(super) fn files(self, name: &str, sdk: Option<&str>) -> Vec<File> {
+    /// The crate's files. Without the path of an SDK there is a copy among them. `None` if Rust has no such template.
+    pub(super) fn files(self, name: &str, sdk: Option<&str>) -> Option<Vec<File>> {
         let quoted = Value::from(sdk.unwrap_or(SDK)).to_string();
         let mut files = match self {
             Template::Counter => {
@@ -64,6 +66,7 @@ impl Template {
                 let names = vec![("name = \"bank\"", format!("name = \"{name}\""))];
                 crate_of("", "examples/bank", &names, manifest(name, &quoted))
             }
+            Template::Chat => return None,
             Template::Checkout => checkout(name, &quoted),
             Template::Presence => presence(name, &quoted),
             Template::Shop => {
@@ -77,7 +80,7 @@ impl Template {
         if sdk.is_none() {
             files.extend(vendored());
         }
-        files
+        Some(files)
     }
 }
 

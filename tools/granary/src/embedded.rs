@@ -3,13 +3,13 @@
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 /// The files below a folder of the repository, with their paths from there.
-pub(super) fn below(folder: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn below(folder: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     FILES
         .iter()
         .filter_map(move |(path, text)| Some((path.strip_prefix(folder)?.strip_prefix('/')?, *text)))
 }
 
 /// A file by its path in the repository.
-pub(super) fn file(path: &str) -> Option<&'static str> {
+pub(crate) fn file(path: &str) -> Option<&'static str> {
     FILES.iter().find(|(name, _)| *name == path).map(|(_, text)| *text)
 }

@@ -1,0 +1,150 @@
+// Bundles a script with its packages and the SDK's runtime.
+
+import fs from 'node:fs';
+import { isBuiltin } from 'node:module';
+import path from 'node:path';
+import esbuild, { type Plugin } from 'esbuild';
+import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
+import { positionTable, type SourceMap } from './positions.ts';
+import { TSCONFIG } from './tsconfig.ts';
+
+const CLASS =
+  /^\s*(?:@\S+\s+)*(?:export\s+)?(?:default\s+)?(?:abstract\s+)?class\s+(?!extends\b)([\p{ID_Start}$_][\p{ID_Continue}$]*)/gmu;
+const ALTERNATIVES: Record<string, string> = {
+  buffer: 'use `Uint8Array`, or install the npm package `buffer`',
+  crypto: 'use the global `crypto` for random values, and a pure JavaScript package for hashes',
+  events: 'install the npm package `events`, or use a `topic` for clients',
+  fs: 'keep data in fields, which are durable',
+  http: 'use `ctx.fetch`',
+  https: 'use `ctx.fetch`',
+  net: 'use `ctx.fetch`',
+  process: 'use `ctx.config` for settings',
+  timers: 'use `ctx.schedule`',
+  url: 'use the global `URL`',
+  util: 'use the globals `TextEncoder`, `TextDecoder` and `structuredClone`',
+};
+
+export interface Bundle {
+  text: string;
+  positions: Uint32Array;
+  sources: string[];
+}
+
+export async function bundle(typescript: API, script: string, sdk: string): Promise<Bundle> {
+  const runtime = path.join(sdk, 'src');
+  const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
+  let { text, map } = await run(typescript, script, runtime, ['web/globals.ts']);
+  const mentionsUrl = (file: string, index: number) =>
+    !isRuntime(file) &&
+    /\bnew (\w+\.)?URL(SearchParams)?\b|\bURL\.\w|instanceof URL/.test(map.sourcesContent[index] ?? '');
+  if (map.sources.some(mentionsUrl))
+    ({ text, map } = await run(typescript, script, runtime, ['web/globals.ts', 'web/url.ts']));
+  const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
+  return { text, sources, positions: positionTable(map.mappings, sources) };
+}
+
+async function run(
+  typescript: API,
+  script: string,
+  runtime: string,
+  preludes: string[],
+): Promise<{ text: string; map: SourceMap }> {
+  const quoted = (file: string) => JSON.stringify(path.resolve(runtime, file));
+  const contents = `${preludes.map((file) => `import ${quoted(file)};`).join('')}
+    import { start } from ${quoted('runtime/handler.ts')};
+    import * as exported from ${quoted(path.resolve(script))};
+    start(exported);`;
+  const { outputFiles = [] } = await esbuild
+    .build({
+      stdin: { contents, resolveDir: process.cwd() },
+      outfile: 'bundle.js',
+      write: false,
+      bundle: true,
+      format: 'iife',
+      banner: { js: '"use strict";' },
+      platform: 'browser',
+      conditions: ['granary', 'worker', 'module'],
+      target: 'es2024',
+      sourcemap: 'external',
+      define: { 'process.env.NODE_ENV': '"production"' },
+      alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
+      plugins: [builtins, ownFiles(typescript, runtime)],
+      tsconfig: TSCONFIG,
+      logLevel: 'error',
+    })
+    .catch(() => Promise.reject(new Error(`cannot bundle ${script}`)));
+  const output = (name: string) => outputFiles.find((file) => file.path.endsWith(name))?.text ?? '';
+  return { text: output('.js'), map: JSON.parse(output('.js.map')) };
+}
+
+/** Lists the classes of the project's files for src/classes.ts, and compiles their decorators. */
+function ownFiles(typescript: API, runtime: string): Plugin {
+  return {
+    name: 'granary-classes',
+    setup(build) {
+      build.onLoad({ filter: /\.[cm]?[jt]s$/, namespace: 'file' }, ({ path: file }) => {
+        if (file.includes('/node_modules/') || file.startsWith(runtime + path.sep)) return undefined;
+        const text = readText(file);
+        const relative = JSON.stringify(path.relative('.', file));
+        const names = new Set([...text.matchAll(CLASS)].map((match) => match[1]));
+        // The pattern also matches in comments and functions, hence `typeof`.
+        const entries = [...names].map((name) => `[${relative}, "${name}", typeof ${name} == "function" && ${name}]`);
+        const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});`;
+        return {
+          contents: text.includes('@') ? withoutDecorators(typescript, file, contents) : contents,
+          loader: 'ts',
+        };
+      });
+    },
+  };
+}
+
+/** esbuild would turn the private fields of a decorated class into weak maps, and an upgrade would silently lose them. */
+function withoutDecorators(typescript: API, file: string, text: string): string {
+  const { outputText, sourceMapText = '{}' } = typescript.transpileModule(text, {
+    fileName: 'module.ts',
+    compilerOptions: {
+      target: ScriptTarget.ESNext,
+      module: ModuleKind.Preserve,
+      experimentalDecorators: true,
+      sourceMap: true,
+    },
+  });
+  const map = JSON.stringify({ ...JSON.parse(sourceMapText), sources: [path.basename(file)], sourcesContent: [text] });
+  return `${outputText}\n//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}`;
+}
+
+/** Reads a file in the encodings that TypeScript accepts. */
+function readText(file: string): string {
+  const bytes = fs.readFileSync(file);
+  const encoding = { 65534: 'utf-16le', 65279: 'utf-16be' }[bytes.length < 2 ? 0 : bytes.readUInt16BE()];
+  try {
+    return new TextDecoder(encoding ?? 'utf-8', { fatal: true }).decode(bytes);
+  } catch {
+    throw new Error(`${path.relative('.', file)} is not valid UTF-8: save it in that encoding`);
+  }
+}
+
+const builtins: Plugin = {
+  name: 'granary-builtins',
+  setup(build) {
+    const explain = (module: string) => {
+      const alternative =
+        ALTERNATIVES[module.replace(/^node:|\/.*/g, '')] ?? 'use a package that also runs in browsers';
+      return `the Node.js module \`${module}\` is not available in a grain: ${alternative}`;
+    };
+    build.onResolve({ filter: /^(node:)?[a-z][a-z0-9_/]*$/ }, async ({ path: module, pluginData, ...from }) => {
+      if (!isBuiltin(module) || pluginData === 'probe') return undefined;
+      // A package of that name, or a `browser` field, may stand in for it.
+      const { importer, resolveDir, kind } = from;
+      const found = await build.resolve(module, { importer, resolveDir, kind, pluginData: 'probe' });
+      if (found.errors.length === 0 && !found.external) return undefined;
+      // Packages often try to load such a module and fall back, so for them the error waits until they do.
+      const isLazy = kind !== 'import-statement' && importer.includes('/node_modules/');
+      return isLazy ? { path: module, namespace: 'builtin' } : { errors: [{ text: explain(module) }] };
+    });
+    build.onLoad({ filter: /./, namespace: 'builtin' }, ({ path: module }) => ({
+      contents: `throw new Error(${JSON.stringify(explain(module))}); module.exports = {};`,
+    }));
+  },
+};

@@ -1,0 +1,133 @@
+// Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
+
+import path from 'node:path';
+import { type Node, SyntaxKind } from 'typescript/ast';
+import {
+  type API,
+  type Checker,
+  DiagnosticCategory,
+  formatDiagnostics,
+  SymbolFlags,
+  type Symbol as TsSymbol,
+  type Type,
+} from 'typescript/sync';
+import type { Schema, Signatures } from '../src/schema.ts';
+import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
+import { ThrownErrors } from './thrown.ts';
+import { TSCONFIG } from './tsconfig.ts';
+
+export function readSignatures(api: API, script: string): Signatures[] {
+  const config = path.resolve(TSCONFIG);
+  const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
+  if (!project) throw new Error('cannot read tsconfig.json');
+  const { program, checker } = project;
+  const own = program.getSourceFileNames().filter(isOwnFile);
+  // A type that does not resolve would accept any argument.
+  const errors = [
+    ...program.getConfigFileParsingDiagnostics(),
+    ...program.getSyntacticDiagnostics(own),
+    ...program.getSemanticDiagnostics(own),
+  ].filter(({ category }) => category === DiagnosticCategory.Error);
+  if (errors.length > 0) throw new Error(`${script} does not type-check:\n${formatDiagnostics(errors, api).trimEnd()}`);
+
+  const thrown = new ThrownErrors(
+    checker,
+    own.flatMap((file) => program.getSourceFile(file) ?? []),
+  );
+  const module = checker.getSymbolOfSourceFile(path.resolve(script));
+  const found = new Map<TsSymbol, string>();
+  for (const exported of module ? checker.getExportsOfModule(module) : []) {
+    const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
+    if (symbol.flags & SymbolFlags.Class && (exported.name === 'default' || isDecorated(symbol, 'grain'))) {
+      found.set(symbol, exported.name);
+    }
+  }
+  if (found.size === 0) {
+    throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
+  }
+  return [...found].map(([symbol, exported]) => ({ exported, ...readClass(checker, thrown, symbol) }));
+}
+
+function isOwnFile(file: string): boolean {
+  return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file) && file.startsWith(process.cwd());
+}
+
+function isDecorated(symbol: TsSymbol, name: string): boolean {
+  const { modifiers = [] } = (declarationOf(symbol) ?? {}) as { modifiers?: Node[] };
+  const pattern = new RegExp(`^@(\\w+\\.)?${name}\\b`);
+  return modifiers.some((modifier) => modifier.kind === SyntaxKind.Decorator && pattern.test(modifier.getText()));
+}
+
+function readClass(checker: Checker, thrown: ThrownErrors, symbol: TsSymbol): Omit<Signatures, 'exported'> {
+  const members = checker.getDeclaredTypeOfSymbol(symbol).getProperties();
+  const isCallable = (member: TsSymbol) =>
+    member.flags & SymbolFlags.Method && isPublic(member) && !/^(_|activate$)/.test(member.name);
+  const methods = members.filter(isCallable).map((method) => readMethod(checker, thrown, method));
+  if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
+  const topics = checker.getTypeOfSymbol(symbol).getProperties();
+  return {
+    doc: checker.getDocumentationCommentOfSymbol(symbol),
+    fields: members
+      .filter(({ flags, name }) => flags & SymbolFlags.Property && !name.includes('#'))
+      .map(({ name }) => name),
+    methods,
+    topics: topics.flatMap((member) => {
+      const type = checker.getTypeOfSymbol(member);
+      if (!type.isTypeReference() || type.getSymbol()?.name !== 'Topic') return [];
+      const [event] = checker.getTypeArguments(type);
+      return [{ name: member.name, event: schemaOf(checker, event, 'output', member, 'the event') }];
+    }),
+  };
+}
+
+function readMethod(checker: Checker, thrown: ThrownErrors, method: TsSymbol): Signatures['methods'][0] {
+  const [signature, ...overloads] = checker.getTypeOfSymbol(method).getNonNullableType().getCallSignatures();
+  if (!signature || overloads.length > 0) throw problem(method, 'a method cannot have overloads');
+  if (signature.hasRestParameter) throw problem(method, 'a method cannot have a rest parameter: use an array');
+  if (hasModifier(method, SyntaxKind.AbstractKeyword)) throw problem(method, 'a method cannot be abstract');
+  const params = signature.getParameters().map((param, index, all) => {
+    const declaration = declarationOf(param);
+    const required = !checker.isOptionalParameter(declaration as Parameters<Checker['isOptionalParameter']>[0]);
+    // A destructured parameter has no name.
+    const name = param.name.startsWith('__') ? (all.length > 1 ? `options${index + 1}` : 'options') : param.name;
+    const what = `the parameter \`${name}\``;
+    const schema = schemaOf(checker, checker.getTypeOfSymbol(param), required ? 'input' : 'optional', method, what);
+    return { name: name.replace(/^_+(?=.)/, ''), schema, required };
+  });
+  const result = checker.getAwaitedType(signature.getReturnType());
+  const errors = thrown.reachableFrom(declarationOf(method));
+  return {
+    name: method.name,
+    doc: checker.getDocumentationCommentOfSymbol(method),
+    params,
+    result: schemaOf(checker, result, 'output', method, 'the result'),
+    error:
+      errors.length > 0 ? explained(method, 'an error', () => new Schemas(checker, 'output').ofErrors(errors)) : null,
+  };
+}
+
+function schemaOf(
+  checker: Checker,
+  type: Type | undefined,
+  use: 'input' | 'optional' | 'output',
+  member: TsSymbol,
+  what: string,
+): Schema {
+  const schemas = new Schemas(checker, use === 'output' ? use : 'input');
+  return type ? explained(member, what, () => schemas.of(type, use === 'optional')) : {};
+}
+
+function explained(member: TsSymbol, what: string, derive: () => Schema): Schema {
+  try {
+    return derive();
+  } catch (error) {
+    throw problem(member, `${what} ${(error as Error).message}`);
+  }
+}
+
+function problem(member: TsSymbol, message: string): Error {
+  const node = declarationOf(member);
+  const file = node?.getSourceFile();
+  const line = node && file ? file.getLineAndCharacterOfPosition(node.getStart()).line + 1 : 0;
+  return new Error(`${path.relative('.', file?.fileName ?? '')}:${line}: in \`${member.name}\`, ${message}`);
+}

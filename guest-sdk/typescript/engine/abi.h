@@ -1,0 +1,30 @@
+// What exports.c and imports.c share: the canonical ABI's buffers, and the turn that is running.
+#pragma once
+
+#include "quickjs.h"
+
+typedef struct {
+    const char *at;
+    size_t length;
+} Bytes;
+
+// All zeros between turns, so that nothing of it is committed.
+extern struct Turn {
+    Bytes key, request_id;
+    uint32_t ids;
+    uint64_t random;
+    // The buffers that the host has filled, newest first.
+    struct Buffer *buffers;
+} granary_turn;
+
+// Allocates a buffer that lives until it is released, at the latest when the turn ends.
+void *granary_buffer(void *old, size_t old_length, size_t align, size_t length);
+
+// Frees the host's buffers that are newer than `kept`.
+void granary_release(struct Buffer *kept);
+
+// The object with the functions that src/runtime/host.ts declares.
+JSValue granary_host_object(JSContext *ctx);
+
+// Logs `message` and traps, which undoes the turn.
+_Noreturn void granary_abort(const char *message, size_t length);

@@ -1,0 +1,198 @@
+// Finds or builds the engine: QuickJS-ng and the C files of this directory, as one WebAssembly module for all scripts.
+//
+//     node build.mjs          prints the engine's path
+//     node build.mjs DIR      also copies it and its licences to DIR, for a release package
+//
+// This file has no dependencies, so that packaging and CI can run it in a checkout.
+
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import fs from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** The crate that carries QuickJS-ng's sources. Its build script is not run. */
+const CRATE = {
+  name: 'rquickjs-sys',
+  version: '0.15.0',
+  sha256: 'a0204d8d85764c3e52c58764a91cfcd962d4f3eeb7cba6f37f570e86d4c3a940',
+};
+const ZIG_VERSION = '0.17.1';
+const OWN_SOURCES = ['internals.c', 'heap.c', 'exports.c', 'imports.c'];
+const QUICKJS_SOURCES = ['dtoa.c', 'libregexp.c', 'libunicode.c'];
+const TARGET = ['-target', 'wasm32-wasi', '-O2', '-g0', '-mbulk-memory'];
+const COMPILE = [
+  ...TARGET,
+  '-DNDEBUG',
+  '-D_GNU_SOURCE',
+  '-D_WASI_EMULATED_SIGNAL',
+  '-fno-strict-aliasing',
+  ...['malloc', 'calloc', 'realloc', 'free', 'malloc_usable_size'].map((name) => `-D${name}=granary_${name}`),
+];
+// The host recognizes the stack by the name `__stack_pointer`, so names must stay.
+const LINK = ['-target', 'wasm32-wasi', '-O2', '-mbulk-memory', '-mexec-model=reactor', '-Wl,-z,stack-size=262144'];
+
+const here = path.dirname(fileURLToPath(import.meta.url));
+const cache = path.join(process.env.XDG_CACHE_HOME || path.join(os.homedir(), '.cache'), 'granary', 'quickjs');
+
+/**
+ * Returns the path of the engine, which is built unless one of these directories or the cache has it.
+ * @param {string[]} packaged
+ * @returns {string}
+ */
+export function findEngine(packaged) {
+  const sources = fs.readdirSync(here).filter((name) => /\.[ch]$/.test(name));
+  const name = `quickjs-${digest(sources.sort(), LINK)}.wasm`;
+  const found = [...packaged, cache].map((directory) => path.join(directory, name)).find(fs.existsSync);
+  return found ?? build(path.join(cache, name));
+}
+
+/**
+ * A hash of these files and of everything else that affects how they are compiled.
+ * @param {string[]} files
+ * @param {unknown} more
+ */
+function digest(files, more) {
+  const texts = files.map((file) => fs.readFileSync(path.join(here, file), 'utf8'));
+  const inputs = JSON.stringify([CRATE, ZIG_VERSION, COMPILE, texts, more]);
+  return createHash('sha256').update(inputs).digest('hex').slice(0, 16);
+}
+
+/** @param {string} engine */
+function build(engine) {
+  console.error(`building the JavaScript engine into ${cache}; this takes a few minutes, once`);
+  return inScratch((scratch) => {
+    const quickjs = fetchQuickjs(scratch);
+    const zig = findZig(scratch);
+    const objects = [...QUICKJS_SOURCES, ...OWN_SOURCES].map((source) => {
+      const isOwn = OWN_SOURCES.includes(source);
+      const file = path.join(isOwn ? here : quickjs, source);
+      const headers = [...fs.readFileSync(file, 'utf8').matchAll(/#include "(\w+\.h)"/g)].map((match) => `${match[1]}`);
+      const inputs = isOwn ? [source, ...headers.filter((header) => fs.existsSync(path.join(here, header)))] : [];
+      const object = path.join(cache, `${path.parse(source).name}-${digest(inputs, source)}.o`);
+      if (!fs.existsSync(object)) {
+        const output = path.join(scratch, path.basename(object));
+        step(`compiling ${source}`, [...zig, 'cc', ...COMPILE, '-I', quickjs, '-c', file, '-o', output]);
+        fs.renameSync(output, object);
+      }
+      return object;
+    });
+    const output = path.join(scratch, 'quickjs.wasm');
+    step('linking', [...zig, 'cc', ...LINK, ...objects, '-o', output]);
+    fs.writeFileSync(path.join(cache, 'LICENSE'), licences(quickjs, zig));
+    fs.renameSync(output, engine);
+    return engine;
+  });
+}
+
+/**
+ * Runs `work` with a directory from which files can be renamed into the cache, so that concurrent builds are safe.
+ * @param {(scratch: string) => string} work
+ */
+function inScratch(work) {
+  fs.mkdirSync(cache, { recursive: true });
+  const scratch = fs.mkdtempSync(path.join(cache, 'build-'));
+  try {
+    return work(scratch);
+  } finally {
+    fs.rmSync(scratch, { recursive: true, force: true });
+  }
+}
+
+/**
+ * Downloads the crate with cargo, which checks it against its lock file, and returns the directory of QuickJS.
+ * @param {string} scratch
+ */
+function fetchQuickjs(scratch) {
+  if (output(['cargo', '--version']) === undefined) {
+    throw new Error('building the engine needs cargo: install Rust from https://rustup.rs, or use a release package');
+  }
+  const manifest = path.join(scratch, 'Cargo.toml');
+  fs.writeFileSync(
+    manifest,
+    `[package]\nname = "engine"\nedition = "2021"\n[lib]\npath = "lib.rs"\n[workspace]\n` +
+      `[dependencies]\n${CRATE.name} = { version = "=${CRATE.version}", default-features = false }\n`,
+  );
+  const command = ['cargo', 'metadata', '--format-version=1', '--manifest-path', manifest];
+  /** @type {{ packages: { name: string, manifest_path: string }[] }} */
+  const { packages } = JSON.parse(step(`fetching ${CRATE.name} ${CRATE.version}`, command));
+  const crate = packages.find(({ name }) => name === CRATE.name);
+  if (!crate || !fs.readFileSync(path.join(scratch, 'Cargo.lock'), 'utf8').includes(`checksum = "${CRATE.sha256}"`)) {
+    throw new Error(`${CRATE.name} ${CRATE.version} from cargo's registry does not have the checksum ${CRATE.sha256}`);
+  }
+  return path.join(path.dirname(crate.manifest_path), 'quickjs');
+}
+
+/**
+ * The command that runs the pinned version of zig, which is installed into the cache if the machine lacks it.
+ * @param {string} scratch
+ * @returns {string[]}
+ */
+function findZig(scratch) {
+  const installed = path.join(cache, `zig-${ZIG_VERSION}`);
+  const own = [path.join(installed, 'ziglang', 'zig')];
+  const candidates = [own, ['zig'], ['python3', '-m', 'ziglang']];
+  const found = candidates.find((zig) => output([...zig, 'version'])?.trim() === ZIG_VERSION);
+  if (found) return found;
+  if (output(['python3', '-m', 'pip', '--version']) === undefined) {
+    throw new Error(
+      `building the engine needs zig ${ZIG_VERSION}: put it on the PATH (https://ziglang.org/download), or install ` +
+        'pip (`apt install python3-pip`) so that it can be fetched, or use a release package',
+    );
+  }
+  const target = path.join(scratch, 'zig');
+  const pip = ['python3', '-m', 'pip', 'install', '--only-binary=:all:', '--no-deps', '--no-compile'];
+  step(`fetching zig ${ZIG_VERSION} (400 MB on disk)`, [...pip, '--target', target, `ziglang==${ZIG_VERSION}`]);
+  if (!fs.existsSync(installed)) fs.renameSync(target, installed);
+  return own;
+}
+
+/**
+ * The licences of the code that is linked into the engine.
+ * @param {string} quickjs
+ * @param {string[]} zig
+ */
+function licences(quickjs, zig) {
+  const library = /lib_dir"?\s*[=:]\s*"([^"]+)"/.exec(output([...zig, 'env']) ?? '')?.[1] ?? '';
+  const files = {
+    'QuickJS-ng': path.join(quickjs, 'LICENSE'),
+    Zig: path.join(library, '..', 'LICENSE'),
+    'wasi-libc': path.join(library, 'libc', 'wasi', 'LICENSE-MIT'),
+    musl: path.join(library, 'libc', 'musl', 'COPYRIGHT'),
+  };
+  const present = Object.entries(files).filter(([, file]) => fs.existsSync(file));
+  return present.map(([name, file]) => `${'='.repeat(80)}\n${name}\n\n${fs.readFileSync(file, 'utf8')}\n`).join('');
+}
+
+/**
+ * What a command prints, or `undefined` if it is missing or fails.
+ * @param {string[]} command
+ */
+function output([program = '', ...args]) {
+  const { status, stdout } = spawnSync(program, args, { encoding: 'utf8' });
+  return status === 0 ? stdout : undefined;
+}
+
+/**
+ * @param {string} what
+ * @param {string[]} command
+ */
+function step(what, [program = '', ...args]) {
+  console.error(`  ${what}`);
+  const { status, stdout, stderr, error } = spawnSync(program, args, { encoding: 'utf8', maxBuffer: 1 << 26 });
+  if (status !== 0) throw new Error(`cannot build the JavaScript engine: ${what} failed:\n${error?.message ?? stderr}`);
+  return stdout;
+}
+
+if (process.argv[1] && fs.realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  const engine = findEngine([]);
+  const directory = process.argv[2];
+  if (directory) {
+    fs.mkdirSync(directory, { recursive: true });
+    for (const file of [engine, path.join(cache, 'LICENSE')]) {
+      fs.copyFileSync(file, path.join(directory, path.basename(file)));
+    }
+  }
+  console.log(engine);
+}

@@ -1,0 +1,214 @@
+// The module's exports: the world `grain`, forwarded to src/runtime/handler.ts, and the functions that the build calls.
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "abi.h"
+#include "heap.h"
+#include "internals.h"
+
+#define EXPORT(name) __attribute__((export_name(name)))
+#define HANDLER(name, ...)                                                                                             \
+    EXPORT("cabi_post_granary:grain/handler@0.1.0#" #name) void granary_end_##name(void *result) { end_turn(); }       \
+    EXPORT("granary:grain/handler@0.1.0#" #name) void *granary_##name(__VA_ARGS__)
+
+// QuickJS measures only the stack in linear memory. This much of it must run out before the host's native stack does,
+// in every kind of recursion, because only the former can be caught.
+#define STACK_BYTES (224 << 10)
+// Cyclic garbage that a small grain may hold between turns.
+#define GARBAGE_BYTES (4 << 10)
+// The growth at which QuickJS collects within a turn.
+#define TURN_GARBAGE_BYTES (256 << 10)
+
+struct Buffer {
+    struct Buffer *next;
+    _Alignas(8) char bytes[];
+};
+
+struct Turn granary_turn;
+
+static JSRuntime *rt;
+static JSContext *ctx;
+// The functions of handler.ts, in the order of its array.
+enum { DESCRIBE, CALL, SAVE, LOAD, CHECK, REJECTED, FUNCTIONS };
+static JSValue functions[FUNCTIONS];
+// Allocated bytes: in the base image, and above which a turn ends with a collection.
+static size_t frozen_bytes, collect_at;
+
+// `result<list<u8>, fault>`
+static struct Result {
+    bool is_fault;
+    union {
+        Bytes value;
+        struct {
+            uint8_t kind;
+            Bytes message;
+            bool has_error;
+            Bytes error;
+            bool has_status;
+            uint16_t status;
+            bool has_code;
+            Bytes code;
+        };
+    };
+} result;
+
+// The extra byte terminates the text, as QuickJS's parsers need.
+EXPORT("cabi_realloc") void *granary_buffer(void *old, size_t old_length, size_t align, size_t length) {
+    struct Buffer *buffer = calloc(1, sizeof *buffer + length + 1);
+    buffer->next = granary_turn.buffers;
+    granary_turn.buffers = buffer;
+    return buffer->bytes;
+}
+
+void granary_release(struct Buffer *kept) {
+    for (struct Buffer *buffer; (buffer = granary_turn.buffers) != kept; free(buffer)) {
+        granary_turn.buffers = buffer->next;
+    }
+}
+
+// Consumes `value`.
+static Bytes to_bytes(JSValue value) {
+    Bytes bytes = {0};
+    if (!JS_IsUndefined(value)) bytes.at = JS_ToCStringLen(ctx, &bytes.length, value);
+    JS_FreeValue(ctx, value);
+    return bytes;
+}
+
+// The handler catches what scripts throw, so an exception here is one of the top-level code or of the SDK.
+static JSValue checked(JSValue value) {
+    if (!JS_IsException(value)) return value;
+    JSValue error = JS_GetException(ctx);
+    Bytes message = to_bytes(JS_DupValue(ctx, error));
+    Bytes stack = JS_IsObject(error) ? to_bytes(JS_GetPropertyStr(ctx, error, "stack")) : (Bytes){0};
+    size_t capacity = message.length + stack.length + 16;
+    char *text = malloc(capacity);
+    granary_abort(text, snprintf(text, capacity, "Uncaught %s\n%s", message.at ?: "", stack.at ?: ""));
+}
+
+// Calls a function of the handler, which returns JSON or the array `[kind, message, error, status, code]`.
+static struct Result *run(int function, int count, JSValue *args) {
+    JSValue returned = checked(JS_Call(ctx, functions[function], JS_UNDEFINED, count, args));
+    for (int i = 0; i < count; i++) JS_FreeValue(ctx, args[i]);
+    if (!JS_IsObject(returned)) {
+        result.value = to_bytes(returned);
+        return &result;
+    }
+    uint32_t kind, status;
+    JS_ToUint32(ctx, &kind, JS_GetPropertyUint32(ctx, returned, 0));
+    JS_ToUint32(ctx, &status, JS_GetPropertyUint32(ctx, returned, 3));
+    result.is_fault = true;
+    result.kind = kind;
+    result.message = to_bytes(JS_GetPropertyUint32(ctx, returned, 1));
+    result.error = to_bytes(JS_GetPropertyUint32(ctx, returned, 2));
+    result.has_error = result.error.at;
+    result.status = status;
+    result.has_status = status;
+    result.code = to_bytes(JS_GetPropertyUint32(ctx, returned, 4));
+    result.has_code = result.code.at;
+    JS_FreeValue(ctx, returned);
+    return &result;
+}
+
+// Reference counting frees everything but cycles. Those are collected once the heap has grown by half, which is the
+// size of the grain's own objects here, so that its cost is amortized and a small grain stays small.
+static void collect_garbage(void) {
+    size_t allocated = granary_allocated(rt);
+    bool is_due = allocated > collect_at;
+    if (is_due) {
+        JS_RunGC(rt);
+        allocated = granary_allocated(rt);
+    }
+    size_t own = allocated > frozen_bytes ? allocated - frozen_bytes : 0;
+    size_t next = allocated + own / 2 + GARBAGE_BYTES;
+    if (is_due || next < collect_at) collect_at = next;
+    JS_SetGCThreshold(rt, collect_at + TURN_GARBAGE_BYTES);
+}
+
+static void end_turn(void) {
+    if (result.is_fault) {
+        JS_FreeCString(ctx, result.message.at);
+        JS_FreeCString(ctx, result.error.at);
+        JS_FreeCString(ctx, result.code.at);
+    } else {
+        JS_FreeCString(ctx, result.value.at);
+    }
+    result = (struct Result){0};
+    granary_release(NULL);
+    granary_turn = (struct Turn){0};
+    collect_garbage();
+}
+
+static void begin_turn(Bytes key, Bytes request_id) {
+    granary_turn.key = key;
+    granary_turn.request_id = request_id;
+}
+
+HANDLER(describe, void) { return &run(DESCRIBE, 0, NULL)->value; }
+
+HANDLER(call, char *key, size_t key_length, char *id, size_t id_length, char *method, size_t method_length, char *args,
+    size_t args_length) {
+    begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
+    JSValue values[] = {JS_NewStringLen(ctx, method, method_length), JS_NewStringLen(ctx, args, args_length)};
+    return run(CALL, 2, values);
+}
+
+HANDLER(save, void) { return run(SAVE, 0, NULL); }
+
+HANDLER(load, char *key, size_t key_length, char *id, size_t id_length, uint32_t version, char *state, size_t length) {
+    begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
+    return run(LOAD, 2, (JSValue[]){JS_NewUint32(ctx, version), JS_NewStringLen(ctx, state, length)});
+}
+
+HANDLER(check, char *key, size_t key_length, char *id, size_t id_length) {
+    begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
+    return run(CHECK, 0, NULL);
+}
+
+static void track_rejection(JSContext *ctx, JSValueConst promise, JSValueConst reason, bool is_handled, void *opaque) {
+    if (!JS_IsObject(functions[REJECTED])) return;
+    JSValue args[] = {promise, reason, JS_NewBool(ctx, is_handled)};
+    JSValue returned = JS_Call(ctx, functions[REJECTED], JS_UNDEFINED, 3, args);
+    // With the stack exhausted, the call fails. The rejection still reaches whoever awaits the promise.
+    JS_FreeValue(ctx, JS_IsException(returned) ? JS_GetException(ctx) : returned);
+}
+
+static void start(void) {
+    rt = JS_NewRuntime();
+    ctx = JS_NewContext(rt);
+    JS_AddIntrinsicDOMException(ctx);
+    JS_SetMaxStackSize(rt, STACK_BYTES);
+    JS_SetHostPromiseRejectionTracker(rt, track_rejection, NULL);
+}
+
+// Compiles a script to bytecode. The build does that in an instance of its own, so that neither the source text nor the
+// compiler's garbage is in the base image.
+EXPORT("granary:build/compile") Bytes *granary_compile(const char *source, size_t length) {
+    start();
+    int flags = JS_EVAL_TYPE_GLOBAL | JS_EVAL_FLAG_COMPILE_ONLY;
+    JSValue script = checked(JS_Eval(ctx, source, length, "bundle.js", flags));
+    flags = JS_WRITE_OBJ_BYTECODE | JS_WRITE_OBJ_STRIP_SOURCE;
+    result.value.at = (char *)JS_WriteObject(ctx, &result.value.length, script, flags);
+    return &result.value;
+}
+
+// Runs the bytecode, which leaves the handler's functions in `__granary.handler`, and prepares the heap for grains.
+// `setup` is JSON, and `positions` the table of src/runtime/stack.ts.
+EXPORT("granary:build/initialize")
+void granary_initialize(const uint8_t *bytecode, size_t bytecode_length, const char *setup, size_t setup_length,
+    const uint8_t *positions, size_t positions_length) {
+    start();
+    JSValue global = JS_GetGlobalObject(ctx), host = granary_host_object(ctx);
+    JS_SetPropertyStr(ctx, host, "setup", JS_NewStringLen(ctx, setup, setup_length));
+    JS_SetPropertyStr(ctx, host, "positions", JS_NewArrayBufferCopy(ctx, positions, positions_length));
+    JS_DefinePropertyValueStr(ctx, global, "__granary", host, 0);
+    JSValue script = checked(JS_ReadObject(ctx, bytecode, bytecode_length, JS_READ_OBJ_BYTECODE));
+    granary_release(NULL);
+    JS_FreeValue(ctx, checked(JS_EvalFunction(ctx, script)));
+    JSValue handler = JS_GetPropertyStr(ctx, host, "handler");
+    for (int i = 0; i < FUNCTIONS; i++) functions[i] = checked(JS_GetPropertyUint32(ctx, handler, i));
+    granary_freeze(ctx);
+    frozen_bytes = granary_allocated(rt);
+    end_turn();
+    granary_seal_heap();
+}

@@ -1,0 +1,107 @@
+// QuickJS itself, unchanged, and the functions of internals.h. Compiling this file takes about a minute.
+
+// Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
+// grain's allocations together. The macro has no other effect.
+#define __SANITIZE_ADDRESS__ 1
+#include "quickjs.c"
+
+#include "internals.h"
+
+// Free entries in the tables of atoms and shapes. A grain that outgrows a table gets a whole copy of its own.
+#define SPARE_ENTRIES 512
+
+static struct list_head frozen;
+
+// Built-in functions are created on first use, which every grain would otherwise do for itself.
+static void instantiate_builtins(JSContext *ctx) {
+    struct list_head *link;
+    list_for_each(link, &ctx->rt->gc_obj_list) {
+        JSGCObjectHeader *header = list_entry(link, JSGCObjectHeader, link);
+        if (JS_GC_TYPE(header) != JS_GC_OBJ_TYPE_JS_OBJECT) continue;
+        JSObject *object = (JSObject *)header;
+        for (int i = 0; i < object->shape->prop_count; i++) {
+            JSShapeProperty *property = get_shape_prop(object->shape) + i;
+            if (property->atom == JS_ATOM_NULL || (property->flags & JS_PROP_TMASK) != JS_PROP_AUTOINIT) continue;
+            if (js_autoinit_get_id(&object->prop[i]) != JS_AUTOINIT_ID_PROP) continue;
+            JS_AutoInitProperty(ctx, object, property->atom, &object->prop[i], property);
+        }
+    }
+}
+
+static void grow_tables(JSContext *ctx) {
+    JSValue objects[SPARE_ENTRIES];
+    for (int i = 0; i < SPARE_ENTRIES; i++) {
+        char name[32];
+        snprintf(name, sizeof name, "spare %d", i);
+        objects[i] = JS_NewObject(ctx);
+        JS_SetPropertyStr(ctx, objects[i], name, JS_NULL);
+    }
+    for (int i = SPARE_ENTRIES - 1; i >= 0; i--) JS_FreeValue(ctx, objects[i]);
+}
+
+void granary_freeze(JSContext *ctx) {
+    JSRuntime *rt = ctx->rt;
+    JS_SetGCThreshold(rt, SIZE_MAX);
+    instantiate_builtins(ctx);
+    grow_tables(ctx);
+    JS_RunGC(rt);
+
+    // The collector subtracts the references among the objects on its list, and keeps what has others left. So an
+    // object that is not on the list is a root. It needs an extra reference, because the collector takes back any object
+    // whose count reaches zero. An unshared shape must keep its count of one, and only its frozen owner refers to it.
+    init_list_head(&frozen);
+    struct list_head *link, *next;
+    list_for_each_safe(link, next, &rt->gc_obj_list) {
+        JSGCObjectHeader *header = list_entry(link, JSGCObjectHeader, link);
+        if (JS_GC_TYPE(header) != JS_GC_OBJ_TYPE_SHAPE || ((JSShape *)header)->is_hashed) JS_REF_COUNT(header)++;
+        list_del(link);
+        list_add_tail(link, &frozen);
+    }
+}
+
+size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }
+
+JSValue granary_field_initializer(JSValueConst constructor) {
+    if (JS_GetClassID(constructor) != JS_CLASS_BYTECODE_FUNCTION) return JS_UNDEFINED;
+    JSObject *function = JS_VALUE_GET_OBJ(constructor);
+    JSFunctionBytecode *code = function->u.func.function_bytecode;
+    // A `function` constructor has no fields, but may capture the variable of a class around it.
+    if (code->has_prototype) return JS_UNDEFINED;
+    for (int i = 0; i < code->closure_var_count; i++) {
+        if (code->closure_var[i].var_name != JS_ATOM_class_fields_init) continue;
+        JSValue initializer = *function->u.func.var_refs[i]->pvalue;
+        return JS_IsObject(initializer) ? js_dup(initializer) : JS_UNDEFINED;
+    }
+    return JS_UNDEFINED;
+}
+
+// The brands of private methods have private keys too, but no `#` in their names.
+static bool is_private_field(JSRuntime *rt, JSAtom atom) {
+    if (atom == JS_ATOM_NULL || __JS_AtomIsTaggedInt(atom)) return false;
+    JSString *name = rt->atom_array[atom];
+    bool is_private = name->atom_type == JS_ATOM_TYPE_SYMBOL && name->hash == JS_ATOM_HASH_PRIVATE;
+    return is_private && name->len > 0 && string_get(name, 0) == '#';
+}
+
+JSValue granary_private_fields(JSContext *ctx, JSValueConst value) {
+    JSValue fields = JS_NewArray(ctx);
+    if (!JS_IsObject(value)) return fields;
+    JSObject *object = JS_VALUE_GET_OBJ(value);
+    for (uint32_t i = 0, length = 0; i < object->shape->prop_count; i++) {
+        JSAtom atom = get_shape_prop(object->shape)[i].atom;
+        if (!is_private_field(ctx->rt, atom)) continue;
+        JS_DefinePropertyValueUint32(ctx, fields, length++, JS_AtomToString(ctx, atom), JS_PROP_C_W_E);
+        JS_DefinePropertyValueUint32(ctx, fields, length++, js_dup(object->prop[i].u.value), JS_PROP_C_W_E);
+    }
+    return fields;
+}
+
+void granary_set_private_field(JSContext *ctx, JSValueConst target, uint32_t position, JSValueConst value) {
+    if (!JS_IsObject(target)) return;
+    JSObject *object = JS_VALUE_GET_OBJ(target);
+    for (uint32_t i = 0; i < object->shape->prop_count; i++) {
+        if (is_private_field(ctx->rt, get_shape_prop(object->shape)[i].atom) && position-- == 0) {
+            return set_value(ctx, &object->prop[i].u.value, js_dup(value));
+        }
+    }
+}

@@ -1,0 +1,19 @@
+// The operations that need QuickJS's private data structures.
+#pragma once
+
+#include "quickjs.h"
+
+// Ends initialization. Everything that exists now becomes immortal, so that collections neither visit nor write it.
+void granary_freeze(JSContext *ctx);
+
+// The bytes that the runtime has allocated.
+size_t granary_allocated(JSRuntime *rt);
+
+// The function that initializes the fields which a class declares, or `undefined`.
+JSValue granary_field_initializer(JSValueConst constructor);
+
+// An object's `#private` fields, as an array of alternating names and values.
+JSValue granary_private_fields(JSContext *ctx, JSValueConst object);
+
+// Sets the private field at this position among those of `granary_private_fields`.
+void granary_set_private_field(JSContext *ctx, JSValueConst object, uint32_t position, JSValueConst value);

@@ -1,0 +1,54 @@
+// The names under which classes appear in saved states and in errors. A bundler may rename the classes themselves.
+
+export type Class<T = object> = abstract new (...args: never[]) => T;
+
+/** Converts the instances of a class to and from values that an upgrade can carry. */
+export interface Codec<T, Saved> {
+  save(instance: T): Saved;
+  load(saved: Saved): T;
+}
+
+export interface Named {
+  name: string;
+  type: Class;
+  codec?: Codec<object, unknown>;
+}
+
+/** Stands for a value that an upgrade cannot restore. The upgrade fails unless `migrate` or `drops` removes it. */
+export class Uncarried {
+  constructor(
+    readonly reason: string,
+    /** The fields of an instance of an unknown class. */
+    readonly fields: Record<string, unknown> = {},
+  ) {}
+}
+
+export const classByName = new Map<string, Named>();
+export const classByPrototype = new Map<object, Named>();
+
+/**
+ * Lets upgrades carry the instances of a class under a name: by their fields, or through a codec. The classes of the
+ * project's own files need this only to keep their old name after a rename.
+ */
+export function serializable<T extends object, Saved>(type: Class<T>, name: string, codec?: Codec<T, Saved>): void {
+  const named: Named = { name, type, codec: codec as Codec<object, unknown> | undefined };
+  classByName.set(name, named);
+  classByPrototype.set(type.prototype, named);
+}
+
+/** Names the classes of the project's files. Those that share a name are told apart by their files. */
+export function nameClasses(declared: [file: string, name: string, type: Class | false][]): void {
+  for (const [file, name, type] of declared) {
+    if (!type) continue;
+    const isUnique = !classByName.has(name) && declared.filter((other) => other[1] === name && other[2]).length === 1;
+    const names = isUnique ? [`${file}:${name}`, name] : [`${file}:${name}`];
+    const named = { name: isUnique ? name : `${file}:${name}`, type };
+    for (const alias of names) classByName.set(alias, named);
+    if (!classByPrototype.has(type.prototype)) classByPrototype.set(type.prototype, named);
+  }
+}
+
+/** A class's name in its source. */
+export function className(type: Class): string {
+  return classByPrototype.get(type.prototype)?.name.replace(/^.*:/, '') ?? type.name;
+}

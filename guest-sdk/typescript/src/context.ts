@@ -1,0 +1,160 @@
+// What the running turn can know and do.
+
+import type { Class } from './classes.ts';
+import { typeName } from './decorators.ts';
+import { accepted } from './errors.ts';
+import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
+import { stringifyArguments } from './json.ts';
+import { call } from './runtime/calls.ts';
+import { host } from './runtime/host.ts';
+
+export interface User {
+  /** The token's `sub`. */
+  subject: string;
+  claims: Record<string, unknown>;
+}
+
+export type Caller =
+  | ({ kind: 'user' } & User)
+  | { kind: 'service'; name: string | null }
+  | { kind: 'grain'; type: string; key: string }
+  | { kind: 'schedule'; name: string }
+  | { kind: 'callback' };
+
+/** Durations are in milliseconds. `zone` is an IANA name, and `UTC` by default. */
+export type Timing = { after: number } | { at: Date | number } | { every: number } | { cron: string; zone?: string };
+
+export interface Schedule {
+  name: string;
+  method: string;
+  next: Date;
+  every?: number;
+  cron?: string;
+  zone?: string;
+}
+
+type Method = (...args: never[]) => unknown;
+type MethodNames<T> = { [K in keyof T]: T[K] extends Method ? K : never }[keyof T];
+type Args<F> = F extends (...args: infer A) => unknown ? A : never;
+
+/** The methods of a grain, as others call them. */
+export type Client<T> = {
+  [K in MethodNames<T>]: (
+    ...args: Args<T[K]>
+  ) => Promise<T[K] extends (...args: never[]) => infer R ? Awaited<R> : never>;
+};
+
+type Sender<T> = { [K in MethodNames<T>]: (...args: Args<T[K]>) => void };
+type Callbacks<T> = {
+  [K in MethodNames<T>]: (...args: Args<T[K]> extends [...infer A, FetchResult] ? A : never) => bigint;
+};
+
+/** An object on which any method can be called. */
+export function forwarding<T>(forward: (method: string, args: string) => unknown): T {
+  // Without the exception for `then`, returning or awaiting the object would call the grain.
+  const get = (_: object, method: string | symbol) =>
+    typeof method === 'string' && method !== 'then'
+      ? (...args: unknown[]) => forward(method, stringifyArguments(args))
+      : undefined;
+  return new Proxy({}, { get }) as T;
+}
+
+function milliseconds(value: Date | number, what: string): number {
+  const number = Number(value);
+  if (!Number.isFinite(number)) throw new RangeError(`\`${what}\` must be a number of milliseconds, not ${value}`);
+  return Math.min(Math.max(Math.ceil(number), 0), Number.MAX_SAFE_INTEGER);
+}
+
+/** The kind of a timing in the interface `effects`, its milliseconds, its cron expression and its zone. */
+function encodeTiming(timing: Timing): [number, number, string, string] {
+  if ('after' in timing) return [0, milliseconds(timing.after, 'after'), '', ''];
+  if ('at' in timing) return [1, milliseconds(timing.at, 'at'), '', ''];
+  if ('every' in timing) return [2, milliseconds(timing.every, 'every'), '', ''];
+  if ('cron' in timing) return [3, 0, timing.cron, timing.zone ?? 'UTC'];
+  throw new TypeError('a schedule needs one of `after`, `at`, `every` and `cron`');
+}
+
+export const ctx = {
+  /** The grain's key. */
+  get key(): string {
+    return host.key();
+  },
+
+  /** The request's ID in logs and replies. */
+  get requestId(): string {
+    return host.requestId();
+  },
+
+  /** Who made the call or sent the message. */
+  get caller(): Caller {
+    return JSON.parse(host.caller());
+  },
+
+  /** The caller, if that is an end user. */
+  get user(): User | undefined {
+    const { caller } = ctx;
+    return caller.kind === 'user' ? caller : undefined;
+  },
+
+  /** A value that `granary config` has set for the type. */
+  config(name: string): string | undefined {
+    return host.config(`${name}`);
+  },
+
+  /** A UUID that is the same when a request with an idempotency key is repeated. Not a secret. */
+  newId(): string {
+    return formatUuid(host.nextId(), 8);
+  },
+
+  /** Calls another grain. Calls that are pending together run in parallel. */
+  grain<T>(type: Class<T> | string, key: string): Client<T> {
+    return forwarding((method, args) => call(typeName(type as Class), `${key}`, method, args));
+  },
+
+  /** Sends a message, which commits with this turn and takes effect exactly once. `after` delays it. */
+  send<T>(type: Class<T> | string, key: string, { after = 0 }: { after?: number } = {}): Sender<T> {
+    const delay = milliseconds(after, 'after');
+    return forwarding(
+      (method, args) => void accepted(host.send(typeName(type as Class), `${key}`, method, args, delay)),
+    );
+  },
+
+  /** Schedules a method of this grain, given its class, replacing any schedule of that name. */
+  schedule<T>(_type: Class<T>, name: string, timing: Timing): Sender<T> {
+    const encoded = encodeTiming(timing);
+    return forwarding((method, args) => void accepted(host.schedule(`${name}`, ...encoded, method, args)));
+  },
+
+  /** Cancels a schedule and returns whether it existed. */
+  cancelSchedule(name: string): boolean {
+    return accepted(host.cancelSchedule(`${name}`));
+  },
+
+  /** This grain's schedules, sorted by name. */
+  schedules(): Schedule[] {
+    const listed: (Omit<Schedule, 'next'> & { next_ms: number; every_ms?: number })[] = JSON.parse(host.schedules());
+    return listed.map(({ next_ms, every_ms, ...rest }) => ({ ...rest, next: new Date(next_ms), every: every_ms }));
+  },
+
+  /** Makes an HTTP request once this turn is durable. The `@callback` method gets the result in a later turn. */
+  fetch<T>(_type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
+    const request = encodeRequest(`${url}`, options);
+    return forwarding((method, args) => accepted(host.fetch(...request, method, args)));
+  },
+
+  /** Cancels a request, so that its callback never runs, and returns whether it was pending. */
+  cancelFetch(id: bigint): boolean {
+    return accepted(host.cancelFetch(BigInt(id)));
+  },
+
+  /** Makes this turn's commit delete the grain. */
+  deleteSelf(): void {
+    accepted(host.deleteSelf());
+  },
+};
+
+/** Sets the version and the variant of RFC 9562 in 32 hexadecimal digits. */
+export function formatUuid(hex: string, version: number): string {
+  const variant = '89ab'.charAt(Number.parseInt(hex.charAt(16), 16) & 3);
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${version}${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20)}`;
+}

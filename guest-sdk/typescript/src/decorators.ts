@@ -1,0 +1,101 @@
+// Decorators record a type's options. They change neither classes nor methods.
+
+import { type Class, className } from './classes.ts';
+
+// biome-ignore lint/suspicious/noExplicitAny: the fields of an older revision have no declared types
+export type SavedFields = Record<string, any>;
+
+export interface GrainOptions<T = never> {
+  /** The type's name. The default is the class's name in kebab-case. */
+  name?: string;
+  durability?: 'committed' | 'relaxed' | 'volatile';
+  placement?: 'primary' | 'prefer-local' | 'random' | 'balanced';
+  /** How long a retry gets the stored reply, from `1s` to `30d`. */
+  idempotencyWindow?: string;
+  /** Runs each call on a new instance. */
+  stateless?: boolean;
+  /** The version of the state; 1 by default. */
+  version?: number;
+  /** Converts the fields that an older version saved to this version's. */
+  migrate?(fields: SavedFields, version: number): SavedFields;
+  /** Paths whose values an upgrade leaves behind, such as `email`, `lines.note` or `gifts.*.note`. */
+  drops?: string[];
+  /** Throws to keep an upgraded grain on its old revision. */
+  check?(grain: T): void;
+}
+
+/** Conditions that an end user must meet. */
+export interface UserRule {
+  /** The name of a claim that must equal the grain's key, or be an array that contains it. */
+  key?: string;
+  /** The name of a read method that must return `true`. */
+  hook?: string;
+}
+
+/** The optional argument of a rule's hook. */
+export type Action = { call: string } | { subscribe: string };
+
+/** The fields of a method's description that its decorators set. */
+export interface MethodOptions {
+  kind?: 'read';
+  stale_ms?: number;
+  visibility?: 'internal';
+  users?: UserRule;
+  presence?: 'join' | 'leave';
+  isCallback?: boolean;
+}
+
+/** Fits both standard and experimental decorators. */
+type Decorator = (target: object, name: unknown, descriptor?: PropertyDescriptor) => void;
+
+export const grainOptions = new Map<unknown, GrainOptions<object>>();
+export const methodOptions = new Map<unknown, MethodOptions>();
+
+/** Makes an exported class a grain type. */
+export function grain<T>(options: GrainOptions<T> & { prototype?: never }): (type: Class<T>, context?: unknown) => void;
+export function grain(type: Class, context?: unknown): void;
+export function grain(given: GrainOptions<object> | Class): unknown {
+  if (typeof given !== 'function') return (type: Class) => void grainOptions.set(type, given);
+  grainOptions.set(given, {});
+  return undefined;
+}
+
+/** The name of a grain type. */
+export function typeName(type: Class | string): string {
+  if (typeof type === 'string') return type;
+  const words = () => className(type).replace(/([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])/g, '$1$3-$2$4');
+  return grainOptions.get(type)?.name ?? words().toLowerCase();
+}
+
+function setting(options: MethodOptions): Decorator {
+  return (target, name, descriptor) => {
+    const method: unknown = typeof name === 'string' ? descriptor?.value : target;
+    if (typeof method !== 'function') throw new TypeError(`cannot decorate \`${String(name)}\`: it is not a method`);
+    methodOptions.set(method, { ...methodOptions.get(method), ...options });
+  };
+}
+
+/** A decorator that can be written with or without its argument. */
+function optional<T>(options: (given: Partial<T>) => MethodOptions): Decorator & ((given: T) => Decorator) {
+  const decorator = (...args: unknown[]) =>
+    args.length > 1 ? setting(options({}))(...(args as Parameters<Decorator>)) : setting(options(args[0] ?? {}));
+  return decorator as Decorator & ((given: T) => Decorator);
+}
+
+/** The method changes nothing, so it commits nothing and allows `GET`. With `staleMs`, replies may be that old. */
+export const read = optional<{ staleMs: number }>(({ staleMs }) => ({ kind: 'read', stale_ms: staleMs }));
+
+/** Opens the method to end users: to all, or to those who meet a rule. */
+export const users = optional<UserRule>((rule) => ({ users: rule }));
+
+/** Only grains and schedules may call the method. */
+export const internal = setting({ visibility: 'internal' });
+
+/** The method receives the result of `ctx.fetch` as its last parameter. */
+export const callback = setting({ visibility: 'internal', isCallback: true });
+
+/** The host calls the method with a user's ID when their first stream to the grain opens. */
+export const onJoin = setting({ visibility: 'internal', presence: 'join' });
+
+/** The host calls the method with a user's ID when their last stream to the grain closes. */
+export const onLeave = setting({ visibility: 'internal', presence: 'leave' });

@@ -1,0 +1,89 @@
+// The exceptions that end a turn without undoing it.
+
+import { type Class, className } from './classes.ts';
+
+/** The codes of calls whose turn did not run or was rolled back. */
+const WITHOUT_EFFECT =
+  `bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full idempotency_mismatch
+  internal_method mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb trap turn_timeout
+  unauthenticated unknown_method unknown_type`.split(/\s+/);
+const PROPAGATED = 'a call made by the method failed: ';
+
+/**
+ * An application error. The turn's changes are committed, and the caller gets `guest_error` with a value: the message,
+ * or for a subclass its name and fields.
+ */
+export class GrainError extends Error {
+  /** The HTTP status, from 400 to 599. */
+  readonly status: number;
+
+  constructor(message?: string, options?: { status?: number; cause?: unknown }) {
+    super(message ?? className(new.target), options);
+    this.status = options?.status ?? 422;
+  }
+
+  override get name(): string {
+    return className(this.constructor as Class);
+  }
+
+  override set name(_: string) {}
+}
+
+/** The value of an application error, in the form that Rust gives the variants of an enum. */
+export function errorValue(error: GrainError): unknown {
+  if (error.constructor === GrainError) return error.message;
+  const fields = Object.entries(error).filter(([name]) => !(name in RESERVED));
+  const name = className(error.constructor as Class);
+  return fields.length > 0 ? { [name]: Object.fromEntries(fields) } : name;
+}
+
+const RESERVED = { __proto__: null, name: 0, message: 0, stack: 0, cause: 0, status: 0 };
+
+/** A call to a grain failed. Uncaught, it commits the turn and passes the failure on to the caller. */
+export class CallError extends Error {
+  override name = 'CallError';
+
+  constructor(
+    /** As in HTTP responses: `guest_error`, `deadlock`, `deadline`, `trap` and so on. */
+    readonly code: string,
+    message: string,
+    /** The value of the callee's application error. */
+    readonly error?: unknown,
+  ) {
+    super(message);
+  }
+
+  /** Whether the callee's turn was committed. Only after `no` is it safe to compensate blindly. */
+  get committed(): 'yes' | 'no' | 'unknown' {
+    if (this.code === 'guest_error' || this.code === 'reply_not_kept') return 'yes';
+    if (this.message.startsWith(PROPAGATED)) return 'yes';
+    return WITHOUT_EFFECT.includes(this.code) ? 'no' : 'unknown';
+  }
+
+  /** The fields of the callee's error, as they are in JSON, if it is of this class. */
+  as<E extends GrainError>(type: Class<E>): Omit<E, keyof GrainError> | undefined {
+    const name = className(type);
+    if (this.error === name) return {} as E;
+    const isTagged = typeof this.error === 'object' && this.error !== null && Object.hasOwn(this.error, name);
+    return isTagged ? (this.error as Record<string, E>)[name] : undefined;
+  }
+}
+
+/** The host refused an effect and recorded nothing. Uncaught, it commits the turn and becomes the caller's error. */
+export class EffectError extends Error {
+  override name = 'EffectError';
+
+  constructor(
+    /** Such as `effect_not_allowed`, `outbox_full` or `bad_schedule`. */
+    readonly code: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+/** The result of an effect, unless it is a refusal. */
+export function accepted<T>(outcome: T | [code: string, message: string, error?: string]): T {
+  if (Array.isArray(outcome)) throw new EffectError(outcome[0], outcome[1]);
+  return outcome;
+}

@@ -1,0 +1,78 @@
+// The request and the result of `ctx.fetch`.
+
+import { fromBase64, stringify } from './json.ts';
+
+export interface FetchOptions {
+  /** The default is `GET`, or `POST` with a body. */
+  method?: string;
+  /** The host appends the secret of the given name to `prefix`. A grain cannot read secrets. */
+  headers?: Record<string, string | { secret: string; prefix?: string }>;
+  /** The name of a secret for the `Authorization` header. */
+  bearerSecret?: string;
+  body?: string | Uint8Array;
+  /** A value to send as JSON, with that `Content-Type`. */
+  json?: unknown;
+  /** Limits all attempts together. */
+  timeoutMs?: number;
+  /** Never repeats the request. */
+  atMostOnce?: boolean;
+  /** A topic to which the response is published while it arrives. */
+  streamTo?: { readonly name: string };
+}
+
+type Outcome = {
+  Ok?: { status: number; headers: [string, string][]; body: string };
+  Err?: { code: string; message: string };
+};
+
+/** The response to a request, or the reason why there is none. */
+export class FetchResult {
+  /** Whether there is a response with a status from 200 to 299. */
+  readonly ok: boolean;
+  /** Zero if there is no response. */
+  readonly status: number;
+  readonly headers: [name: string, value: string][];
+  readonly body: Uint8Array;
+  /** Why there is no response. The server may have carried out the request nevertheless. */
+  readonly error: { code: string; message: string } | undefined;
+
+  constructor({ Ok: response, Err: error }: Outcome) {
+    this.status = response?.status ?? 0;
+    this.ok = this.status >= 200 && this.status < 300;
+    this.headers = response?.headers ?? [];
+    this.body = fromBase64(response?.body ?? '');
+    this.error = error;
+  }
+
+  header(name: string): string | undefined {
+    return this.headers.find(([other]) => other.toLowerCase() === name.toLowerCase())?.[1];
+  }
+
+  text(): string {
+    return new TextDecoder().decode(this.body);
+  }
+
+  json(): unknown {
+    return JSON.parse(this.text());
+  }
+}
+
+/** The request as the interface `http` takes it. */
+export function encodeRequest(url: string, options: FetchOptions): [head: string, body: Uint8Array] {
+  const given = { ...options.headers };
+  if (options.bearerSecret) given.authorization = { secret: options.bearerSecret, prefix: 'Bearer ' };
+  const hasType = Object.keys(given).some((name) => name.toLowerCase() === 'content-type');
+  if (options.json !== undefined && !hasType) given['content-type'] = 'application/json';
+  const body = options.json === undefined ? options.body : stringify(options.json);
+  const head = {
+    method: options.method ?? (body === undefined ? 'GET' : 'POST'),
+    url,
+    headers: Object.entries(given).map(([name, value]) =>
+      typeof value === 'object' ? { name, value: value.prefix ?? '', secret: value.secret } : { name, value },
+    ),
+    timeout_ms: options.timeoutMs,
+    at_most_once: options.atMostOnce,
+    stream_to: options.streamTo?.name,
+  };
+  return [JSON.stringify(head), body instanceof Uint8Array ? body : new TextEncoder().encode(body ?? '')];
+}

@@ -1,0 +1,30 @@
+// The API of a grain. docs/guides/typescript.md describes it.
+
+export { type Codec, serializable, Uncarried } from './classes.ts';
+export { type Caller, type Client, ctx, type Schedule, type Timing, type User } from './context.ts';
+export {
+  type Action,
+  callback,
+  type GrainOptions,
+  grain,
+  internal,
+  onJoin,
+  onLeave,
+  read,
+  type UserRule,
+  users,
+} from './decorators.ts';
+export { CallError, EffectError, GrainError } from './errors.ts';
+export { type FetchOptions, FetchResult } from './fetch.ts';
+export { type Topic, topic } from './topic.ts';
+
+// The optional properties let the build tell these types apart, while any number or bigint can be assigned to them.
+
+/** A safe integer. */
+export type Int = number & { readonly granaryInt?: never };
+/** A safe integer that is not negative. */
+export type Uint = number & { readonly granaryUint?: never };
+/** A bigint that fits into 64 bits with a sign. */
+export type Int64 = bigint & { readonly granaryInt64?: never };
+/** A bigint that fits into 64 bits without a sign. */
+export type Uint64 = bigint & { readonly granaryUint64?: never };

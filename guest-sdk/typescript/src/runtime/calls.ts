@@ -1,0 +1,61 @@
+// Calls to other grains. They wait until the script has nothing else to do, and then leave together.
+
+import { CallError } from '../errors.ts';
+import { parseExactly } from '../json.ts';
+import type { Decoder } from '../schema.ts';
+import { host } from './host.ts';
+
+/** The host's limit on concurrent calls. */
+const AT_ONCE = 256;
+
+interface Pending {
+  call: [type: string, key: string, method: string, args: string];
+  /** Made where the call was, for its stack trace. */
+  origin: Error;
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+}
+
+let pending: Pending[] | undefined;
+
+/** For the types that this script defines, by `TYPE/METHOD`. */
+export const resultDecoders = new Map<string, Decoder>();
+
+export function call(...call: Pending['call']): Promise<unknown> {
+  if (!host.handler) throw new Error('top-level code cannot call grains: do that in `activate` or in a method');
+  const origin = new Error();
+  return new Promise((resolve, reject) => {
+    pending ??= [];
+    pending.push({ call, origin, resolve, reject });
+  });
+}
+
+/** Runs promise reactions and makes calls until neither is left. */
+export function drain(): void {
+  for (host.runJobs(); pending; host.runJobs()) {
+    const batch = pending.splice(0, AT_ONCE);
+    if (pending.length === 0) pending = undefined;
+    const replies = host.invoke(batch.flatMap(({ call }) => call));
+    for (const [index, { call, origin, resolve, reject }] of batch.entries()) {
+      const reply = replies[index] ?? '';
+      if (typeof reply === 'string') {
+        resolve(decodeResult(`${call[0]}/${call[2]}`, reply));
+        continue;
+      }
+      const error = new CallError(reply[0], reply[1], reply[2] === undefined ? undefined : parseExactly(reply[2]));
+      Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
+      reject(error);
+    }
+  }
+}
+
+function decodeResult(method: string, reply: string): unknown {
+  const json = parseExactly(reply);
+  const decode = resultDecoders.get(method);
+  try {
+    return decode ? decode(json) : json;
+  } catch {
+    // The callee has committed, so this must not look like a failure. It may be running another revision.
+    return json;
+  }
+}

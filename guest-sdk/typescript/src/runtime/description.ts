@@ -1,0 +1,61 @@
+// Combines what the build derived from a class's types with what its decorators recorded.
+
+import type { Class } from '../classes.ts';
+import { grainOptions, methodOptions, typeName } from '../decorators.ts';
+import { FetchResult } from '../fetch.ts';
+import { parseExactly, stringify } from '../json.ts';
+import { type Decoder, decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
+import { Topic } from '../topic.ts';
+
+/** A method with everything that a call needs, prepared once. */
+export interface Method {
+  name: string;
+  params: string[];
+  decoders: Decoder[];
+  parse(args: string): unknown;
+  stringify(result: unknown): string | undefined;
+}
+
+export function prepareMethods(type: Class, { methods }: Signatures): Map<string, Method> {
+  const prepared = methods.map(({ name, params, result }): [string, Method] => {
+    const decoders = params.map(({ schema, required }): Decoder => {
+      const decode = decoder(schema);
+      return required ? decode : (json) => (json === undefined ? json : decode(json));
+    });
+    if (methodOptions.get(type.prototype[name])?.isCallback) {
+      if (decoders.pop() === undefined)
+        throw new TypeError(`the callback \`${name}\` needs a parameter for the result`);
+      decoders.push((json) => new FetchResult(json as object));
+    }
+    const parse = params.some(({ schema }) => hasBigint(schema)) ? parseExactly : JSON.parse;
+    const names = params.map((param) => param.name);
+    return [name, { name, params: names, decoders, parse, stringify: isPlain(result) ? JSON.stringify : stringify }];
+  });
+  return new Map(prepared);
+}
+
+/** The JSON of docs/reference/describe.md. Also gives the topics their names. */
+export function describe(type: Class, { doc, methods, topics }: Signatures): string {
+  const options = grainOptions.get(type) ?? {};
+  const declared = topics.flatMap(({ name, event }) => {
+    const topic: unknown = Reflect.get(type, name);
+    if (!(topic instanceof Topic)) return [];
+    topic.name = name;
+    return [{ name, event, users: topic.users }];
+  });
+  const description = {
+    name: typeName(type),
+    doc,
+    durability: options.durability ?? 'committed',
+    placement: options.placement,
+    idempotency_window: options.idempotencyWindow,
+    stateless: options.stateless,
+    version: options.version ?? 1,
+    methods: methods.map((method) => {
+      const { isCallback, ...decorated } = methodOptions.get(type.prototype[method.name]) ?? {};
+      return { ...method, kind: 'write', ...decorated };
+    }),
+    topics: declared.length > 0 ? declared : undefined,
+  };
+  return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
+}

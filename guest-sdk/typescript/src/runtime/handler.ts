@@ -1,0 +1,197 @@
+// The functions that engine/exports.c calls. Each returns JSON or a fault, and aborts the turn on anything unexpected.
+
+import { type Class, nameClasses } from '../classes.ts';
+import { type GrainOptions, grainOptions, typeName } from '../decorators.ts';
+import { CallError, EffectError, errorValue, GrainError } from '../errors.ts';
+import { stringify } from '../json.ts';
+import { decoder, Mismatch, type Signatures } from '../schema.ts';
+import { inspect } from '../web/console.ts';
+import { drain, resultDecoders } from './calls.ts';
+import { describe, type Method, prepareMethods } from './description.ts';
+import { host } from './host.ts';
+import { loadState, Refusal } from './load.ts';
+import { saveState } from './save.ts';
+import { describeError, translateStacks } from './stack.ts';
+
+export interface Setup {
+  /** All grain types of the script, and the index of this module's. */
+  grains: Signatures[];
+  selected: number;
+  sources: string[];
+}
+
+type Grain = Record<string, (...args: unknown[]) => unknown>;
+type Fault = [kind: number, message: string, error?: string, status?: number, code?: string];
+const BAD_ARGUMENTS = 0;
+const UNKNOWN_METHOD = 1;
+const GUEST_ERROR = 2;
+const CALL_FAILED = 3;
+/** Refusals of `ctx.fetch` that no call can fail with, so they cannot be passed on. */
+const MISCONFIGURED = ['bad_request', 'origin_not_allowed', 'unknown_secret'];
+
+let type: new () => Grain;
+let options: GrainOptions<object>;
+let fields: string[];
+let methods: Map<string, Method>;
+let instance: Grain | undefined;
+/** The declared paths at which the last `load` dropped data. */
+let dropped: string[] = [];
+/** The rejected promises that nothing handles so far. */
+let unhandled: Map<unknown, unknown> | undefined;
+
+/** Runs before the script's top-level code. */
+export function prepare(): void {
+  host.classes = [];
+  translateStacks((JSON.parse(host.setup) as Setup).sources);
+}
+
+/** Runs after it. */
+export function start(exported: Record<string, Class>): void {
+  const { grains, selected }: Setup = JSON.parse(host.setup);
+  nameClasses(host.classes.splice(0));
+  host.setup = '';
+  let description = '';
+  grains.forEach((signatures, index) => {
+    const found = exported[signatures.exported] as Class;
+    for (const { name, result } of signatures.methods) {
+      resultDecoders.set(`${typeName(found)}/${name}`, decoder(result));
+    }
+    if (index !== selected) return;
+    type = found as typeof type;
+    options = grainOptions.get(type) ?? {};
+    fields = signatures.fields;
+    methods = prepareMethods(type, signatures);
+    description = describe(type, signatures);
+  });
+  drain();
+  host.handler = [() => description, call, save, load, check, trackRejection];
+}
+
+export function abort(error: unknown, prefix = 'Uncaught'): never {
+  return host.abort(`${prefix} ${error instanceof Error ? describeError(error) : inspect(error)}`);
+}
+
+function call(name: string, json: string): string | Fault {
+  const method = methods.get(name);
+  if (!method) return [UNKNOWN_METHOD, `no method \`${name}\`; the methods are ${[...methods.keys()].join(', ')}`];
+  const args = decodeArguments(method, json);
+  if (typeof args === 'string') return [BAD_ARGUMENTS, args];
+  try {
+    instance ??= activate();
+    return method.stringify(settle(instance[name]?.(...args))) ?? 'null';
+  } catch (error) {
+    return fault(error);
+  }
+}
+
+/** The arguments, or what is wrong with them. */
+function decodeArguments({ name, params, decoders, parse }: Method, json: string): unknown[] | string {
+  let index = 0;
+  try {
+    const args = parse(json) as unknown[];
+    if (args.length > decoders.length) return `\`${name}\` takes ${decoders.length} arguments, not ${args.length}`;
+    for (; index < decoders.length; index++) args[index] = decoders[index]?.(args[index]);
+    return args;
+  } catch (error) {
+    if (error instanceof Mismatch)
+      return `invalid argument \`${params[index]}${error.path}\`: expected ${error.expected}`;
+    return `invalid arguments: ${error}`;
+  }
+}
+
+function activate(): Grain {
+  const created = new type();
+  settle(created.activate?.());
+  return created;
+}
+
+/** Finishes all asynchronous work, and returns or throws what `value` settles with. */
+function settle(value: unknown): unknown {
+  if (typeof value === 'object' && value instanceof Promise) return settlePromise(value);
+  finish();
+  return value;
+}
+
+function settlePromise(promise: Promise<unknown>): unknown {
+  let outcome: { value: unknown } | { error: unknown } | undefined;
+  promise.then(
+    (value) => {
+      outcome = { value };
+    },
+    (error) => {
+      // A turn that is going to be undone must make no further calls.
+      outcome = { error: isExpected(error) ? error : abort(error) };
+    },
+  );
+  finish();
+  if (!outcome) {
+    return host.abort(
+      'Uncaught Error: the method waits for a promise that can never settle. A turn can await only calls to grains: ' +
+        'use `ctx.schedule` to continue later, or a topic to notify clients',
+    );
+  }
+  if ('error' in outcome) throw outcome.error;
+  return outcome.value;
+}
+
+function finish(): void {
+  drain();
+  if (unhandled) abort(unhandled.values().next().value, 'Uncaught (in a promise that nothing awaits)');
+}
+
+function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): void {
+  unhandled ??= new Map();
+  if (isHandled) unhandled.delete(promise);
+  else unhandled.set(promise, reason);
+  if (unhandled.size === 0) unhandled = undefined;
+}
+
+function isExpected(error: unknown): error is GrainError | CallError | EffectError {
+  if (error instanceof EffectError) return !MISCONFIGURED.includes(error.code);
+  return error instanceof GrainError || error instanceof CallError;
+}
+
+function fault(error: unknown): Fault {
+  if (!isExpected(error)) return abort(error);
+  try {
+    finish();
+    if (error instanceof GrainError)
+      return [GUEST_ERROR, `${error.message}`, stringify(errorValue(error)), error.status | 0];
+    const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;
+    return [CALL_FAILED, error.message, value, 0, error.code];
+  } catch (other) {
+    return abort(other);
+  }
+}
+
+/** Runs a step of an upgrade. Whatever it throws keeps the grain on its revision. */
+function transfer(step: () => string | undefined): string | undefined | Fault {
+  try {
+    return step();
+  } catch (error) {
+    const message =
+      error instanceof Refusal ? error.message : error instanceof Error ? describeError(error) : inspect(error);
+    return [GUEST_ERROR, message, JSON.stringify(message)];
+  }
+}
+
+function save(): string | undefined | Fault {
+  return transfer(() => (instance ? saveState(instance) : 'null'));
+}
+
+function load(version: number, json: string): string | undefined | Fault {
+  return transfer(() => {
+    if (json === 'null') return undefined;
+    instance = new type();
+    dropped = loadState(instance, json, { ...options, fields, from: version });
+    finish();
+    return undefined;
+  });
+}
+
+function check(): string | undefined | Fault {
+  if (host.requestId() === 'dropped-fields') {
+    return [GUEST_ERROR, 'the dropped fields', JSON.stringify([dropped, []]), 0, 'dropped_fields'];
+  }
+  return transfer(() => void (instance && settle(options.check?.(instance))));
+}

@@ -1,0 +1,67 @@
+// The engine's native functions, from engine/imports.c. Text must be passed as strings, and bytes as `Uint8Array`.
+
+import type { Class } from '../classes.ts';
+
+export type Failure = [code: string, message: string, error?: string];
+
+interface Host {
+  /** Takes the type, key, method and arguments of each call, in one array. */
+  invoke(calls: string[]): (string | Failure)[];
+  send(type: string, key: string, method: string, args: string, delay: number): boolean | Failure;
+  schedule(
+    name: string,
+    kind: number,
+    milliseconds: number,
+    cron: string,
+    zone: string,
+    method: string,
+    args: string,
+  ): boolean | Failure;
+  cancelSchedule(name: string): boolean | Failure;
+  schedules(): string;
+  deleteSelf(): boolean | Failure;
+  fetch(head: string, body: Uint8Array, callback: string, args: string): bigint | Failure;
+  cancelFetch(id: bigint): boolean | Failure;
+  config(name: string): string | undefined;
+  publish(topic: string, event: string, isEphemeral: boolean): boolean | Failure;
+  cursor(topic: string): string;
+  caller(): string;
+  nextId(): string;
+  key(): string;
+  requestId(): string;
+  log(level: number, message: string): void;
+  /** Logs the message and undoes the turn. */
+  abort(message: string): never;
+  fillRandom(bytes: Uint8Array): void;
+  random(): number;
+  encodeUtf8(text: string): Uint8Array<ArrayBuffer>;
+  /** The bytes must be valid. */
+  decodeUtf8(bytes: Uint8Array): string;
+  /** Runs promise reactions until there are none. */
+  runJobs(): void;
+  /** The built-in class of an object, such as `Map`, whatever its prototype. */
+  kindOf(object: object): string;
+  fieldInitializer(type: Class): (() => void) | undefined;
+  /** Alternating names and values. */
+  privateFields(object: object): unknown[];
+  setPrivateField(object: object, position: number, value: unknown): void;
+
+  /** From the build: JSON for handler.ts, and the table of stack.ts. */
+  setup: string;
+  positions: ArrayBuffer;
+  /** The classes of the project's files, which code appended by build/bundle.ts lists here. */
+  classes: [file: string, name: string, type: Class | false][];
+  /** For engine/exports.c. Unset while top-level code runs. */
+  handler?: unknown[];
+}
+
+const outsideEngine = new Proxy(
+  {},
+  {
+    get() {
+      throw new Error('`ctx` and topics work only inside a grain: call the method through a `TestHost`');
+    },
+  },
+);
+
+export const host: Host = (globalThis as { __granary?: Host }).__granary ?? (outsideEngine as Host);

@@ -1,0 +1,145 @@
+// The test host's side of the imports in `wit/`.
+
+import { randomBytes } from 'node:crypto';
+import type { Instance } from './instance.ts';
+import type { Call, Failure, Turn, World } from './world.ts';
+
+const SHORTEST_INTERVAL_MS = 100;
+const REPLY_BYTES = 32;
+
+/** Reads an import's arguments in order. */
+class Arguments {
+  constructor(
+    readonly values: number[],
+    readonly instance: Instance,
+  ) {}
+
+  /** Also converts the bigints of 64-bit arguments. */
+  number(): number {
+    return Number(this.values.shift());
+  }
+
+  text(): string {
+    return this.instance.text(this.number(), this.number());
+  }
+
+  bytes(): Uint8Array {
+    const at = this.number();
+    return this.instance.bytes.slice(at, at + this.number());
+  }
+
+  call(): Call {
+    return { type: this.text(), key: this.text(), method: this.text(), args: this.text() };
+  }
+}
+
+export function answerImport(name: string, values: number[], instance: Instance, world: World, turn?: Turn): void {
+  const out = values.at(-1) ?? 0;
+  const args = new Arguments(values, instance);
+  const invoke = (call: Call): string | Failure =>
+    turn
+      ? world.run(call, { kind: 'grain', type: turn.grain.type, key: turn.grain.key })
+      : { code: 'forbidden', message: 'an upgrade cannot call other grains' };
+  switch (name) {
+    case 'calls.invoke':
+      writeReply(instance, out, invoke(args.call()));
+      break;
+    case 'calls.invoke-all': {
+      const [at, count] = [args.number(), args.number()];
+      const parts = new Arguments([...new Uint32Array(instance.bytes.buffer, at, count * 8)], instance);
+      const [replies] = instance.put(new Uint8Array(count * REPLY_BYTES));
+      for (let index = 0; index < count; index++)
+        writeReply(instance, replies + index * REPLY_BYTES, invoke(parts.call()));
+      new Uint32Array(instance.bytes.buffer, out, 2).set([replies, count]);
+      break;
+    }
+    case 'ids.get':
+      instance.bytes.set(randomBytes(16), out);
+      break;
+    case 'caller.get':
+      instance.setList(out, JSON.stringify(turn?.caller ?? { kind: 'service', name: null }));
+      break;
+    case 'config.get': {
+      const value = world.configuration.get(turn?.grain.type ?? '')?.[args.text()];
+      instance.bytes[out] = Number(typeof value === 'string');
+      if (typeof value === 'string') instance.setList(out + 4, value);
+      break;
+    }
+    case 'events.cursor':
+      instance.setList(out, `${turn?.effects.cursors.get(args.text()) ?? 0}`);
+      break;
+    case 'effects.schedules': {
+      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, ...rest }]) => ({ name, ...rest }));
+      instance.setList(out, JSON.stringify(listed.sort((a, b) => (a.name < b.name ? -1 : 1))));
+      break;
+    }
+    default: {
+      const isAllowed = turn && (turn.mayHaveEffects || name === 'events.publish-ephemeral');
+      const refusal = { code: 'effect_not_allowed', message: 'this turn commits nothing, so it can have no effects' };
+      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, isAllowed ? effect(name, args, world, turn) : refusal);
+    }
+  }
+}
+
+function effect(name: string, args: Arguments, world: World, turn: Turn): boolean | bigint | Failure {
+  const { type, key, revision } = turn.grain;
+  const { schedules, fetches, events, cursors } = turn.effects;
+  const refuse = (call: Call) =>
+    world.misaddressed(call) ??
+    (world.method(call)?.kind === 'read' ? { code: 'effect_not_allowed', message: 'the method is a read' } : undefined);
+  switch (name) {
+    case 'effects.send': {
+      const call = args.call();
+      const due = world.now + args.number();
+      return refuse(call) ?? turn.messages.push({ call, caller: { kind: 'grain', type, key }, due }) > 0;
+    }
+    case 'effects.schedule': {
+      const [schedule, kind, ms, cron, zone] = [args.text(), args.number(), args.number(), args.text(), args.text()];
+      const call = { type, key, method: args.text(), args: args.text() };
+      if (kind === 2 && ms < SHORTEST_INTERVAL_MS)
+        return { code: 'bad_schedule', message: 'the interval is too short' };
+      const timing = [{}, { next_ms: ms }, { every_ms: ms }, { cron, zone }][kind];
+      const entry = { method: call.method, args: call.args, next_ms: world.now + ms, ...timing };
+      return refuse(call) ?? Boolean(schedules.set(schedule, entry));
+    }
+    case 'effects.cancel':
+      return schedules.delete(args.text());
+    case 'effects.delete-self':
+      turn.deletes = true;
+      return true;
+    case 'http.fetch': {
+      const fetch = { head: JSON.parse(args.text()), body: args.bytes(), callback: args.text(), args: args.text() };
+      fetches.set(world.nextFetchId, fetch);
+      return world.nextFetchId++;
+    }
+    case 'http.cancel':
+      return fetches.delete(BigInt(args.number()));
+    default: {
+      const topic = args.text();
+      if (!revision.description.topics?.some(({ name }) => name === topic)) {
+        return { code: 'unknown_topic', message: 'the topic is not a static field of this type' };
+      }
+      if (name === 'events.publish') cursors.set(topic, (cursors.get(topic) ?? 0) + 1);
+      return events.push({ topic, json: args.text() }) > 0;
+    }
+  }
+}
+
+function writeReply(instance: Instance, at: number, reply: string | Failure): void {
+  instance.bytes[at] = Number(typeof reply !== 'string');
+  instance.setList(at + 4, typeof reply === 'string' ? reply : reply.code);
+  if (typeof reply === 'string') return;
+  instance.setList(at + 12, reply.message);
+  instance.bytes[at + 20] = Number(reply.error !== undefined);
+  instance.setList(at + 24, reply.error ?? '');
+}
+
+function writeOutcome(instance: Instance, at: number, payload: number, outcome: boolean | bigint | Failure): void {
+  instance.bytes[at] = Number(typeof outcome === 'object');
+  if (typeof outcome === 'boolean') instance.bytes[at + payload] = Number(outcome);
+  else if (typeof outcome === 'bigint') instance.view.setBigUint64(at + payload, outcome, true);
+  else {
+    instance.setList(at + payload, outcome.code);
+    instance.setList(at + payload + 8, outcome.message);
+  }
+}

@@ -1,0 +1,33 @@
+// Events for a grain's subscribers.
+
+import type { UserRule } from './decorators.ts';
+import { accepted } from './errors.ts';
+import { stringify } from './json.ts';
+import { host } from './runtime/host.ts';
+
+export class Topic<Event> {
+  /** The name of the static field that holds the topic. */
+  name = '';
+
+  constructor(readonly users: UserRule | undefined) {}
+
+  /** Appends an event to the topic's history as part of this turn's commit. */
+  publish(event: Event): void {
+    accepted(host.publish(this.name, stringify(event), false));
+  }
+
+  /** Sends an event to the current subscribers, without history or commit. Reads may do this too. */
+  publishEphemeral(event: Event): void {
+    accepted(host.publish(this.name, stringify(event), true));
+  }
+
+  /** The position after the last event. A subscription from there continues the state that this turn sees. */
+  cursor(): string {
+    return host.cursor(this.name);
+  }
+}
+
+/** Declares a topic, as the value of a static field. `users` opens it to end users. */
+export function topic<Event>({ users }: { users?: boolean | UserRule } = {}): Topic<Event> {
+  return new Topic(users === true ? {} : users || undefined);
+}

@@ -1,0 +1,51 @@
+// `structuredClone`, without its `transfer` option.
+
+import { define, TYPED_ARRAY } from '../runtime/fields.ts';
+import { host } from '../runtime/host.ts';
+
+const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
+
+export function structuredClone<T>(value: T): T {
+  return clone(value, new Map()) as T;
+}
+
+function refuse(what: string): never {
+  throw new DOMException(`${what} could not be cloned`, 'DataCloneError');
+}
+
+function clone(value: unknown, copies: Map<object, object>): unknown {
+  if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`);
+  if (typeof value !== 'object' || value === null) return value;
+  const known = copies.get(value);
+  if (known) return known;
+  const kind = host.kindOf(value);
+  const copy = create(value, kind, copies);
+  copies.set(value, copy);
+  if (copy instanceof Map) {
+    for (const [key, member] of value as Map<unknown, unknown>) copy.set(clone(key, copies), clone(member, copies));
+  } else if (copy instanceof Set) {
+    for (const member of value as Set<unknown>) copy.add(clone(member, copies));
+  } else if (copy instanceof Error) {
+    define(copy, 'stack', (value as Error).stack, false);
+    if ('cause' in value) define(copy, 'cause', clone(value.cause, copies), false);
+  } else if (kind === 'Object' || kind === 'Array') {
+    for (const [key, member] of Object.entries(value)) define(copy, key, clone(member, copies));
+  }
+  return copy;
+}
+
+/** A copy without the members that may refer back to it. */
+function create(value: object, kind: string, copies: Map<object, object>): object {
+  if (kind === 'Object') return {};
+  if (kind === 'Array') return new Array((value as unknown[]).length);
+  if (kind === 'Map') return new Map();
+  if (kind === 'Set') return new Set();
+  if (kind === 'Date') return new Date(value as Date);
+  if (kind === 'RegExp') return new RegExp(value as RegExp);
+  if (kind === 'ArrayBuffer') return (value as ArrayBuffer).slice(0);
+  if (value instanceof Error) return new (ERRORS.find(({ name }) => name === value.name) ?? Error)(value.message);
+  if (/^(Boolean|Number|String|BigInt)$/.test(kind)) return Object(value.valueOf());
+  if (!TYPED_ARRAY.test(kind)) refuse(`a ${kind}`);
+  const { buffer, byteOffset, byteLength, length = byteLength } = value as Uint8Array;
+  return new (Reflect.get(globalThis, kind))(clone(buffer, copies), byteOffset, length);
+}

@@ -1,0 +1,75 @@
+// `console`, whose calls become the grain's log records.
+
+import { host } from '../runtime/host.ts';
+import { describeError } from '../runtime/stack.ts';
+
+const DEPTH = 4;
+const ITEMS = 100;
+
+/** A value on one line, for people. */
+export function inspect(value: unknown, parents: object[] = []): string {
+  if (typeof value === 'string') return parents.length > 0 ? JSON.stringify(value) : value;
+  if (typeof value === 'bigint') return `${value}n`;
+  if (typeof value === 'function') return `[Function ${value.name}]`;
+  if (typeof value !== 'object' || value === null) return String(value);
+  if (value instanceof Error) return describeError(value);
+  if (value instanceof Date) return value.toJSON() ?? 'Invalid Date';
+  if (value instanceof RegExp) return `${value}`;
+  if (parents.includes(value)) return '[Circular]';
+  const type: string = Object.getPrototypeOf(value)?.constructor?.name ?? 'Object';
+  if (parents.length >= DEPTH) return `[${type}]`;
+
+  const nested = (member: unknown) => inspect(member, [...parents, value]);
+  const list = <T>(items: Iterable<T>, show: (item: T) => string) => {
+    const shown: string[] = [];
+    for (const item of items) if (shown.push(shown.length < ITEMS ? show(item) : '...') > ITEMS) break;
+    return shown.length > 0 ? ` ${shown.join(', ')} ` : '';
+  };
+  const label = type === 'Object' || type === 'Array' ? '' : `${type} `;
+  if (value instanceof Map) return `${label}{${list(value, ([key, member]) => `${nested(key)} => ${nested(member)}`)}}`;
+  if (Symbol.iterator in value && (Array.isArray(value) || value instanceof Set || ArrayBuffer.isView(value))) {
+    return `${label}[${list(value as Iterable<unknown>, nested)}]`;
+  }
+  return `${label}{${list(Object.entries(value), ([key, member]) => `${key}: ${nested(member)}`)}}`;
+}
+
+function format([first, ...rest]: unknown[]): string {
+  const substitute = (specifier: string) => {
+    if (specifier === '%%') return '%';
+    if (rest.length === 0) return specifier;
+    const value = rest.shift();
+    if (specifier === '%c') return '';
+    if (specifier === '%i') return `${Math.trunc(Number(value))}`;
+    return specifier === '%j' ? JSON.stringify(value) : inspect(value);
+  };
+  const text =
+    typeof first === 'string' && rest.length > 0 ? first.replace(/%[%sdifjoOc]/g, substitute) : inspect(first);
+  return [text, ...rest.map((value) => inspect(value))].join(' ');
+}
+
+/** The levels are those of the interface `log`. */
+function writer(level: number): (...values: unknown[]) => void {
+  return (...values) => host.log(level, values.length > 0 ? format(values) : '');
+}
+
+const [trace, debug, info, warn, error] = [writer(0), writer(1), writer(2), writer(3), writer(4)];
+const ignore = () => {};
+
+export const console = {
+  trace,
+  debug,
+  info,
+  warn,
+  error,
+  log: info,
+  dir: info,
+  table: info,
+  group: info,
+  groupCollapsed: info,
+  groupEnd: ignore,
+  time: ignore,
+  timeEnd: ignore,
+  assert(condition: unknown, ...values: unknown[]): void {
+    if (!condition) error('Assertion failed:', ...values);
+  },
+};

@@ -1,0 +1,13 @@
+// `URL` and `URLSearchParams`. They are large, so the build adds them only to a script that mentions them.
+
+// @ts-expect-error: the package has no types
+import PureUrl from 'core-js-pure/actual/url/index.js';
+// @ts-expect-error: the package has no types
+import PureParams from 'core-js-pure/actual/url-search-params/index.js';
+import { serializable } from '../classes.ts';
+
+const types: Record<string, new (text: string) => object> = { URL: PureUrl, URLSearchParams: PureParams };
+for (const [name, type] of Object.entries(types)) {
+  Object.defineProperty(globalThis, name, { value: type, writable: true, configurable: true });
+  serializable(type, name, { save: String, load: (text) => new type(text) });
+}

@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import { Account } from './index.ts';
+
+test('a transfer moves money, and cannot overdraw', async () => {
+  const host = new TestHost();
+  const alice = host.grain(Account, 'alice');
+  await alice.deposit(100);
+  assert.equal(await alice.transfer('bob', 30), 70);
+  assert.equal(await host.grain(Account, 'bob').balance(), 30);
+  assert.equal(await alice.inDoubt(), 0);
+  await assert.rejects(alice.transfer('bob', 71), { status: 409, error: { InsufficientFunds: { balance: 70 } } });
+});
+
+test('a standing order repeats until it is cancelled', async () => {
+  const host = new TestHost();
+  const alice = host.grain(Account, 'alice');
+  await alice.deposit(100);
+  await alice.standingOrder('bob', 10, 60_000);
+  host.advance(180_000);
+  assert.equal(await alice.cancelStandingOrder('bob'), true);
+  host.advance(180_000);
+  assert.equal(await host.grain(Account, 'bob').balance(), 30);
+});

@@ -1,0 +1,43 @@
+// What the build accepts, and what it says about the rest.
+
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import { build } from './project.ts';
+
+const PLAIN = `export default class ShoppingCart {
+  constructor() { this.items = []; }
+  /** @param {string} item */
+  add(item, count = 1) { return this.items.push(...Array(count).fill(item + 'ü')); }
+}`;
+
+test('plain JavaScript is checked by its JSDoc, and builds reproducibly from any encoding', async () => {
+  const modules = build({ 'cart.js': PLAIN });
+  const cart = new TestHost(modules).grain<{ add(item: unknown, count?: number): number }>('shopping-cart', 'a');
+  assert.deepEqual([await cart.add('a'), await cart.add('b', 2)], [1, 3]);
+  await assert.rejects(cart.add(5), { code: 'bad_arguments' });
+  const windows = Buffer.from(`\ufeff${PLAIN.replaceAll('\n', '\r\n')}`, 'utf16le');
+  const [one, other] = [modules, build({ 'cart.js': windows })].map((at) =>
+    fs.readFileSync(`${at}/shopping-cart.wasm`),
+  );
+  assert.ok(one?.equals(other as Buffer));
+});
+
+test('a script that cannot work is refused with the cause', () => {
+  for (const [code, message] of [
+    [
+      "import 'node:fs'; export default class A { a() {} }",
+      /`node:fs` is not available in a grain: keep data in fields/,
+    ],
+    ['export default class A { a(n: Missing) {} }', /a.ts\(1,31\).*Cannot find name 'Missing'/],
+    [
+      'export default class A {\n a(f: { run: () => void }) {} }',
+      /a.ts:2: in `a`, the parameter `f` uses .* a function/,
+    ],
+    ['export class A { a() {} }', /exports no grain type/],
+    ['crypto.randomUUID();\nexport default class A { a() {} }', /top-level code .* `crypto`[\s\S]*\(a.ts:1:\d+\)/],
+  ] as const) {
+    assert.throws(() => build({ 'a.ts': code }), message);
+  }
+});

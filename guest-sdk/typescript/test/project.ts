@@ -1,0 +1,26 @@
+// Builds scripts as `granary build` does, each in a temporary project without a tsconfig.json.
+
+import { spawnSync } from 'node:child_process';
+import fs from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+const SDK = fileURLToPath(new URL('..', import.meta.url));
+const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'granary-sdk-')));
+process.on('exit', () => fs.rmSync(root, { recursive: true }));
+
+/** Returns the directory of the modules, or throws what the build printed. The first file is the script. */
+export function build(files: Record<string, string | Buffer>): string {
+  const cwd = fs.mkdtempSync(path.join(root, 'project-'));
+  fs.symlinkSync(path.join(SDK, 'node_modules'), path.join(cwd, 'node_modules'));
+  for (const [name, content] of Object.entries(files)) fs.writeFileSync(path.join(cwd, name), content);
+  const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
+  const { status, stderr } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8' });
+  if (status !== 0) throw new Error(stderr);
+  return path.join(cwd, '.granary/modules');
+}
+
+export function source(file: string): string {
+  return fs.readFileSync(path.join(SDK, file), 'utf8');
+}

@@ -1,0 +1,58 @@
+//! Builds a TypeScript or JavaScript project with the SDK that this binary carries.
+//!
+//! The SDK is written into the project before each build, so it always matches the engine that came with the binary.
+//!
+//! **Not here:** bundling, schemas and the engine, which are in `guest-sdk/typescript`.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs, io};
+
+use crate::{Failure, embedded};
+
+/// The SDK's directory in a project.
+pub(crate) const SDK: &str = ".granary/sdk";
+/// Where the archive and the Debian package have the engine, relative to the binary's directory.
+const PACKAGED: [&str; 2] = ["engine", "../share/granary/engine"];
+
+/// The SDK's files, with their paths in [`SDK`].
+pub(crate) fn sdk() -> impl Iterator<Item = (&'static str, &'static str)> {
+    embedded::below("guest-sdk/typescript").filter(|(path, _)| !path.starts_with("templates/"))
+}
+
+/// Returns the module of each type that `script` exports.
+pub(crate) fn build(folder: &Path, script: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let sdk = folder.join(SDK);
+    refresh(&sdk).map_err(|error| Failure::Refused(format!("cannot write {}: {error}", sdk.display())))?;
+    let binary = env::current_exe().unwrap_or_default();
+    let mut node = Command::new("node");
+    node.arg(sdk.join("build.mjs")).arg(script);
+    node.args(PACKAGED.map(|directory| binary.with_file_name(directory)));
+    let output = node.current_dir(folder).stderr(Stdio::inherit()).output();
+    let output = output.map_err(|error| {
+        Failure::Refused(format!(
+            "cannot run node: {error}. Install Node.js 20 or later from https://nodejs.org"
+        ))
+    })?;
+    if !output.status.success() {
+        return Err(Failure::Refused("the build failed: see above".to_owned()));
+    }
+    let printed = String::from_utf8_lossy(&output.stdout);
+    Ok(printed.lines().map(|module| folder.join(module)).collect())
+}
+
+/// Replaces a copy that another release wrote, or that was edited.
+fn refresh(directory: &Path) -> io::Result<()> {
+    if sdk().all(|(path, text)| fs::read(directory.join(path)).is_ok_and(|found| found == text.as_bytes())) {
+        return Ok(());
+    }
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
+    }
+    for (path, text) in sdk() {
+        let path = directory.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
+        fs::write(path, text)?;
+    }
+    Ok(())
+}
