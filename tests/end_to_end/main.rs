@@ -55,5 +55,6 @@ mod tls;
 mod traces;
 mod turns;
 mod type_config;
+mod typescript;
 mod upgrades;
 mod values;

@@ -33,7 +33,7 @@ fn target() -> PathBuf {
 }
 
 /// Makes a crate in a folder, and returns the crate's.
-fn new(folder: &Path, words: &[&str]) -> PathBuf {
+pub(crate) fn new(folder: &Path, words: &[&str]) -> PathBuf {
     let made = run(Command::new(built::granary())
         .arg("new")
         .args(words)
@@ -43,13 +43,13 @@ fn new(folder: &Path, words: &[&str]) -> PathBuf {
 }
 
 /// `granary dev` in a crate.
-struct Dev {
+pub(crate) struct Dev {
     child: Child,
     said: Box<dyn Iterator<Item = String>>,
 }
 
 impl Dev {
-    fn start(folder: &Path) -> Dev {
+    pub(crate) fn start(folder: &Path) -> Dev {
         let mut command = Command::new(built::granary());
         command
             .args([
@@ -75,7 +75,7 @@ impl Dev {
     }
 
     /// Reads on to the line with this text, and returns what's behind it.
-    fn says(&mut self, text: &str) -> String {
+    pub(crate) fn says(&mut self, text: &str) -> String {
         let line = self.said.find_map(|line| Some(line.split_once(text)?.1.to_owned()));
         line.unwrap_or_else(|| panic!("it ended before it said `{text}`"))
     }

@@ -19,8 +19,8 @@ const CRATE = {
   sha256: 'a0204d8d85764c3e52c58764a91cfcd962d4f3eeb7cba6f37f570e86d4c3a940',
 };
 const ZIG_VERSION = '0.17.1';
-const OWN_SOURCES = ['internals.c', 'heap.c', 'exports.c', 'imports.c'];
-const QUICKJS_SOURCES = ['dtoa.c', 'libregexp.c', 'libunicode.c'];
+const OWN_SOURCES = ['internals.c', 'regexp.c', 'heap.c', 'exports.c', 'imports.c'];
+const QUICKJS_SOURCES = ['dtoa.c', 'libunicode.c'];
 const TARGET = ['-target', 'wasm32-wasi', '-O2', '-g0', '-mbulk-memory'];
 const COMPILE = [
   ...TARGET,
@@ -31,10 +31,11 @@ const COMPILE = [
   ...['malloc', 'calloc', 'realloc', 'free', 'malloc_usable_size'].map((name) => `-D${name}=granary_${name}`),
 ];
 // The host recognizes the stack by the name `__stack_pointer`, so names must stay.
-const LINK = ['-target', 'wasm32-wasi', '-O2', '-mbulk-memory', '-mexec-model=reactor', '-Wl,-z,stack-size=262144'];
+const LINK = ['-target', 'wasm32-wasi', '-O2', '-mbulk-memory', '-mexec-model=reactor', '-Wl,-z,stack-size=524288'];
 
 const here = path.dirname(fileURLToPath(import.meta.url));
-const cache = path.join(process.env.XDG_CACHE_HOME || path.join(os.homedir(), '.cache'), 'granary', 'quickjs');
+const caches = process.env.XDG_CACHE_HOME || path.join(os.homedir(), '.cache');
+const cache = path.resolve(process.env.GRANARY_ENGINE_CACHE || path.join(caches, 'granary', 'quickjs'));
 
 /**
  * Returns the path of the engine, which is built unless one of these directories or the cache has it.

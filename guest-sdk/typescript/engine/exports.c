@@ -12,9 +12,8 @@
     EXPORT("cabi_post_granary:grain/handler@0.1.0#" #name) void granary_end_##name(void *result) { end_turn(); }       \
     EXPORT("granary:grain/handler@0.1.0#" #name) void *granary_##name(__VA_ARGS__)
 
-// QuickJS measures only the stack in linear memory. This much of it must run out before the host's native stack does,
-// in every kind of recursion, because only the former can be caught.
-#define STACK_BYTES (224 << 10)
+// Of the stack in linear memory. This much must run out before the host's native stack of 1 MiB does.
+#define STACK_BYTES (448 << 10)
 // Cyclic garbage that a small grain may hold between turns.
 #define GARBAGE_BYTES (4 << 10)
 // The growth at which QuickJS collects within a turn.

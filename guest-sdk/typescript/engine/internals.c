@@ -3,6 +3,8 @@
 // Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
 // grain's allocations together. The macro has no other effect.
 #define __SANITIZE_ADDRESS__ 1
+#include "padding.h"
+#define __builtin_frame_address(level) GRANARY_PADDING()
 #include "quickjs.c"
 
 #include "internals.h"

@@ -197,7 +197,7 @@ test("the web APIs agree with Node.js's", async () => {
 test('garbage leaves a grain as small as it was', () => {
   const instance = new World().instantiate(module);
   const base = instance.bytes.slice();
-  const STACK = 256 << 10;
+  const STACK = 512 << 10;
   const changed = () => instance.bytes.filter((byte, at) => at >= STACK && byte !== base[at]).length;
   for (let call = 1; call <= 20_000; call++) {
     instance.handle('call', 'a', 'test', 'churn', `[${call}]`);

@@ -16,6 +16,7 @@ mod streams;
 mod three_hosts;
 mod throughput;
 mod turn;
+mod typescript;
 
 use crate::Outcome;
 use crate::table::Row;
@@ -73,6 +74,7 @@ pub(crate) const ALL: &[Case] = &[
     ("w5", crash::measure),
     ("turn", turn::measure),
     ("state", state::measure),
+    ("typescript", typescript::measure),
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),

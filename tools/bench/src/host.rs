@@ -225,10 +225,13 @@ pub(crate) fn binary() -> Outcome<PathBuf> {
 
 /// The bytes of one of this repository's guests.
 pub(crate) fn module(name: &str) -> Outcome<Vec<u8>> {
-    let folder =
-        std::env::var_os("GRANARY_GUESTS").map_or(release_folder()?.join("../wasm32-wasip1/release"), PathBuf::from);
-    let path = folder.join(format!("{}.wasm", name.replace('-', "_")));
+    let path = guests_folder()?.join(format!("{}.wasm", name.replace('-', "_")));
     std::fs::read(&path).map_err(|error| format!("{}: {error}; `cargo xtask bench` builds it", path.display()).into())
+}
+
+/// The folder of the built guests.
+pub(crate) fn guests_folder() -> Outcome<PathBuf> {
+    Ok(std::env::var_os("GRANARY_GUESTS").map_or(release_folder()?.join("../wasm32-wasip1/release"), PathBuf::from))
 }
 
 /// The folder that this program is in.

@@ -59,7 +59,10 @@ impl GrainToml {
 fn run(folder: &Path, build: &str, module: &Path) -> Result<PathBuf, Failure> {
     let mut shell = Command::new("sh");
     // The only thing that a build says on stdout is the module's path.
-    shell.args(["-c", build]).current_dir(folder).stdout(Stdio::from(stderr()));
+    shell
+        .args(["-c", build])
+        .current_dir(folder)
+        .stdout(Stdio::from(stderr()));
     let status = shell.status();
     let status = status.map_err(|error| Failure::Refused(format!("cannot run `sh`: {error}")))?;
     let module = folder.join(module);

@@ -72,8 +72,7 @@ impl New {
             return self.template.files(name, sdk.as_deref()).ok_or_else(unavailable);
         }
         if self.sdk.is_some() {
-            let what =
-                "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project";
+            let what = "`--sdk` applies only to Rust: omit it, and the SDK is copied into the project";
             return Err(Failure::Usage(what.to_owned()));
         }
         self.lang.files(self.template, name).ok_or_else(unavailable)

@@ -26,6 +26,9 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     if args.contains(&"density") {
         build_density_guests(&workspace, &modules)?;
     }
+    if args.contains(&"typescript") || !args.contains(&"--only") {
+        build_script_guests(&workspace, &modules)?;
+    }
     run_quietly(
         "bench",
         &mut workspace.cargo(&["build", "--profile=dist", "--locked", ANCHOR, "--package=bench"]),
@@ -53,6 +56,16 @@ fn build_guests(workspace: &Workspace) -> Result<PathBuf, String> {
         run_quietly(guest, build.env("CARGO_TARGET_DIR", &target))?;
     }
     Ok(target.join(GUEST_TARGET).join("release"))
+}
+
+/// Builds the TypeScript template, and the guests that `tools/bench/guests/script` adds to it, in `modules/script`.
+fn build_script_guests(workspace: &Workspace, modules: &Path) -> Result<(), String> {
+    const STEPS: &str = r#"rm -rf script && "$0" new script --lang typescript && cd script &&
+        mv src/index.ts src/counter.ts && cp "$1"/* src && npm install --no-audit --no-fund && "$0" build"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", STEPS]).arg(workspace.shipped());
+    shell.arg(workspace.root.join("tools/bench/guests/script"));
+    run_quietly("TypeScript guests", shell.current_dir(modules))
 }
 
 /// Builds the guests that only `density` needs into `modules`, and the Go template if Go is installed.

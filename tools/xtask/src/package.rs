@@ -85,6 +85,9 @@ impl Release {
         printed("strip", Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
         let version = printed("granary --version", Command::new(&stripped).arg("--version"))?;
         let version = version.trim().trim_start_matches("granary ").to_owned();
+        let mut engine = Command::new("node");
+        engine.arg(workspace.root.join("guest-sdk/typescript/engine/build.mjs"));
+        run_quietly("the JavaScript engine", engine.arg(folder.join("engine")))?;
         let mut git = Command::new("git");
         git.current_dir(&workspace.root).env("TZ", "UTC");
         git.args(["log", "-1", "--format=%ct %cD"]);

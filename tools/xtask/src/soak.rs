@@ -14,9 +14,11 @@
 mod fault_suite;
 mod previous_release;
 
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::work::in_words;
+use crate::work::run_quietly;
 use crate::workspace::Workspace;
 use crate::{browser, fuzz, host, simulate, test};
 
@@ -95,6 +97,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     soak.covered
         .push("a restore from SeaweedFS, and a bucket outage of five minutes".to_owned());
     soak.browser();
+    soak.typescript(&workspace);
     soak.faults(&workspace, time * FAULTS_PERCENT / 100);
     soak.chaos(&workspace, time * CHAOS_PERCENT / 100);
     soak.lifetimes(&workspace, time * LIFETIMES_PERCENT / 100);
@@ -154,6 +157,18 @@ impl Soak {
             self.found.push(format!("  cargo xtask browser: {error}"));
         }
         self.covered.push("the examples in Chromium on three hosts".to_owned());
+    }
+
+    fn typescript(&mut self, workspace: &Workspace) {
+        let mut suite = Command::new(workspace.root.join("tests/languages/run"));
+        suite.arg("typescript").env("GRANARY", workspace.granary());
+        if let Err(error) = run_quietly(
+            "TypeScript templates",
+            suite.env("GRANARY_MODULES", workspace.modules()),
+        ) {
+            self.found.push(format!("  tests/languages/run typescript: {error}"));
+        }
+        self.covered.push("the TypeScript templates".to_owned());
     }
 
     fn faults(&mut self, workspace: &Workspace, time: Duration) {

@@ -73,11 +73,12 @@ export function abort(error: unknown, prefix = 'Uncaught'): never {
 
 function call(name: string, json: string): string | Fault {
   const method = methods.get(name);
-  if (!method) return [UNKNOWN_METHOD, `no method \`${name}\`; the methods are ${[...methods.keys()].join(', ')}`];
-  const args = decodeArguments(method, json);
+  const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
   try {
     instance ??= activate();
+    // Only now, because a host measures a new grain by calling a method that does not exist.
+    if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     return method.stringify(settle(instance[name]?.(...args))) ?? 'null';
   } catch (error) {
     return fault(error);

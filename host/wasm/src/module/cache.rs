@@ -183,7 +183,11 @@ impl Cache {
         for entry in fs::read_dir(&self.folder)? {
             let entry = entry?;
             let facts = entry.metadata()?;
-            if entry.path().extension().is_some_and(|kind| kind == CODE || kind == DESCRIPTION) {
+            if entry
+                .path()
+                .extension()
+                .is_some_and(|kind| kind == CODE || kind == DESCRIPTION)
+            {
                 files.push((facts.modified()?, facts.len(), entry.path()));
             }
         }

@@ -61,7 +61,9 @@ fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> 
     embedded::below(template).next()?;
     let (old, new) = (format!("name: '{example}'"), format!("name: '{name}'"));
     let own = embedded::below(template).chain(embedded::below("guest-sdk/typescript/templates/project"));
-    let mut files: Vec<File> = own.map(|(path, text)| File::new(path, text.replace(&old, &new))).collect();
+    let mut files: Vec<File> = own
+        .map(|(path, text)| File::new(path, text.replace(&old, &new)))
+        .collect();
     files.extend(script::sdk().map(|(path, text)| File::new(format!("{}/{path}", script::SDK), text)));
     files.push(File::new(".gitignore", "/.granary\n/target\nnode_modules/\n"));
     Some(files)

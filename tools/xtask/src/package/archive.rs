@@ -17,6 +17,7 @@ pub(super) fn make(release: &Release, out: &Path) -> Result<(PathBuf, String), S
         tree.copy(file, 0o644, &release.workspace.root.join(file))?;
     }
     tree.copy_all("docs", &release.workspace.root.join("docs"))?;
+    tree.copy_all("engine", &release.folder.join("engine"))?;
     tree.write("THIRD-PARTY", 0o644, &release.notices)?;
     for shell in SHELLS {
         tree.write(
