@@ -172,9 +172,18 @@ impl Proposer {
 
     /// When [`Input::Wake`] is due.
     pub fn deadline(&self) -> Option<Time> {
-        let retry = self.is_outstanding().then_some(self.retry_at);
         let lease = (self.is_active() && !self.isolated).then(|| self.lease_end());
-        retry.into_iter().chain(lease).min()
+        self.retry_deadline().into_iter().chain(lease).min()
+    }
+
+    /// The same for a driver that knows that the lease goes on.
+    pub(super) fn retry_deadline(&self) -> Option<Time> {
+        self.is_outstanding().then_some(self.retry_at)
+    }
+
+    /// The configuration whose replicas are asked.
+    pub(super) fn configuration(&self) -> ConfigNumber {
+        self.set.n
     }
 
     /// The next question's stamp: higher than all before, and at least `at_least`.

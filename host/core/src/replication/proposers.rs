@@ -2,17 +2,19 @@
 //!
 //! Every activation, idle and `volatile` ones included, has a quorum confirm its ballot once a second. Else an isolated
 //! host would serve for ever grains that others have long taken over. The activations of a slot ask together. The first
-//! question names them all. While they are the same, a number stands for them.
+//! question names them all, and from then on a number stands for them (`proposers/renewing.rs`).
 //!
 //! Ballots: a counter that an ended activation has used or met isn't used again. One number for the host stands for all
 //! its grains.
 //!
 //! **Not here:** one grain's rules ([`proposer`](super::proposer)).
 
+mod renewing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::messages::{Message, ReplicaRequest, ReplicaResponse};
+use super::messages::{Message, ReplicaResponse};
 use super::mutation::Rules;
 use super::proposer::{Input, Limits, Output, Proposer};
 use super::renewal::Renewals;
@@ -22,8 +24,8 @@ use crate::id::{Ballot, GrainId, HostId};
 use crate::slot::Slot;
 use crate::time::Time;
 
-/// Grains in one question about ballots; a replica reads no more of one.
-const QUESTION_GRAINS: usize = 512;
+/// Group numbers begin at 1.
+const NO_GROUP: u64 = 0;
 
 /// All proposers of one host, by grain, with the renewal of their ballots.
 #[derive(Debug)]
@@ -39,6 +41,7 @@ pub struct Proposers {
     renewals: Renewals,
     /// The highest counter that an activation had used or met when it ended.
     used: u64,
+    isolated: usize,
 }
 
 #[derive(Debug)]
@@ -47,6 +50,9 @@ struct Entry {
     /// When the grain is looked at. Its deadline may be later: most are put off again and again, and it would cost more
     /// to follow each time.
     due: Option<Time>,
+    /// The last group that the activation was named in, and the version of it that the proposer has heard.
+    group: u64,
+    version: u64,
 }
 
 impl Proposers {
@@ -62,6 +68,7 @@ impl Proposers {
             deadlines: BTreeSet::new(),
             renewals: Renewals::new(incarnation, limits.renewal_nanos),
             used: 0,
+            isolated: 0,
         }
     }
 
@@ -78,11 +85,15 @@ impl Proposers {
             return;
         }
         self.sets.insert(slot, set.clone());
-        if self.renewals.group(slot).is_some() {
-            self.renewals.changed(now, slot);
+        // The members read their group's last answers, and then watch their own leases.
+        if let Some(group) = self.renewals.group(slot) {
+            group.lease_end = None;
         }
         for grain in self.grains_of(slot) {
             self.handle(now, grain, Input::Assigned(set.clone()), out);
+        }
+        if let Some(renewal) = self.renewals.get(slot) {
+            renewal.group = None;
         }
     }
 
@@ -95,20 +106,52 @@ impl Proposers {
             if let Some(set) = self.sets.get(&slot) {
                 proposer.handle(now, Input::Assigned(set.clone()), &mut Vec::new());
             }
-            self.grains.insert((slot, grain), Entry { proposer, due: None });
+            let entry = Entry {
+                proposer,
+                due: None,
+                group: NO_GROUP,
+                version: 0,
+            };
+            self.grains.insert((slot, grain), entry);
         }
-        let Some(Entry { proposer, due }) = self.grains.get_mut(&(slot, grain)) else {
+        self.step(now, grain, Some(input), out);
+    }
+
+    /// Brings a proposer up to date with its slot's renewals, gives it the input if there is one, and notes its deadline.
+    fn step(&mut self, now: Time, grain: GrainId, input: Option<Input>, out: &mut Vec<(GrainId, Output)>) {
+        let slot = Slot::of(grain);
+        let Some(entry) = self.grains.get_mut(&(slot, grain)) else {
             return;
         };
-        let was_active = proposer.is_active();
-        let mut outputs = Vec::new();
-        proposer.handle(now, input, &mut outputs);
+        let (was_active, was_isolated) = (entry.proposer.is_active(), entry.proposer.is_isolated());
+        let (mut outputs, renewal) = (Vec::new(), self.renewals.get(slot));
+        if let Some(renewal) = &renewal {
+            entry.catch_up(now, renewal, &mut outputs);
+        }
+        let Entry {
+            proposer, due, group, ..
+        } = entry;
+        if let Some(input) = input {
+            proposer.handle(now, input, &mut outputs);
+        }
         out.extend(outputs.into_iter().map(|output| (grain, output)));
+        let mut is_lease_watched = false;
+        if let Some(renewal) = renewal {
+            renewal.stamp = renewal.stamp.max(proposer.stamp());
+            let own = renewal.group.as_ref().filter(|it| it.number == *group);
+            is_lease_watched = own.is_some_and(|group| group.lease_end.is_some());
+        }
         if proposer.is_active() != was_active {
-            self.renewals.changed(now, slot);
+            *group = NO_GROUP;
+            self.renewals.changed(now, grain, !was_active, proposer.stamp());
         }
         let is_over = proposer.is_over() || proposer.is_cold();
-        let deadline = proposer.deadline().filter(|_| !is_over);
+        self.isolated = self.isolated + usize::from(proposer.is_isolated() && !is_over) - usize::from(was_isolated);
+        let deadline = match is_lease_watched {
+            true => proposer.retry_deadline(),
+            false => proposer.deadline(),
+        };
+        let deadline = deadline.filter(|_| !is_over);
         let is_earlier = deadline.is_some_and(|at| due.is_none_or(|due| at < due));
         if is_over || is_earlier {
             let before = std::mem::replace(due, deadline);
@@ -152,49 +195,11 @@ impl Proposers {
                     self.handle(now, grain, Input::Received { from, n, answer }, out);
                 }
             }
-            ReplicaResponse::Renewed { .. } => self.renewed(now, from, n, &answer, out),
+            ReplicaResponse::Renewed { .. } => self.renewed(now, (from, n), &answer, out),
             answer => {
                 if let Some(grain) = answer.grain() {
                     self.handle(now, grain, Input::Received { from, n, answer }, out);
                 }
-            }
-        }
-    }
-
-    /// Takes a replica's answer about all activations of a slot.
-    fn renewed(
-        &mut self,
-        now: Time,
-        from: HostId,
-        n: ConfigNumber,
-        answer: &ReplicaResponse,
-        out: &mut Vec<(GrainId, Output)>,
-    ) {
-        let ReplicaResponse::Renewed {
-            slot,
-            stamp,
-            group,
-            is_good,
-        } = *answer
-        else {
-            return;
-        };
-        if self.renewals.group(slot) != Some(group) {
-            // The activations are others by now, and are asked about anew.
-            return;
-        }
-        let grains = self.grains_of(slot);
-        if !is_good {
-            let questions = self.name(now, slot, Some(group)).into_iter();
-            let questions = questions.map(|ask| Message::Ask { n, ask });
-            let sends = questions.map(|message| Output::Send { to: from, message });
-            return out.extend(grains.first().copied().into_iter().cycle().zip(sends));
-        }
-        // Once a quorum has said so, the other replicas tell nothing new.
-        if !self.active(slot).all(|proposer| proposer.is_confirmed_at(stamp)) {
-            for grain in grains {
-                let answer = answer.clone();
-                self.handle(now, grain, Input::Received { from, n, answer }, out);
             }
         }
     }
@@ -213,7 +218,7 @@ impl Proposers {
             }
         }
         while let Some(slot) = self.renewals.next(now) {
-            self.renew(now, slot, sends);
+            self.renew(now, slot, out, sends);
         }
     }
 
@@ -230,69 +235,12 @@ impl Proposers {
 
     /// How many activations have not heard from a quorum for too long.
     pub fn isolated(&self) -> usize {
-        self.grains
-            .values()
-            .filter(|entry| entry.proposer.is_isolated())
-            .count()
+        self.isolated
     }
 
     /// All grains that have a proposer.
     pub fn grains(&self) -> impl Iterator<Item = GrainId> {
         self.grains.keys().map(|(_, grain)| *grain)
-    }
-
-    /// Asks the slot's replicas whether the ballots of its activations are still good.
-    fn renew(&mut self, now: Time, slot: Slot, sends: &mut Vec<(HostId, Message)>) {
-        if self.active(slot).next().is_none() {
-            return self.renewals.remove(slot);
-        }
-        let is_due = self.active(slot).any(|proposer| proposer.is_renewal_due(now));
-        let Some(set) = self.sets.get(&slot).filter(|_| is_due).cloned() else {
-            return;
-        };
-        let questions = match self.renewals.group(slot) {
-            Some(group) => {
-                let stamp = self.stamp(now, slot);
-                vec![ReplicaRequest::Renew { slot, stamp, group }]
-            }
-            None => {
-                let is_group = self.active(slot).count() <= QUESTION_GRAINS;
-                let group = is_group.then(|| self.renewals.begin_group(slot)).flatten();
-                self.name(now, slot, group)
-            }
-        };
-        for to in &set.hosts {
-            let asks = questions.iter().cloned();
-            sends.extend(asks.map(|ask| (*to, Message::Ask { n: set.n, ask })));
-        }
-    }
-
-    /// Questions that name a slot's activations. They are a group only if they fit into one.
-    fn name(&mut self, now: Time, slot: Slot, group: Option<u64>) -> Vec<ReplicaRequest> {
-        let stamp = self.stamp(now, slot);
-        let active = self.active(slot).map(|proposer| (proposer.grain(), proposer.ballot()));
-        let active: Vec<(GrainId, Ballot)> = active.collect();
-        let questions = active.chunks(QUESTION_GRAINS).map(|grains| ReplicaRequest::Confirm {
-            slot,
-            stamp,
-            grains: grains.to_vec(),
-            group,
-        });
-        questions.collect()
-    }
-
-    /// A stamp above all earlier ones of the slot's activations, which take note of it.
-    fn stamp(&mut self, now: Time, slot: Slot) -> u64 {
-        let last = self.active(slot).map(Proposer::stamp).max();
-        let stamp = last.map_or(now.0, |last| now.0.max(last + 1));
-        let entries = self.grains.range_mut(all_of(slot));
-        entries.for_each(|(_, entry)| entry.proposer.catch_up(stamp));
-        stamp
-    }
-
-    fn active(&self, slot: Slot) -> impl Iterator<Item = &Proposer> {
-        let proposers = self.grains.range(all_of(slot)).map(|(_, entry)| &entry.proposer);
-        proposers.filter(|proposer| proposer.is_active())
     }
 
     fn grains_of(&self, slot: Slot) -> Vec<GrainId> {
@@ -331,7 +279,7 @@ impl ReplicaResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replication::messages::NackReason;
+    use crate::replication::messages::{NackReason, ReplicaRequest};
     use crate::replication::tests::{GRAIN, ballot_of, host, set};
 
     fn activate() -> Input {

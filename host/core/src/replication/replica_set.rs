@@ -1,5 +1,7 @@
 //! Which hosts hold a slot, and how many of them decide.
 
+use std::collections::BTreeMap;
+
 use crate::configuration::config::ConfigNumber;
 use crate::id::HostId;
 
@@ -13,6 +15,13 @@ pub struct ReplicaSet {
 }
 
 impl ReplicaSet {
+    /// The highest stamp that a quorum has answered, given each host's latest.
+    pub(super) fn quorum_stamp(&self, answered: &BTreeMap<HostId, u64>) -> Option<u64> {
+        let stamps = || self.hosts.iter().filter_map(|host| answered.get(host));
+        let by_a_quorum = |stamp: &&u64| stamps().filter(|other| other >= stamp).count() >= self.quorum();
+        stamps().filter(by_a_quorum).max().copied()
+    }
+
     /// **Invariant 3**: how many replicas have to promise, accept or confirm, `q` with `2q > R`. Any two such groups
     /// share a replica; R = 2 needs both.
     pub fn quorum(&self) -> usize {

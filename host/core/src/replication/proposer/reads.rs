@@ -109,9 +109,7 @@ impl Proposer {
 
     /// The highest stamp that a quorum of the present replicas has answered.
     pub(super) fn quorum_stamp(&self) -> Option<u64> {
-        let stamps = || self.set.hosts.iter().filter_map(|host| self.confirmed.get(host));
-        let by_a_quorum = |stamp: &&u64| stamps().filter(|other| other >= stamp).count() >= self.set.quorum();
-        stamps().filter(by_a_quorum).max().copied()
+        self.set.quorum_stamp(&self.confirmed)
     }
 
     /// The lease's end: a stamp is no earlier than the time of its question, and hardly later.

@@ -74,13 +74,13 @@ impl Replica {
             }
             ReplicaRequest::Release { grain, ballot, to } => {
                 if admitted.is_ok() {
-                    self.release(now, grain, ballot, to, out);
+                    self.keeping_group(ballot.host, |replica| replica.release(now, grain, ballot, to, out));
                 }
                 return;
             }
             ReplicaRequest::Forget { grain, ballot, hash } => {
                 if admitted.is_ok() {
-                    self.forget(grain, ballot, hash, out);
+                    self.keeping_group(ballot.host, |replica| replica.forget(grain, ballot, hash, out));
                 }
                 return;
             }

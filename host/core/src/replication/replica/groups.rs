@@ -2,7 +2,7 @@
 //!
 //! A host confirms the ballots of all its activations once a second, although hardly any of them change. So a replica
 //! remembers that it has found a whole group good. From then on the group's number stands for its ballots, until one of
-//! its grains has another holder: its ballot may be outdated, and the next question has to name them all again.
+//! its grains is taken over: its ballot may be outdated, and the next question has to name them all again.
 //!
 //! The idea is that of the coalesced heartbeats by which databases keep many Raft groups alive.
 //!
@@ -102,6 +102,14 @@ impl Replica {
         let group = self.groups.get_mut(&from);
         let group = group.filter(|group| (group.number, group.n) == (number, n));
         group.map(|group| group.until = until).is_some()
+    }
+
+    /// Runs `end` for an activation that `host` has given up. The host no longer counts it among its group, which
+    /// therefore stays good.
+    pub(super) fn keeping_group(&mut self, host: HostId, end: impl FnOnce(&mut Replica)) {
+        let group = self.groups.get(&host).copied();
+        end(self);
+        self.groups.extend(group.map(|group| (host, group)));
     }
 
     /// A grain's register. Its holder's time is what renewals have made of it.

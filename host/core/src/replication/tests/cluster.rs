@@ -2,6 +2,8 @@
 //!
 //! This is no simulator: a few runs show that what has to happen does happen once time goes by.
 
+mod groups;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
@@ -31,6 +33,8 @@ struct Cluster {
     cut: BTreeSet<HostId>,
     now: Time,
     sent: u64,
+    /// Ballots that questions have named.
+    named: usize,
     seed: u64,
     /// Whether messages are lost and doubled; they are late in any case.
     is_bad: bool,
@@ -56,6 +60,7 @@ impl Cluster {
             cut: BTreeSet::new(),
             now: Time(0),
             sent: 0,
+            named: 0,
             seed,
             is_bad: true,
         };
@@ -88,6 +93,11 @@ impl Cluster {
 
     /// A third of all messages is lost, a third comes twice, all come late.
     fn post(&mut self, from: HostId, to: HostId, message: Message) {
+        if let Message::Ask { ask, .. } = &message
+            && let ReplicaRequest::Confirm { grains, .. } = ask
+        {
+            self.named += grains.len();
+        }
         let copies = if self.is_bad { self.random(3) } else { 1 };
         for _ in 0..copies {
             let at = self.now.plus_nanos((1 + self.random(40)) * MILLI);

@@ -77,6 +77,7 @@ fn run(seed: u64, rules: Rules) -> Option<u32> {
             }
             (2, Some((grain, ballot))) => {
                 held[from].retain(|(held, _)| *held != grain);
+                groups[from].1.retain(|member| *member != (grain, ballot));
                 let to = (rng.below(2) == 0).then_some(host(2));
                 ReplicaRequest::Release { grain, ballot, to }
             }
