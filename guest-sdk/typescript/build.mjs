@@ -9,6 +9,9 @@ try {
   const esbuild = await import('esbuild').catch((error) => {
     throw error.code === 'ERR_MODULE_NOT_FOUND' ? new Error('packages are missing: run `npm install`') : error;
   });
+  await import('typescript/sync').catch(() => {
+    throw new Error('TypeScript 7.1 or later is needed: run `npm install --save-dev typescript@~7.1`');
+  });
   // Node.js 20 cannot run TypeScript.
   const sdk = fileURLToPath(new URL('.', import.meta.url));
   const outfile = `${process.cwd()}/.granary/build.mjs`;

@@ -290,6 +290,8 @@ NATIVE(field_initializer) { return granary_field_initializer(argv[0]); }
 
 NATIVE(private_fields) { return granary_private_fields(ctx, argv[0]); }
 
+NATIVE(named_keys) { return granary_named_keys(ctx, argv[0]); }
+
 NATIVE(set_private_field) {
     granary_set_private_field(ctx, argv[0], integer(ctx, argv[1]), argv[2]);
     return JS_UNDEFINED;
@@ -326,6 +328,7 @@ static const struct {
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
     {"privateFields", 1, private_fields},
+    {"namedKeys", 1, named_keys},
     {"setPrivateField", 3, set_private_field},
 };
 

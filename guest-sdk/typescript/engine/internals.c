@@ -98,6 +98,19 @@ JSValue granary_private_fields(JSContext *ctx, JSValueConst value) {
     return fields;
 }
 
+JSValue granary_named_keys(JSContext *ctx, JSValueConst value) {
+    JSValue keys = JS_NewArray(ctx);
+    if (!JS_IsObject(value)) return keys;
+    JSShape *shape = JS_VALUE_GET_OBJ(value)->shape;
+    for (uint32_t i = 0, length = 0; i < shape->prop_count; i++) {
+        JSAtom atom = get_shape_prop(shape)[i].atom;
+        if (atom == JS_ATOM_NULL || __JS_AtomIsTaggedInt(atom)) continue;
+        if (JS_AtomGetKind(ctx, atom) == JS_ATOM_KIND_PRIVATE) continue;
+        JS_DefinePropertyValueUint32(ctx, keys, length++, JS_AtomToValue(ctx, atom), JS_PROP_C_W_E);
+    }
+    return keys;
+}
+
 void granary_set_private_field(JSContext *ctx, JSValueConst target, uint32_t position, JSValueConst value) {
     if (!JS_IsObject(target)) return;
     JSObject *object = JS_VALUE_GET_OBJ(target);

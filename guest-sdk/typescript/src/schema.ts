@@ -152,22 +152,26 @@ function union(alternatives: Schema[], compile: Compile): Decoder {
   const size = (schema: Schema) => Object.keys(schema.properties ?? {}).length;
   const sorted = alternatives.toSorted((a, b) => size(b) - size(a));
   const cases = sorted.map((schema) => ({ decode: compile(schema), properties: schema.properties }));
+  const hasChoice = cases.filter(({ properties }) => properties).length > 1;
   const what = expected({ anyOf: alternatives });
   return (json) => {
-    // Among those, one that knows all of this object's properties is the better match.
-    const keys = isObject(json) ? Object.keys(json) : [];
-    const isWhole = ({ properties }: (typeof cases)[0]) => !properties || keys.every((key) => key in properties);
-    let deepest = new Mismatch(what);
-    for (const { decode } of [...cases.filter(isWhole), ...cases.filter((other) => !isWhole(other))]) {
+    let deepest: Mismatch | undefined;
+    for (const { decode } of hasChoice && isObject(json) ? wholeFirst(cases, Object.keys(json)) : cases) {
       try {
         return decode(json);
       } catch (error) {
         if (!(error instanceof Mismatch)) throw error;
-        if (depth(error) > depth(deepest)) deepest = error;
+        if (depth(error) > (deepest ? depth(deepest) : 0)) deepest = error;
       }
     }
-    throw deepest;
+    throw deepest ?? new Mismatch(what);
   };
+}
+
+/** An alternative that knows all of an object's properties is the better match. */
+function wholeFirst<T extends Pick<Schema, 'properties'>>(cases: T[], keys: string[]): T[] {
+  const isWhole = ({ properties }: T) => !properties || keys.every((key) => Object.hasOwn(properties, key));
+  return [...cases.filter(isWhole), ...cases.filter((other) => !isWhole(other))];
 }
 
 /** How far an alternative got. A wrong tag says less about the cause than any other property. */

@@ -51,6 +51,7 @@ test('built-in types arrive as they were', async () => {
     undefined, null, NaN, -0, -Infinity, 2 ** 60, 0.1, 10n ** 40n, 'lone \\ud800', new Date(5), new Date(NaN), /a/gy,
     new Map([[{ key: 1 }, new Set([1n, 'a'])]]), [1, , 3], 'a1'.match(/(?<digit>\\d)/), Object.create(null),
     JSON.parse('{"__proto__": 1, "$ref": 2, "$$": 3, "#x": 4}'), new Float64Array([NaN, 1]), new BigInt64Array([-1n]),
+    Object.assign(new Uint8Array(2), { name: 'x' }), Object.freeze([1]), new Array(2),
     new DataView(new ArrayBuffer(4), 1, 2), new ArrayBuffer(2, { maxByteLength: 8 }), new RangeError('r', { cause: [1] }),
   ]`;
   const show = `const show = (v) => typeof v !== 'object' || !v ? typeof v + (Object.is(v, -0) ? '-0' : escape(v)) : [
@@ -77,6 +78,30 @@ test('shared objects, cycles and long chains keep their shape', async () => {
     views[0][4] = 9;
     return [self.value.self === self, map.get(map) === map, length, views[1][0]];`;
   assert.deepEqual(await across(before, after), [true, true, 20000, 9]);
+});
+
+test('random graphs arrive with the same shape', async () => {
+  const make = `let seed = 1;
+    const next = (n) => (seed = (seed * 48271) % 2147483647) % n;
+    const nodes = Array.from({ length: 2000 }, () => [{}, [], new Map(), new Set(), new Tally()][next(5)]);
+    const pick = () => next(4) ? nodes[next(nodes.length)] : [1.5, '$ref', null, undefined, 7n][next(5)];
+    for (const node of nodes) for (let edge = next(5); edge > 0; edge--) {
+      if (node instanceof Map) node.set(pick(), pick());
+      else if (node instanceof Set) node.add(pick());
+      else node[Array.isArray(node) ? next(4) : ['a', '$ref', '$$', '$class', '#p', '0'][next(6)]] = pick();
+    }
+    const graph = nodes.slice(0, 50);`;
+  const walk = `const walk = (root) => {
+    const ids = new Map([[root, 0]]), id = (v) => typeof v !== 'object' || !v ? String(v) : (ids.has(v) || ids.set(v, ids.size), ids.get(v));
+    const lines = [];
+    for (const [node] of ids) lines.push([node.total?.(), ...[...(node.entries && !Array.isArray(node) ? node.entries() : Object.entries(node))].flat().map(id)].join());
+    return lines; };`;
+  const [found, wanted] = (await across(
+    `${make} self.value = graph`,
+    `${make} ${walk} return [self.value, graph].map(walk)`,
+  )) as string[][];
+  assert.ok((wanted?.length ?? 0) > 500);
+  assert.deepEqual(found, wanted);
 });
 
 test('instances get their new class, with private fields and the defaults of new ones', async () => {

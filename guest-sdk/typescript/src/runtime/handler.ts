@@ -108,9 +108,13 @@ function activate(): Grain {
 
 /** Finishes all asynchronous work, and returns or throws what `value` settles with. */
 function settle(value: unknown): unknown {
-  if (typeof value === 'object' && value instanceof Promise) return settlePromise(value);
+  if (typeof value === 'object' && isThenable(value)) return settlePromise(Promise.resolve(value));
   finish();
   return value;
+}
+
+function isThenable(value: object | null): boolean {
+  return typeof (value as { then?: unknown } | null)?.then === 'function';
 }
 
 function settlePromise(promise: Promise<unknown>): unknown {

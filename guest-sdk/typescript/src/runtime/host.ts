@@ -44,6 +44,8 @@ interface Host {
   fieldInitializer(type: Class): (() => void) | undefined;
   /** Alternating names and values. */
   privateFields(object: object): unknown[];
+  /** The own keys that are not indexes. */
+  namedKeys(object: object): (string | symbol)[];
   setPrivateField(object: object, position: number, value: unknown): void;
 
   /** From the build: JSON for handler.ts, and the table of stack.ts. */

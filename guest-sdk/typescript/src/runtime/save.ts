@@ -3,7 +3,7 @@
 // A value that cannot be carried is written as a marker instead of failing here. This code is already deployed and cannot
 // be corrected, whereas the revision that loads the marker can.
 
-import { classByPrototype, Uncarried } from '../classes.ts';
+import { classByPrototype, type Named, Uncarried } from '../classes.ts';
 import { toBase64 } from '../json.ts';
 import { privateFields, TYPED_ARRAY } from './fields.ts';
 import { host } from './host.ts';
@@ -106,26 +106,25 @@ class Writer {
     if (object instanceof Uncarried) return void Object.assign(node, unsupported(object.reason));
     const prototype: object | null = Object.getPrototypeOf(object);
     const named = prototype && classByPrototype.get(prototype);
-    if (named?.codec) {
-      // A document of its own, since it must be complete before the codec can load it.
-      const writer = new Writer();
-      writer.write(node, '$saved', named.codec.save(object), depth);
-      writer.finish(node).$class = named.name;
-      return;
-    }
+    if (named?.codec) return void this.writeThroughCodec(node, object, named, depth);
     if (!this.writeContents(node, object, kind, depth)) return void Object.assign(node, unsupported(`a ${kind}`));
     if (named || !prototype) node.$class = named ? named.name : null;
     else if (prototype !== (Reflect.get(globalThis, kind) as { prototype: object }).prototype) {
       node.$unsupported = `an instance of ${prototype.constructor?.name || 'an anonymous class'}, which is not \`serializable\``;
     }
-    // Listing the keys of a typed array would list every index.
-    if (TYPED_ARRAY.test(kind)) return;
-    this.writeFields(
-      node,
-      object,
-      Reflect.ownKeys(object).filter((key) => kind !== 'Array' || key !== 'length'),
-      depth,
-    );
+    const keys = TYPED_ARRAY.test(kind) ? host.namedKeys(object) : Reflect.ownKeys(object);
+    this.writeFields(node, object, kind === 'Array' ? keys.filter((key) => key !== 'length') : keys, depth);
+  }
+
+  /** A document of its own, since it must be complete before the codec can load it. */
+  writeThroughCodec(node: Node, object: object, { name, codec }: Named, depth: number): void {
+    try {
+      const writer = new Writer();
+      writer.write(node, '$saved', codec?.save(object), depth);
+      writer.finish(node).$class = name;
+    } catch (error) {
+      node.$unsupported = `an instance of ${name}, whose codec threw ${error}`;
+    }
   }
 
   /** Writes what a built-in class keeps outside of properties. Returns false for a class that cannot be carried. */
@@ -169,8 +168,7 @@ class Writer {
 
 function isDenseArray(object: object): boolean {
   if (host.kindOf(object) !== 'Array' || Object.getPrototypeOf(object) !== Array.prototype) return false;
-  // Indexes come first, so `length` is at its own position only if none is missing.
-  const keys = Reflect.ownKeys(object);
-  const { length } = object as unknown[];
-  return keys.length === length + 1 && keys[length] === 'length';
+  if (host.namedKeys(object).length > 1) return false;
+  for (let index = (object as unknown[]).length - 1; index >= 0; index--) if (!(index in object)) return false;
+  return true;
 }
