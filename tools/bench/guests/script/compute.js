@@ -3,7 +3,7 @@
 const WORK = {
   arithmetic() {
     let sum = 0;
-    for (let n = 0; n < 5_000_000; n++) sum = (sum + n * n) % 1_000_003;
+    for (let n = 0; n < 5_000_000; n++) sum = (sum + (n ^ (sum >> 3))) & 0xfffffff;
     return sum;
   },
   'sorting objects'() {
