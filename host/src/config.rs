@@ -10,6 +10,7 @@ use granary_core::activation::Limits;
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
 use granary_http::HttpConfig;
 pub use granary_outgoing::ClientConfig as OutgoingConfig;
+pub use granary_postgres::Config as DatabaseConfig;
 pub use granary_runtime::operations::ArchiveConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
@@ -44,6 +45,8 @@ pub struct HostConfig {
     pub outgoing: OutgoingConfig,
     /// The key that encrypts the types' secrets.
     pub secret_key: Option<Secret>,
+    /// The PostgreSQL database that holds all state, in place of the data folder.
+    pub database: Option<DatabaseConfig>,
     /// The continuous archive.
     pub archive: Option<ArchiveConfig>,
     /// The cluster that the host takes part in; `None` for a host that is alone.
@@ -107,6 +110,7 @@ impl HostConfig {
             memory: MemoryConfig::default(),
             outgoing: OutgoingConfig::default(),
             secret_key: None,
+            database: None,
             archive: None,
             cluster: None,
             sampling: None,
@@ -131,6 +135,15 @@ impl HostConfig {
         self.storage.log_grains = self.storage.log_grains.min(budget / 8 / LOG_GRAIN_BYTES);
         self.storage.cache_bytes = self.storage.cache_bytes.min(budget / 8);
         self.memory.waiting_bytes.get_or_insert(budget / 8);
+        if self.database.is_some() {
+            // The log stays empty, and the folder holds only caches.
+            self.storage.segment_bytes = 1 << 20;
+            (
+                self.storage.ballast_bytes,
+                self.storage.reserve_bytes,
+                self.storage.reserve_percent,
+            ) = (0, 0, 0);
+        }
         self.outgoing.requests = self.outgoing.requests.min(self.spare_descriptors());
         self
     }

@@ -4,6 +4,7 @@
 
 mod addresses;
 mod archive;
+mod database;
 mod figures;
 mod lag;
 mod load;
@@ -333,6 +334,7 @@ fn check(config: &HostConfig) -> Result<u64, StartError> {
         return Err(StartError::Refused(detail));
     }
     granary_outgoing::Client::new(&config.outgoing).map_err(StartError::Refused)?;
+    database::check(config).map_err(StartError::Refused)?;
     archive::check(config).map_err(StartError::Refused)?;
     check_member(config)?;
     Ok(memory_bytes)
@@ -396,7 +398,9 @@ async fn open_member(
     if before.is_none() {
         addresses::check_http_first(config.listen, cluster.listen).map_err(StartError::Refused)?;
     }
+    let link = database::connect(config, cluster, parts, before.is_some()).await;
     let (handle, inbox) = channel_to_task();
+    let handle = handle.with_link(link.map_err(StartError::Refused)?);
     let opened = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await;
     let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
     tracing::info!(address = %member.address(), "listening for other hosts");

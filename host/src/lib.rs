@@ -7,6 +7,7 @@ pub mod config;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod host;
+pub mod restore;
 
 pub use granary_archive as archive;
 pub use granary_base::{audit, duration, outlet, spans, telemetry, text_file};

@@ -31,6 +31,7 @@ mod messages;
 mod migrating;
 mod outgoing;
 mod overload;
+mod postgres;
 mod presence;
 mod queries;
 mod query_model;

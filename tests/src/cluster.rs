@@ -156,6 +156,9 @@ impl Cluster {
 
     /// A join token of the first host that runs.
     pub fn token(&self) -> String {
+        if let Some(url) = self.hosts[0].database_url() {
+            return url.to_owned();
+        }
         let reply = self
             .running()
             .next()

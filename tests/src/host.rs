@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::client::{Client, Reply, Request};
+use crate::postgres::{self, Postgres};
 use crate::{built, wait};
 
 /// Recovery reads the log: seconds at most, also on a busy machine.
@@ -31,6 +33,8 @@ pub struct Host {
     compiles: bool,
     child: Option<Child>,
     address: SocketAddr,
+    /// The server and the URL that `GRANARY_TEST_STORAGE` has given this host.
+    database: Option<(Arc<Postgres>, String)>,
 }
 
 impl Host {
@@ -109,6 +113,7 @@ impl Host {
             variables: Vec::new(),
             compiles: false,
             child: None,
+            database: None,
             address: SocketAddr::from(([127, 0, 0, 1], 0)),
         }
     }
@@ -128,6 +133,7 @@ impl Host {
         } else {
             self.binary.clone().unwrap_or_else(built::granary)
         };
+        self.select_database();
         if !self.compiles && !self.data().exists() {
             self.take_machine_code();
         }
@@ -149,7 +155,7 @@ impl Host {
             } else {
                 &["--listen", "127.0.0.1:0"]
             })
-            .args(&self.flags)
+            .args(self.flags_with_database())
             .args(if self.is_alone() { &["--alone"][..] } else { &[] })
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -198,10 +204,39 @@ impl Host {
         }
     }
 
+    /// The URL that `GRANARY_TEST_STORAGE` has given this host. It serves as the join token.
+    pub fn database_url(&self) -> Option<&str> {
+        Some(&self.database.as_ref()?.1)
+    }
+
+    fn select_database(&mut self) {
+        if self.sabotage.is_some() || self.has_flag("--storage") {
+            return;
+        }
+        let Some(server) = postgres::selected() else { return };
+        let joined = self.flags.iter().skip_while(|flag| *flag != "--join").nth(1).cloned();
+        let url = joined.or(self.database_url().map(str::to_owned));
+        let url = url.unwrap_or_else(|| server.url(&server.create()));
+        self.database = Some((server, url));
+    }
+
+    fn flags_with_database(&self) -> Vec<&str> {
+        let mut flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
+        if let Some(url) = self.database_url() {
+            if let Some(at) = flags.iter().position(|flag| *flag == "--join") {
+                flags.drain(at..at + 2);
+            }
+            flags.retain(|flag| *flag != "--alone");
+            flags.extend(["--storage", url]);
+        }
+        flags
+    }
+
     /// Whether to pass `--alone`: no flag is about a cluster, as in most tests.
     fn is_alone(&self) -> bool {
-        let says_it = |flag: &String| flag.starts_with("--cluster") || flag == "--join" || flag == "--alone";
-        self.sabotage.is_none() && !self.flags.iter().any(says_it)
+        let says_it =
+            |flag: &String| flag.starts_with("--cluster") || ["--join", "--alone", "--storage"].contains(&&**flag);
+        self.sabotage.is_none() && self.database.is_none() && !self.flags.iter().any(says_it)
     }
 
     /// SIGKILL; returns when the host is gone.

@@ -26,6 +26,7 @@ pub mod occupied;
 pub mod openssl;
 pub mod past;
 pub mod port;
+pub mod postgres;
 pub mod procfs;
 pub mod query;
 pub mod recovery;

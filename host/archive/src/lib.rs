@@ -41,7 +41,7 @@ pub use self::manifest::{Owner, Window};
 pub use self::position::Position;
 pub use self::reader::{Archive, GrainPage, RecoveryPoint};
 pub use self::replay::{Grains, Rebuilt};
-pub use self::restore::{Restored, UNFINISHED};
+pub use self::restore::{Images, Restored, UNFINISHED};
 pub use self::seal::Key;
 pub use self::verify::Verified;
 #[doc(hidden)]

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::commit::Commit;
-use granary_core::id::{Ballot, GrainType};
+use granary_core::id::{Ballot, GrainType, Revision};
 use granary_core::system::Edit;
-use granary_storage::{SledStorage, Storage, StorageConfig, StorageError, type_config};
+use granary_storage::{ModuleRecord, SledStorage, Storage, StorageConfig, StorageError, type_config};
 
 use crate::seal::random;
-use crate::{Archive, ArchiveError, Catalog, RecoveryPoint};
+use crate::{Archive, ArchiveError, Catalog, Grains, RecoveryPoint};
 
 /// Exists in a data directory while a restore is writing it.
 pub const UNFINISHED: &str = "restoring";
@@ -27,6 +27,17 @@ pub struct Restored {
     /// Types with at least one revision.
     pub types: u64,
 }
+
+/// See [`Archive::images`].
+#[derive(Debug)]
+pub struct Images<'a> {
+    grains: Grains,
+    catalog: &'a Catalog,
+    skipped: u64,
+    existing: u64,
+}
+
+type Currents = Vec<(GrainType, Revision)>;
 
 /// A target directory that is emptied again unless the restore finishes.
 struct Target {
@@ -48,27 +59,20 @@ impl Archive {
         mut progress: impl FnMut(u64, u64, u64),
     ) -> Result<Restored, ArchiveError> {
         let catalog = self.catalog(point).await?;
-        let mut grains = self.grains(point, None).await?;
+        let mut images = self.images(point, &catalog).await?;
         let mut target = Target::claim(data)?;
         let failed = |error: StorageError| ArchiveError::Store(format!("cannot write {}: {error}", data.display()));
         let storage = SledStorage::open(data, StorageConfig::default()).map_err(failed)?;
         self.restore_types(&catalog, &storage, failed).await?;
         type_config::write(data, type_config).map_err(failed)?;
-        let mut restored = Restored {
-            grains: 0,
-            types: catalog.currents.len() as u64,
-        };
-        let skipped = (1 << 40) + u128::from_le_bytes(random()) as u64 % (1 << 44);
-        while let Some(rebuilt) = grains.next().await? {
-            catalog.check(&rebuilt)?;
-            let mut commit = rebuilt.stored.to_commit(&rebuilt.grain);
+        while let Some(mut commit) = images.next(&mut progress).await? {
             // The old hosts do not exist in the new cluster.
             commit.ballot = Ballot {
                 host: storage.host(),
                 incarnation: storage.incarnation(),
                 ..commit.ballot
             };
-            skip_numbers(&mut commit, skipped);
+
             loop {
                 match storage.admit() {
                     Err(StorageError::Overloaded) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -76,14 +80,11 @@ impl Archive {
                 }
             }
             storage.append(&commit);
-            restored.grains += u64::from(rebuilt.stored.exists());
-            let (done, total) = grains.progress();
-            progress(restored.grains, done, total);
         }
         storage.close();
         drop(storage);
         target.finish().map_err(|error| failed(error.into()))?;
-        Ok(restored)
+        Ok(images.restored())
     }
 
     async fn restore_types(
@@ -92,20 +93,68 @@ impl Archive {
         storage: &Arc<SledStorage>,
         failed: impl Fn(StorageError) -> ArchiveError,
     ) -> Result<(), ArchiveError> {
-        let invalid = |kind: &str| ArchiveError::damaged("the catalog", format!("invalid type {kind:?}"));
+        let (records, currents) = catalog.types()?;
         // Newest first, because storage prunes unused revisions when a newer one comes, and no grain is there yet.
-        for record in catalog.revisions.iter().rev() {
+        for record in records.iter().rev() {
             storage
                 .put_module(&self.module(&record.module).await?)
                 .map_err(&failed)?;
-            let record = record.to_stored().ok_or_else(|| invalid(&record.kind))?;
-            storage.put_revision(&record).map_err(&failed)?;
+            storage.put_revision(record).map_err(&failed)?;
         }
-        for (kind, revision) in &catalog.currents {
-            let kind = GrainType::new(kind).map_err(|_| invalid(kind))?;
-            storage.switch(&kind, *revision).map_err(&failed)?;
+        for (kind, revision) in &currents {
+            storage.switch(kind, *revision).map_err(&failed)?;
         }
         Ok(())
+    }
+
+    /// The grains of a point, whose catalog this is, as a restore stores them.
+    pub async fn images<'a>(&self, point: &RecoveryPoint, catalog: &'a Catalog) -> Result<Images<'a>, ArchiveError> {
+        Ok(Images {
+            grains: self.grains(point, None).await?,
+            catalog,
+            skipped: (1 << 40) + u128::from_le_bytes(random()) as u64 % (1 << 44),
+            existing: 0,
+        })
+    }
+}
+
+impl Images<'_> {
+    /// The next grain as a commit that copies its whole state. `progress` is as for [`Archive::restore`].
+    pub async fn next(&mut self, progress: &mut impl FnMut(u64, u64, u64)) -> Result<Option<Commit>, ArchiveError> {
+        let Some(rebuilt) = self.grains.next().await? else {
+            return Ok(None);
+        };
+        self.catalog.check(&rebuilt)?;
+        let mut image = rebuilt.stored.to_commit(&rebuilt.grain);
+        skip_numbers(&mut image, self.skipped);
+        self.existing += u64::from(rebuilt.stored.exists());
+        let (done, total) = self.grains.progress();
+        progress(self.existing, done, total);
+        Ok(Some(image))
+    }
+
+    /// What has been returned so far.
+    pub fn restored(&self) -> Restored {
+        Restored {
+            grains: self.existing,
+            types: self.catalog.currents.len() as u64,
+        }
+    }
+}
+
+impl Catalog {
+    /// The revisions, and each type's current one, as storage keeps them.
+    pub fn types(&self) -> Result<(Vec<ModuleRecord>, Currents), ArchiveError> {
+        let invalid = |kind: &str| ArchiveError::damaged("the catalog", format!("invalid type {kind:?}"));
+        let records = self.revisions.iter();
+        let records = records.map(|record| record.to_stored().ok_or_else(|| invalid(&record.kind)));
+        let current = |(kind, revision): (&String, &Revision)| {
+            GrainType::new(kind)
+                .map(|kind| (kind, *revision))
+                .map_err(|_| invalid(kind))
+        };
+        let currents = self.currents.iter().map(current);
+        Ok((records.collect::<Result<_, _>>()?, currents.collect::<Result<_, _>>()?))
     }
 }
 

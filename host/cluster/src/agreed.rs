@@ -34,11 +34,9 @@ pub struct AgreedTable {
 impl AgreedTable {
     /// `name` determines the table's id, and so must never change.
     pub fn new(cluster: Handle, me: HostId, name: &str) -> AgreedTable {
-        let mut id = [0; 16];
-        id.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..16]);
         AgreedTable {
             cluster,
-            id: GrainId(id),
+            id: table_id(name),
             seed: AtomicU64::new(me.0[..8].try_into().map(u64::from_le_bytes).unwrap_or_default()),
             editing: tokio::sync::Mutex::default(),
         }
@@ -71,4 +69,11 @@ impl AgreedTable {
         let agreed = timeout_at(limit, agree).await;
         agreed.inspect_err(|_| self.cluster.close(self.id, None)).ok()
     }
+}
+
+/// The ID under which the table of this name is stored.
+pub fn table_id(name: &str) -> GrainId {
+    let mut id = [0; 16];
+    id.copy_from_slice(&blake3::hash(name.as_bytes()).as_bytes()[..16]);
+    GrainId(id)
 }

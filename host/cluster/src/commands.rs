@@ -13,6 +13,7 @@ use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use granary_core::shared::{Request, Response};
 use granary_core::slot::SlotSet;
 use granary_storage::Stored;
 use tokio::sync::oneshot;
@@ -123,7 +124,16 @@ pub(super) enum ClusterCommand {
         reply: oneshot::Sender<Vec<Option<Accepted>>>,
     },
     Freeze(Hold),
+    Store(StoreEvent),
     Stop,
+}
+
+/// News from a shared store.
+pub(crate) enum StoreEvent {
+    Answered(Arc<Request>, Response),
+    Configured(Arc<Config>),
+    /// Other hosts may have taken over some of this one's grains.
+    Displaced,
 }
 
 /// An order to take no commands for a moment.

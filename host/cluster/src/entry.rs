@@ -29,7 +29,7 @@ const JOIN_PAUSE: Duration = Duration::from_secs(1);
 /// A host that has its identity.
 pub(super) struct Entered {
     pub(super) identity: Identity,
-    /// The addresses of the hosts that it met, if it has just entered by the cluster secret.
+    /// The addresses of the hosts that it met, if it has just entered by the cluster secret or a shared store.
     pub(super) met: Option<Vec<SocketAddr>>,
 }
 
@@ -176,7 +176,7 @@ async fn join_when_available(token: &JoinToken, me: HostId, startup: &Startup) -
     }
 }
 
-fn has_state(data: &Path, storage: &dyn Storage) -> Result<bool, StorageError> {
+pub(super) fn has_state(data: &Path, storage: &dyn Storage) -> Result<bool, StorageError> {
     let mut found = !storage.revisions()?.is_empty() || type_config::read(data)?.is_some();
     storage.each(&mut |_, head| found |= !head.deleted)?;
     Ok(found)

@@ -30,6 +30,18 @@ pub enum MemberError {
          so that the others join it"
     )]
     HasStateAndSize,
+    /// The host is to use a shared store, but its directory has state that the store lacks.
+    #[error(
+        "the data directory holds state in embedded storage, which --storage would ignore; use an empty --data \
+         directory, and move the state with `granary backup` and `granary restore`"
+    )]
+    HasEmbeddedState,
+    /// The directory has cached another cluster's modules and configuration.
+    #[error(
+        "the data directory was used with another database: check --storage, or empty the directory, which holds \
+         only caches"
+    )]
+    OtherDatabase,
     /// The wait for the cluster was cancelled. The next start continues it.
     #[error("stopped while waiting for the cluster")]
     Cancelled,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
+use granary_core::api::{CallFailure, Code};
 use granary_core::cluster::recovery::Recovery;
 use granary_core::cluster::{self as machine, ClusterRecord, Input, Settings};
 use granary_core::configuration::config::{ClusterId, Config, Member};
@@ -23,6 +24,8 @@ use granary_core::message::Token;
 use granary_core::placement::{HealthReports, LoadReport, Policy};
 use granary_core::replication::messages::{CommitHash, Proposal};
 use granary_core::routing::{self, ForwardState, RouteRequest};
+use granary_core::shared::SharedCluster;
+use granary_core::time::Time;
 use granary_storage::{DurableSink, Storage, StorageError};
 use tokio::runtime;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -30,7 +33,10 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 pub use self::freeze::Frozen;
-use super::commands::{ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, TaskStatus};
+use super::backend::{Backend, Replicated};
+use super::commands::{
+    ActivationListener, ClusterCommand, Counts, Edit, Edited, OpenError, Opened, Route, StoreEvent, TaskStatus,
+};
 use super::config::ClusterConfig;
 use super::persistence::copies::stored_of;
 use super::persistence::files;
@@ -38,6 +44,8 @@ use super::persistence::files::Files;
 use super::persistence::journal;
 use super::persistence::journal::Journal;
 use super::persistence::reader::Reader;
+use super::shared::backend::Shared;
+use super::shared::link::Link;
 use super::task::{ClusterTask, Codec};
 use super::transport::quic::Held;
 use super::transport::{self, CallError, Transport};
@@ -83,6 +91,7 @@ pub struct Handle {
     health: Arc<Mutex<HealthReports>>,
     format_level: Arc<AtomicU8>,
     transport: Arc<OnceLock<Arc<dyn Transport>>>,
+    link: Option<Arc<Link>>,
 }
 
 /// Returns a handle whose commands wait until the cluster task is opened.
@@ -98,46 +107,62 @@ pub fn channel_to_task() -> (Handle, Inbox) {
         health: Arc::default(),
         format_level: Arc::new(AtomicU8::new(FormatLevel::FIRST.0)),
         transport: Arc::default(),
+        link: None,
     };
     (handle, Inbox(inbox))
 }
 
-/// Replays what the host has on its disk, and starts the cluster task.
+/// Starts the cluster task.
 pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<JoinHandle<()>, StorageError> {
+    let now = start.clock.time();
+    let (backend, founds): (Box<dyn Backend>, _) = match handle.link() {
+        Some(link) => {
+            let shared = Shared {
+                machine: SharedCluster::new(start.storage.host(), start.seed),
+                link: link.clone(),
+                local: start.storage.clone(),
+                commands: handle.commands.clone(),
+                net: start.net.clone(),
+            };
+            (Box::new(shared), None)
+        }
+        None => recover(&start, handle, now)?,
+    };
     let Start {
-        data,
-        cluster,
-        founds,
         storage,
         transport,
         net,
         clock,
-        seed,
-        config,
+        ..
     } = start;
-    let mut settings = Settings::new(storage.host(), storage.incarnation(), cluster, seed);
-    let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-    settings.chain.down_nanos = nanos(config.remove_after);
-    settings.chain.join_nanos = nanos(config.join_after);
-    settings.share = config.share();
-    let mut recovery = Recovery::new(settings, storage.durable());
-    let now = clock.time();
-    let journal = open_journal(data, handle, &mut |record| recovery.journal(now, record))?;
-    storage.each(&mut |name, head| recovery.stored(&name, files::accepted(&head)))?;
-    let founds = founds.filter(|_| !recovery.is_member());
     let reader = Reader::start(storage.clone(), handle.commands.clone())?;
     let codec = Codec::start(&transport, handle.commands.clone())?;
-    let mut files = Files { storage, journal };
-    let cluster = recovery.finish(now, founds.is_some(), &mut files);
-    let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
     handle.transport.get_or_init(|| transport.clone());
     let (agreed, counts) = (handle.config.clone(), handle.counts.clone());
-    let mut cluster_task = ClusterTask::new(cluster, (files, reader, codec), transport, clock, agreed, counts);
+    let mut cluster_task = ClusterTask::new(backend, (storage, reader, codec), transport, clock, agreed, counts);
     cluster_task.step(now, Input::Start { founds });
     let driver = Arc::new(Mutex::new(cluster_task));
     handle.driver.get_or_init(|| Arc::downgrade(&driver));
     let run = ClusterTask::run(driver, inbox.0, runtime::Handle::current());
     Ok(net.spawn(threads::task("cluster", run)))
+}
+
+/// Replays what the host has on its disk. Also returns the host as a member, if it is still to found its cluster.
+fn recover(start: &Start<'_>, handle: &Handle, now: Time) -> Result<(Box<dyn Backend>, Option<Member>), StorageError> {
+    let (storage, config) = (start.storage.clone(), start.config);
+    let mut settings = Settings::new(storage.host(), storage.incarnation(), start.cluster, start.seed);
+    let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+    settings.chain.down_nanos = nanos(config.remove_after);
+    settings.chain.join_nanos = nanos(config.join_after);
+    settings.share = config.share();
+    let mut recovery = Recovery::new(settings, storage.durable());
+    let journal = open_journal(start.data, handle, &mut |record| recovery.journal(now, record))?;
+    storage.each(&mut |name, head| recovery.stored(&name, files::accepted(&head)))?;
+    let founds = start.founds.clone().filter(|_| !recovery.is_member());
+    let mut files = Files { storage, journal };
+    let cluster = recovery.finish(now, founds.is_some(), &mut files);
+    let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
+    Ok((Box::new(Replicated { cluster, files }), founds))
 }
 
 /// Opens the journal and hands each of its records to `visit`.
@@ -171,6 +196,26 @@ fn in_journal(data: &Path, error: StorageError) -> StorageError {
 }
 
 impl Handle {
+    /// The same handle for a cluster on a shared store. Call it before the handle is cloned.
+    pub fn with_link(self, link: Option<Arc<Link>>) -> Handle {
+        Handle { link, ..self }
+    }
+
+    /// The shared store, unless the hosts keep replicas.
+    pub fn link(&self) -> Option<&Arc<Link>> {
+        self.link.as_ref()
+    }
+
+    /// Why a request could not be made durable or confirmed: `of_replicas`, unless there is a shared store.
+    pub fn no_quorum(&self, of_replicas: &str) -> CallFailure {
+        let of_store = "the database is unavailable or too slow: check `granary status`";
+        CallFailure::before(Code::NoQuorum, self.link().map_or(of_replicas, |_| of_store))
+    }
+
+    pub(crate) fn store_event(&self, event: StoreEvent) {
+        self.send(ClusterCommand::Store(event));
+    }
+
     /// Hands a peer's frame on, or drops it when too much waits.
     pub(super) fn frame(&self, from: HostId, frame: Bytes, held: Held) {
         let counts = &self.counts;
@@ -236,7 +281,7 @@ impl Handle {
         self.tell(Input::Propose { grain, proposal });
     }
 
-    /// Returns whether local storage holds `grain` with `last` as its newest commit, counting proposals in flight.
+    /// Returns whether loading `grain` gives the state after the commit `last`, which may still have been in flight.
     pub async fn has(&self, grain: GrainId, last: CommitHash) -> bool {
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Reload { grain, last, reply });
@@ -307,6 +352,9 @@ impl Handle {
 
     /// Changes a table by agreement of its replicas. On [`Edited::Again`] the caller asks again.
     pub async fn edit(&self, table: GrainId, edit: Edit) -> Edited {
+        if let Some(link) = self.link() {
+            return link.edit(table, edit).await;
+        }
         let (reply, answer) = oneshot::channel();
         self.send(ClusterCommand::Edit { table, edit, reply });
         answer.await.unwrap_or(Edited::Again)

@@ -11,6 +11,7 @@
 
 mod addresses;
 mod agreed;
+mod backend;
 mod commands;
 mod config;
 mod dispatch;
@@ -23,6 +24,7 @@ mod member;
 mod membership_thread;
 mod persistence;
 mod secret;
+mod shared;
 mod startup;
 mod task;
 #[cfg(test)]
@@ -30,7 +32,7 @@ mod tests;
 mod transport;
 mod wire;
 
-pub use agreed::AgreedTable;
+pub use agreed::{AgreedTable, table_id};
 pub use commands::{ActivationEvent, ActivationListener, Edited, OpenError, Opened, Route};
 pub use config::ClusterConfig;
 pub use entry::{check_journal_format, was_cluster_member};
@@ -39,6 +41,8 @@ pub use handle::{Frozen, Handle, Inbox, channel_to_task};
 pub use member::{ClusterMember, MemberCounts, MemberSettings};
 pub use member::{ClusterView, HostView};
 pub use secret::{Secret, fuzz_secret};
+pub use shared::entry::has_shared_store;
+pub use shared::link::Link;
 pub use startup::Startup;
 pub use transport::quic::{AuthorityError, BindError, HandlerFuture, JoinError, JoinFuture, RpcOutcome};
 pub use transport::{CallError, RpcHandler};

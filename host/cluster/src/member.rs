@@ -4,6 +4,7 @@
 
 mod forming;
 mod parting;
+mod sharing;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -39,6 +40,7 @@ use super::format::Format;
 use super::handle::{self, FOLDER, Handle, Inbox, Start};
 use super::keys::Keys;
 use super::membership_thread::{self, MembershipHandle, keep_book, read_book};
+use super::shared::{self, heartbeat::Heart};
 use super::startup::Startup;
 use super::transport::RpcHandler;
 use super::transport::quic::{Authority, Origin, Quic, QuicSettings, TrafficBytes};
@@ -78,6 +80,8 @@ pub struct ClusterMember {
     rest: Mutex<Option<Rest>>,
     /// The membership thread, once the host takes part.
     members: Arc<OnceLock<MembershipHandle>>,
+    /// The membership in a shared store.
+    heart: OnceLock<Heart>,
     /// The cluster task and the membership thread, until they are stopped.
     running: Mutex<Option<(tokio::task::JoinHandle<()>, JoinHandle<()>)>>,
     tasks: Mutex<JoinSet<()>>,
@@ -179,7 +183,10 @@ impl ClusterMember {
         let (folder, me) = (data.join(FOLDER), storage.host());
         let in_folder = |error| MemberError::File(folder.clone(), error);
         std::fs::create_dir_all(&folder).map_err(in_folder)?;
-        let Entered { identity, met } = enter(data, config, &**storage).await?;
+        let Entered { identity, met } = match handle.link() {
+            Some(link) => shared::entry::enter(data, &**storage, &**link.store()).await?,
+            None => enter(data, config, &**storage).await?,
+        };
         let authority = Authority::open(&folder)?;
         if read_book(&folder).is_empty() && !identity.hosts.is_empty() {
             keep_book(&folder, identity.hosts.iter().copied()).map_err(in_folder)?;
@@ -214,7 +221,8 @@ impl ClusterMember {
         if let Some(secret) = &config.secret {
             quic.accept_secret(secret.clone());
         }
-        let is_new = founds.is_some() && !was_cluster_member(data);
+        // Every release that can use a shared store supports the same level.
+        let is_new = handle.link().is_some() || (founds.is_some() && !was_cluster_member(data));
         let format = Format::open(data, (quic.clone(), handle.clone()), config.wire.format_level(), is_new)?;
         Ok(ClusterMember {
             me,
@@ -228,6 +236,7 @@ impl ClusterMember {
             startup,
             rest: Mutex::new(Some(Rest { settings, inbox })),
             members: Arc::default(),
+            heart: OnceLock::new(),
             running: Mutex::default(),
             tasks: Mutex::default(),
             rotation: Arc::default(),
@@ -289,7 +298,7 @@ impl ClusterMember {
             incarnation: storage.incarnation(),
             address: self.quic.advertised(),
             cluster: self.cluster,
-            seeds: config.seeds,
+            seeds: config.seeds.clone(),
             seed,
             transport: self.quic.clone(),
             cluster_task: self.handle.clone(),
@@ -297,7 +306,7 @@ impl ClusterMember {
             load_report,
         })
         .map_err(|error| MemberError::System("cannot start the membership thread", error))?;
-        self.members.get_or_init(|| members);
+        self.start_heartbeat(&config, storage.incarnation(), self.members.get_or_init(|| members));
         self.spawn("keys", self.keys().keep_up(self.me));
         self.spawn("format-level", self.format.clone().run());
         *self.running.lock().expect("no panic under this lock") = Some((cluster_task, prober));
@@ -317,6 +326,7 @@ impl ClusterMember {
                 .config()
                 .is_some_and(|config| config.member(self.me).is_some())
             {
+                self.meet_members().await;
                 return self.format.catch_up().await;
             }
             if said.elapsed() > Duration::from_secs(3) {
@@ -335,11 +345,13 @@ impl ClusterMember {
 
     /// Returns a token with which one host may join for the time `holds`.
     pub async fn token(&self, holds: Duration) -> Result<String, String> {
+        self.require_own_authority("this cluster needs no join token: start the new host with the same --storage")?;
         self.keys().token(holds).await
     }
 
     /// Moves the cluster to a new authority, to the end, also when the caller has gone. Returns how many hosts have it.
     pub async fn rotate(&self) -> Result<usize, String> {
+        self.require_own_authority("the certificate authority is stored in the database, and cannot be rotated")?;
         let one = self.rotation.clone().try_lock_owned();
         let one = one
             .map_err(|_| "a certificate authority rotation is already in progress; wait for it to finish".to_owned())?;
@@ -384,6 +396,7 @@ impl ClusterMember {
         if let Some(members) = self.members.get() {
             members.leave();
         }
+        self.resign();
     }
 
     /// Returns whether another host seems to be there.
@@ -530,6 +543,9 @@ impl ClusterMember {
             // A panic of either has ended the host.
             let _ = self.quic.runtime().block_on(cluster_task);
             let _ = prober.join();
+        }
+        if let Some(heart) = self.heart.get() {
+            self.quic.runtime().block_on(heart.stop());
         }
         self.quic.close(is_answered);
     }

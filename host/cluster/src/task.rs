@@ -18,14 +18,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
-use granary_core::cluster::{self as machine, ActivationEvent, Cluster, Edited, Input, Output, PeerMessage};
+use granary_core::cluster::{self as machine, ActivationEvent, Edited, Input, Output, PeerMessage};
 use granary_core::configuration::config::Config;
 use granary_core::id::{GrainId, GrainName, HostId};
 use granary_core::message::Token;
 use granary_core::placement::LoadReport;
 use granary_core::routing;
-use granary_core::slot::Slot;
+
 use granary_core::time::Time;
+use granary_storage::Storage;
 use tokio::runtime;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -34,9 +35,10 @@ use tokio::time::Instant;
 pub(super) use self::codec::Codec;
 use self::codec::Job;
 use self::frames::LARGE_BYTES;
+use super::backend::Backend;
 use super::commands::Counts;
 use super::commands::{ActivationListener, ClusterCommand, Edit, Hold, OpenError, Route, TaskStatus};
-use super::persistence::files::Files;
+
 use super::persistence::reader::Reader;
 use super::transport::Transport;
 use super::transport::quic::Held;
@@ -70,8 +72,8 @@ struct Editor {
 
 /// Drives the cluster's machine: takes commands and frames, does what the machine says.
 pub(super) struct ClusterTask {
-    cluster: Cluster,
-    files: Files,
+    backend: Box<dyn Backend>,
+    storage: Arc<dyn Storage>,
     reader: Reader,
     codec: Codec,
     transport: Arc<dyn Transport>,
@@ -95,16 +97,16 @@ pub(super) struct ClusterTask {
 
 impl ClusterTask {
     pub(super) fn new(
-        cluster: Cluster,
-        (files, reader, codec): (Files, Reader, Codec),
+        backend: Box<dyn Backend>,
+        (storage, reader, codec): (Arc<dyn Storage>, Reader, Codec),
         transport: Arc<dyn Transport>,
         clock: Clock,
         config: Arc<Mutex<Option<Arc<Config>>>>,
         counts: Arc<Counts>,
     ) -> ClusterTask {
         ClusterTask {
-            cluster,
-            files,
+            backend,
+            storage,
             reader,
             codec,
             transport,
@@ -164,7 +166,7 @@ impl ClusterTask {
 
     /// Returns where a new request goes, if routing's cache alone decides that.
     pub(super) fn forward_cached(&mut self, grain: GrainId) -> Option<Route> {
-        let (to, forward_state) = self.cluster.forward_cached(self.clock.time(), grain)?;
+        let (to, forward_state) = self.backend.forward_cached(self.clock.time(), grain)?;
         Some(Route::There(to, forward_state))
     }
 
@@ -172,7 +174,7 @@ impl ClusterTask {
     fn round(&mut self, commands: &mut VecDeque<ClusterCommand>) -> Option<Duration> {
         let began = self.clock.time();
         let is_stop = |command: &ClusterCommand| matches!(command, ClusterCommand::Stop);
-        let storage = self.files.storage.clone();
+        let storage = self.storage.clone();
         storage.batch(&mut || {
             while let Some(command) = commands.pop_front_if(|command| !is_stop(command)) {
                 let now = self.clock.time();
@@ -187,18 +189,15 @@ impl ClusterTask {
             return None;
         }
         let now = self.clock.time();
-        if self.cluster.deadline().is_some_and(|at| at <= now) {
+        if self.backend.deadline().is_some_and(|at| at <= now) {
             self.step(now, Input::Wake);
         }
         self.flush();
-        let journal = &self.files.journal;
-        self.counts.journal_bytes.store(journal.waiting(), Ordering::Relaxed);
-        let is_long = journal.is_long();
-        self.cluster.tidy(is_long, &mut self.files);
+        let has_work = self.backend.end_round(now, &self.counts);
         let now = self.clock.time();
         self.note_round(now.nanos_since(began));
-        Some(match self.cluster.deadline() {
-            _ if self.cluster.has_work() => Duration::ZERO,
+        Some(match self.backend.deadline() {
+            _ if has_work => Duration::ZERO,
             Some(at) => Duration::from_nanos(at.nanos_since(now)).min(REST),
             None => REST,
         })
@@ -219,11 +218,16 @@ impl ClusterTask {
 
     /// Gives the machine an input, does what the machine says, and answers what it asks.
     pub(super) fn step(&mut self, now: Time, input: Input) {
-        let (mut first, mut inputs) = (Some(input), VecDeque::new());
-        let mut out = std::mem::take(&mut self.outputs);
-        while let Some(input) = first.take().or_else(|| inputs.pop_front()) {
-            self.cluster.handle(now, input, &mut self.files, &mut out);
+        self.drive(now, |backend, out| backend.handle(now, input, out));
+    }
+
+    fn drive(&mut self, now: Time, first: impl FnOnce(&mut dyn Backend, &mut Vec<Output>)) {
+        let (mut out, mut inputs) = (std::mem::take(&mut self.outputs), VecDeque::new());
+        first(&mut *self.backend, &mut out);
+        loop {
             inputs.extend(out.drain(..).filter_map(|output| self.apply_output(output)));
+            let Some(input) = inputs.pop_front() else { break };
+            self.backend.handle(now, input, &mut out);
         }
         out.shrink_to(BATCH);
         self.outputs = out;
@@ -234,7 +238,7 @@ impl ClusterTask {
             ClusterCommand::Frame { from, frame, held } => self.take_frame(now, from, frame, held),
             ClusterCommand::Decoded { inputs, _held } => inputs.into_iter().for_each(|input| self.step(now, input)),
             ClusterCommand::Durable => {
-                let upto = self.files.storage.durable();
+                let upto = self.storage.durable();
                 self.step(now, Input::LogDurable(upto));
             }
             ClusterCommand::Tell(input) => self.step(now, input),
@@ -243,10 +247,10 @@ impl ClusterTask {
                 self.step(now, Input::Loaded { grain, state });
             }
             ClusterCommand::Stop => {}
+            ClusterCommand::Store(event) => self.drive(now, |backend, out| backend.hear(now, event, out)),
             ClusterCommand::Freeze(hold) => self.hold = Some(hold),
             ClusterCommand::Accepted { grains, reply } => {
-                let replicas = self.cluster.protocols().replicas();
-                let accepted = |grain| replicas.replica(Slot::of(grain))?.register(grain).1;
+                let accepted = |grain| self.backend.accepted(grain);
                 let _ = reply.send(grains.into_iter().map(accepted).collect());
             }
             asked => self.take_ask(now, asked),
@@ -274,8 +278,9 @@ impl ClusterTask {
         match command {
             ClusterCommand::Open { name, listener, reply } => self.open(now, name, listener, reply),
             ClusterCommand::Reload { grain, last, reply } => {
-                // The asker may have gone.
-                let _ = reply.send(self.cluster.has(grain, last));
+                let token = self.token();
+                self.readers.insert(token, reply);
+                self.drive(now, |backend, out| backend.reload(token, grain, last, out));
             }
             ClusterCommand::Read { grain, by, sees, reply } => {
                 let token = self.token();
@@ -314,6 +319,7 @@ impl ClusterTask {
             | ClusterCommand::Loaded { .. }
             | ClusterCommand::Accepted { .. }
             | ClusterCommand::Freeze(_)
+            | ClusterCommand::Store(_)
             | ClusterCommand::Stop => {}
         }
     }
@@ -452,32 +458,26 @@ impl ClusterTask {
         }
     }
 
+    fn config(&self) -> Option<Arc<Config>> {
+        self.config.lock().expect("no panic under this lock").clone()
+    }
+
     fn load_reports(&self) -> Vec<(HostId, LoadReport)> {
-        let protocols = self.cluster.protocols();
-        let (now, loads) = (self.clock.time(), protocols.routing().directory().loads());
-        let members = protocols.config().into_iter().flat_map(|config| &config.members);
+        let (now, loads) = (self.clock.time(), self.backend.routing().directory().loads());
+        let config = self.config();
+        let members = config.iter().flat_map(|config| &config.members);
         members
             .filter_map(|member| Some((member.host, loads.load_report(now, member.host)?)))
             .collect()
     }
 
     fn view(&self) -> TaskStatus {
-        let protocols = self.cluster.protocols();
-        let replicas = protocols.replicas();
-        let lives = self.cluster.lives();
         TaskStatus {
-            config: protocols.config().cloned(),
-            serving: replicas
-                .iter()
-                .filter(|(_, replica)| replica.serves().is_some())
-                .count(),
-            installing: replicas.iter().filter(|(_, replica)| replica.installs()).count(),
-            registers: replicas.iter().map(|(_, replica)| replica.len()).sum(),
-            activations: lives.len(),
-            isolated: protocols.proposers().isolated(),
-            counts: protocols.routing().counts(),
-            cached: protocols.routing().cached(),
+            config: self.config(),
+            counts: self.backend.routing().counts(),
+            cached: self.backend.routing().cached(),
             load_reports: self.load_reports(),
+            ..self.backend.status()
         }
     }
 }

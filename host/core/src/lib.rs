@@ -19,7 +19,7 @@
 //! - how hosts follow grains for live reads and subscriptions ([`stream`]);
 //! - who reads what when all grains of a type are asked ([`query`]);
 //! - which commits make a consistent recovery point ([`archive`]);
-//! - one machine of them all ([`cluster`]).
+//! - one machine of them all ([`cluster`]), and one for hosts whose state is in a database ([`shared`]).
 //!
 //! Nothing here reads a clock, opens a socket or a file, starts a thread or iterates in an order that differs between
 //! runs. Time and randomness come in as arguments, decisions go out as data that a test can print and compare.
@@ -61,6 +61,7 @@ pub mod reply_table;
 pub mod resident;
 pub mod rng;
 pub mod routing;
+pub mod shared;
 pub mod slot;
 pub mod stopping;
 pub mod stream;

@@ -1,1 +1,31 @@
-//! Durable state in PostgreSQL.
+//! A cluster's durable state in PostgreSQL: the [`SharedStore`](granary_storage::SharedStore) behind `--storage`.
+//!
+//! Every request is one statement and one transaction, so a frozen host holds no locks. Nothing depends on the
+//! session, so PgBouncer works in transaction mode: statements are unnamed, and the frequent ones call functions,
+//! whose plans the server caches. The tables and the fence are in `schema/1.sql`.
+//!
+//! **Not here:** batching and retries (`granary_core::shared`, `granary_cluster`).
+
+mod chunk;
+mod compaction;
+mod config;
+mod error;
+mod grains;
+mod pool;
+mod reads;
+mod restore;
+mod rows;
+mod schema;
+mod snapshot;
+mod store;
+mod tls;
+
+#[doc(hidden)]
+pub use self::chunk::fuzz_chunk;
+pub use self::config::Config;
+#[doc(hidden)]
+pub use self::config::fuzz_url;
+pub use self::error::Error;
+pub use self::pool::Stats;
+pub use self::restore::Restore;
+pub use self::store::Postgres;

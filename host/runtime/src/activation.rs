@@ -57,6 +57,7 @@ pub use memory::monitor::MemoryMonitor;
 pub(crate) use memory::reservation::of_bytes as reserve_bytes;
 pub use memory::resident_limit::ResidentLimit;
 pub use parts::Parts;
+pub(crate) use parts::unavailable;
 pub use records::LEVELS;
 pub use records::{LogFilter, LogRecord};
 pub use records::{Records, RecordsPage};

@@ -44,7 +44,6 @@ mod views;
 mod wake;
 mod wire;
 
-use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -192,7 +191,8 @@ fn alone() -> CallFailure {
     CallFailure::before(Code::BadArguments, detail)
 }
 
-fn unreadable(error: &impl fmt::Display) -> CallFailure {
+fn unreadable(error: &granary_storage::StorageError) -> CallFailure {
     tracing::error!(%error, "cannot read storage");
-    CallFailure::before(Code::Internal, "cannot read stored state; see the host's log")
+    let internal = || CallFailure::before(Code::Internal, "cannot read stored state; see the host's log");
+    crate::activation::unavailable(error).unwrap_or_else(internal)
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request};
+use granary_cluster::{AgreedTable, Handle, Link, Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
@@ -28,6 +28,8 @@ const PUSH_PATIENCE: Duration = Duration::from_secs(10);
 const FETCH_PATIENCE: Duration = Duration::from_secs(10);
 /// How often another host is asked for missed tables.
 const CATCH_UP: Duration = Duration::from_secs(1);
+/// How many of a type's newest revisions a shared store always keeps, as a data directory does.
+const KEPT: usize = 64;
 
 #[derive(Serialize, Deserialize)]
 enum RevisionRequest {
@@ -70,7 +72,7 @@ pub(super) struct Follower {
 impl Revisions {
     pub(super) fn new(cluster: Handle, me: HostId) -> Arc<Revisions> {
         Arc::new(Revisions {
-            table: AgreedTable::new(cluster.clone(), me, "granary: the types' revisions"),
+            table: AgreedTable::new(cluster.clone(), me, Table::NAME),
             cluster,
             me,
             newest: Mutex::default(),
@@ -113,6 +115,16 @@ impl Revisions {
         self.table.edit(patience, move |bytes| changed(bytes, &change)).await
     }
 
+    /// The revisions to keep on a shared store, where hosts have only caches: the newest, and those that grains are on.
+    async fn kept_in(&self, link: &Link, kind: GrainType) -> Option<BTreeSet<Revision>> {
+        let (records, _) = table(&self.newest().1)?.row(&kind);
+        let mut kept: BTreeSet<_> = records.iter().rev().take(KEPT).map(|record| record.revision).collect();
+        if records.len() > KEPT {
+            kept.extend(link.store().revisions_in_use(kind).await.ok()?);
+        }
+        Some(kept)
+    }
+
     /// Tells others of a new table. Hosts that don't answer catch up later.
     async fn tell_all(&self, version: u64, table: &[u8]) {
         let mut telling = tokio::task::JoinSet::new();
@@ -131,8 +143,7 @@ impl Consensus for Revisions {
             let edited = self.edit_within(AGREE_PATIENCE, change).await;
             let (version, bytes) = edited.ok_or_else(|| CallFailure {
                 committed: Committed::Unknown,
-                ..CallFailure::before(
-                    Code::NoQuorum,
+                ..self.cluster.no_quorum(
                     "no quorum to update the revision table; run `granary ls` to see whether the change took effect",
                 )
             })?;
@@ -148,8 +159,7 @@ impl Consensus for Revisions {
             // The others find out for themselves: one of them may be asking this host at this moment.
             let read = self.edit_within(READ_PATIENCE, Arc::new(|_| None)).await;
             let (version, bytes) = read.ok_or_else(|| {
-                CallFailure::before(
-                    Code::NoQuorum,
+                self.cluster.no_quorum(
                     "no quorum to determine whether this type is deployed; try again when more hosts are reachable",
                 )
             })?;
@@ -162,8 +172,28 @@ impl Consensus for Revisions {
         self.cluster.format_level()
     }
 
+    fn publish<'a>(&'a self, module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
+        Box::pin(async move {
+            // Otherwise the other hosts fetch the module from this one.
+            let Some(link) = self.cluster.link() else { return Ok(()) };
+            link.store().put_module(module.to_vec()).await.map_err(|error| {
+                tracing::warn!(%error, "cannot store a module");
+                CallFailure::before(
+                    Code::NoQuorum,
+                    "cannot store the module in the database; see the host's log",
+                )
+            })
+        })
+    }
+
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
+            if let Some(link) = self.cluster.link() {
+                let stored = link.store().module(module).await;
+                return stored
+                    .inspect_err(|error| tracing::warn!(%error, "cannot read a module"))
+                    .ok()?;
+            }
             for host in self.others() {
                 let told = self.ask(host, &RevisionRequest::Module(module.0), FETCH_PATIENCE).await;
                 if let Some(RevisionResponse::Module(Some(bytes))) = told {
@@ -193,6 +223,9 @@ impl Consensus for Revisions {
     }
 
     fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
+        if let Some(link) = self.cluster.link() {
+            return Box::pin(self.kept_in(link, kind.clone()));
+        }
         let asked = encode_request(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
         Box::pin(async move {
             let mut asking = tokio::task::JoinSet::new();
@@ -248,6 +281,13 @@ impl Follower {
         }
         // Older revisions may take long to get here, and newer ones don't wait for them.
         tokio::join!(self.keep_up(), self.gather());
+    }
+
+    /// Reads the agreed table, and follows it. Returns false if it could not be read.
+    pub(super) async fn refresh(&self) -> bool {
+        let is_read = self.revisions.read().await.is_ok();
+        self.follow().await;
+        is_read
     }
 
     async fn begin(&self) -> Result<(), CallFailure> {

@@ -5,7 +5,7 @@
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
 use granary_base::clock::wall_millis;
-use granary_core::commit::{Commit, CommitChange};
+use granary_core::commit::{COMMIT_FORMAT, Commit, CommitChange};
 use granary_core::id::GrainName;
 use granary_core::system::{Agenda, DueIndex};
 
@@ -42,6 +42,18 @@ impl DueGrains {
         };
         let is_first = self.lock().set(&commit.grain, agenda, wall_millis());
         self.notify(is_first);
+    }
+
+    /// Records an encoded commit that goes to a shared store instead of the log.
+    pub fn proposed(&self, encoded: &[u8], deletes: bool) {
+        // Only this format has effects, so other commits need not be parsed.
+        if (deletes || encoded.first() == Some(&COMMIT_FORMAT))
+            && let Ok(summary) = Commit::summary(encoded)
+        {
+            let agenda = summary.header.map(|header| header.agenda).unwrap_or_default();
+            let is_first = self.lock().set(&summary.grain, agenda, wall_millis());
+            self.notify(is_first);
+        }
     }
 
     fn notify(&self, is_first: bool) {

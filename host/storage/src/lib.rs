@@ -22,6 +22,7 @@ mod listing;
 mod log;
 mod memory;
 mod repair;
+mod shared;
 mod store;
 mod tape;
 #[cfg(test)]
@@ -43,6 +44,9 @@ pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
+pub use self::shared::{
+    DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoredGrains,
+};
 pub use self::store::SledStorage;
 pub use self::tape::{Tape, TapeRecord};
 pub use self::version::NewerFormat;
@@ -78,8 +82,9 @@ impl Stored {
     }
 
     /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.
-    pub fn apply(state: &mut Option<Stored>, commit: Commit, hash: [u8; 16]) {
-        grains::apply(state, commit, hash);
+    /// Returns the state from before if the commit upgraded the grain.
+    pub fn apply(state: &mut Option<Stored>, commit: Commit, hash: [u8; 16]) -> Option<Before> {
+        grains::apply(state, commit, hash)
     }
 
     /// The whole state as one commit, which replaces whatever a storage has of the grain.
@@ -191,6 +196,9 @@ pub enum StorageError {
          later one"
     )]
     NewerRelease(String),
+    /// A shared store has failed or not responded. Unlike with the other errors, a write may have taken effect.
+    #[error("{0}")]
+    Unavailable(String),
     /// The operating system failed.
     #[error("storage I/O error: {0}")]
     Io(#[from] std::io::Error),

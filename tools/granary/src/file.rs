@@ -27,6 +27,7 @@ use crate::{Failure, toml_error};
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(crate) struct File {
     pub(crate) data: Option<PathBuf>,
+    pub(crate) storage: Option<String>,
     pub(crate) listen: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
     pub(crate) insecure: Option<bool>,

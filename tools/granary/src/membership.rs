@@ -89,8 +89,13 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// The settings. A host is alone (`None`) if told so, or if it listens on all addresses and wasn't told which of
-    /// them others shall use.
-    pub(crate) fn settings(self, file: Membership, http: SocketAddr) -> Result<Option<ClusterConfig>, String> {
+    /// them others shall use. With a database, that is the one from which it reaches the database.
+    pub(crate) fn settings(
+        self,
+        file: Membership,
+        http: SocketAddr,
+        has_database: bool,
+    ) -> Result<Option<ClusterConfig>, String> {
         let listen = self.listen.or(file.listen);
         let advertise = self.advertise.or(file.advertise);
         let join = self.join.or(file.join);
@@ -109,7 +114,7 @@ impl Membership {
         }
         let listen = match listen {
             Some(listen) => resolve("--cluster-listen", &listen)?,
-            None if http.ip().is_unspecified() && !says_something => return Ok(None),
+            None if http.ip().is_unspecified() && !says_something && !has_database => return Ok(None),
             None => SocketAddr::new(http.ip(), port_after(http.port())),
         };
         let mut config = ClusterConfig::new(listen);
@@ -190,23 +195,28 @@ mod tests {
     fn a_host_is_a_cluster_unless_it_is_told_to_be_alone_or_can_not_be_reached() {
         let http = "10.0.0.1:7777".parse().unwrap();
         let none = Membership::default();
-        let config = none.clone().settings(none.clone(), http).unwrap().unwrap();
+        let config = none.clone().settings(none.clone(), http, false).unwrap().unwrap();
         assert_eq!(config.listen, "10.0.0.1:7778".parse().unwrap());
         let alone = Membership {
             alone: true,
             ..none.clone()
         };
-        assert!(alone.clone().settings(none.clone(), http).unwrap().is_none());
+        assert!(alone.clone().settings(none.clone(), http, false).unwrap().is_none());
         let anywhere = "0.0.0.0:7777".parse().unwrap();
-        assert!(none.clone().settings(none.clone(), anywhere).unwrap().is_none());
-        let config = joins_of(&none).settings(none.clone(), http).unwrap().unwrap();
+        assert!(none.clone().settings(none.clone(), anywhere, false).unwrap().is_none());
+        let config = joins_of(&none).settings(none.clone(), http, false).unwrap().unwrap();
         assert_eq!(config.listen, "10.0.0.1:7778".parse().unwrap());
-        assert!(alone.settings(joins_of(&none), http).unwrap_err().contains("alone"));
+        assert!(
+            alone
+                .settings(joins_of(&none), http, false)
+                .unwrap_err()
+                .contains("alone")
+        );
         let listens = Membership {
             listen: Some("127.0.0.1:0".to_owned()),
             ..none.clone()
         };
-        assert!(none.settings(listens, http).unwrap().unwrap().join.is_none());
+        assert!(none.settings(listens, http, false).unwrap().unwrap().join.is_none());
     }
 
     #[test]
@@ -229,7 +239,7 @@ mod tests {
         std::fs::write(&secret, "x".repeat(32)).unwrap();
         let settings = |text: &str| {
             let text = text.replace("SECRET", &format!("secret-file = {:?}", secret.path()));
-            Membership::default().settings(toml::from_str(&text).unwrap(), "0.0.0.0:7777".parse().unwrap())
+            Membership::default().settings(toml::from_str(&text).unwrap(), "0.0.0.0:7777".parse().unwrap(), false)
         };
         let config = settings("SECRET\nseed = ['granary']\nsize = 3").unwrap().unwrap();
         assert_eq!((config.size, config.listen.port()), (Some(3), 7778));
@@ -255,7 +265,7 @@ mod tests {
                 remove_after: Some(text.to_owned()),
                 ..Membership::default()
             };
-            set.settings(Membership::default(), http)
+            set.settings(Membership::default(), http, false)
                 .map(|config| config.unwrap().remove_after)
         };
         assert_eq!(after("10m"), Ok(Duration::from_secs(600)));

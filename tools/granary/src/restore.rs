@@ -1,11 +1,13 @@
-//! `granary restore`: makes a new host's data directory from a backup or archive.
+//! `granary restore`: makes a new host's data directory or database from a backup or archive.
 
 use std::path::Path;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use granary_host::archive::{Archive, format_time};
 use granary_host::clock::wall_millis;
+use granary_host::config::DatabaseConfig;
+use granary_host::restore::into_database;
 use granary_host::type_config::TypeConfigs;
 use serde_json::json;
 use time::OffsetDateTime;
@@ -16,7 +18,7 @@ use crate::archive_flags::ArchiveAccess;
 use crate::output::{Format, note};
 use crate::progress::Progress;
 use crate::restore_live::Live;
-use crate::{Failure, Target, units};
+use crate::{Failure, Target, units, up};
 
 const DATA_HELP: &str = "The new host's data directory, which must be missing or empty; with --type or --grain, that of a \
                          running host to connect to";
@@ -24,10 +26,14 @@ const DATA_HELP: &str = "The new host's data directory, which must be missing or
 /// Make a new host from a backup or archive, or restore grains in a running cluster
 #[derive(Args, Debug)]
 #[command(mut_arg("data", |data| data.help(DATA_HELP)))]
+#[command(group(ArgGroup::new("destination").args(["data", "storage"]).multiple(true)))]
 pub(crate) struct Restore {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(required_unless_present = "live", conflicts_with = "live", requires = "data")]
+    #[arg(required_unless_present = "live", conflicts_with = "live", requires = "destination")]
     source: Option<String>,
+    /// Restore into this unused PostgreSQL database instead of a data directory
+    #[arg(long, value_name = "URL", conflicts_with = "live")]
+    storage: Option<String>,
     /// Use the last recovery point at or before this time, such as 2026-03-01T12:00:00Z, or 10m for ten minutes ago
     /// [default: the newest]
     #[arg(long, value_name = "TIME")]
@@ -46,18 +52,33 @@ impl Restore {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let at_ms = self.at.as_deref().map(|text| time_of("--at", text)).transpose();
         let at_ms = at_ms.map_err(Failure::Usage)?;
-        let Some((source, data)) = self.source.as_ref().zip(self.target.data.as_ref()) else {
-            return self.live.run(at_ms, &self.target, self.format);
+        let (source, destination) = match (&self.source, &self.storage, &self.target.data) {
+            (Some(source), Some(url), _) => (
+                source,
+                Destination::Database(Box::new(up::database(url).map_err(Failure::Usage)?)),
+            ),
+            (Some(source), None, Some(data)) => (source, Destination::Directory(data)),
+            _ => return self.live.run(at_ms, &self.target, self.format),
         };
         let options = self.access.options().map_err(Failure::Usage)?;
         block_on(async {
             let archive = Archive::open(source, &options).await?;
-            restore_all(&archive, at_ms, data, self.format).await
+            restore_all(&archive, at_ms, destination, self.format).await
         })
     }
 }
 
-async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format: Format) -> Result<(), Failure> {
+enum Destination<'a> {
+    Directory(&'a Path),
+    Database(Box<DatabaseConfig>),
+}
+
+async fn restore_all(
+    archive: &Archive,
+    at_ms: Option<u64>,
+    destination: Destination<'_>,
+    format: Format,
+) -> Result<(), Failure> {
     let point = archive.recovery_point(at_ms).await?;
     let time = format_time(point.time_ms);
     let is_covered = |at_ms| {
@@ -79,11 +100,20 @@ async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format:
     let progress = Progress::new("restoring");
     let say =
         throttled(|(grains, done, total)| progress.say(format!("restoring: {grains} grains, {}", share(done, total))));
-    let restored = archive.restore(&point, data, &config, |grains, done, total| say((grains, done, total)));
-    let restored = restored.await?;
+    let report = |grains, done, total| say((grains, done, total));
+    let (restored, flag) = match destination {
+        Destination::Directory(data) => (
+            archive.restore(&point, data, &config, report).await?,
+            format!("--data {}", data.display()),
+        ),
+        Destination::Database(url) => (
+            into_database(archive, &point, &url, &config, report).await?,
+            format!("--storage {url}"),
+        ),
+    };
     drop(say);
     drop(progress);
-    let (grains, types, data) = (restored.grains, restored.types, data.display());
+    let (grains, types) = (restored.grains, restored.types);
     let shown = json!({ "recovery_point": time, "grains": grains, "types": types, "secrets": secrets, "paused": true });
     format.print(shown, || {
         let key = match secrets {
@@ -92,7 +122,7 @@ async fn restore_all(archive: &Archive, at_ms: Option<u64>, data: &Path, format:
         };
         format!(
             "restored {grains} grains of {types} types as of {time}\n\
-             Start the new host: granary up --data {data}{key}\n\
+             Start the new host: granary up {flag}{key}\n\
              Schedules and outgoing HTTP are paused. Once the old hosts are stopped, run: granary resume"
         )
     });

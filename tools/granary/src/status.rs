@@ -31,6 +31,7 @@ impl Status {
         let modules = modules.as_array().into_iter().flatten();
         let parts = [
             host(&view),
+            database(&view["database"]),
             cluster(&view),
             recovery(&view),
             modules.map(module).collect(),
@@ -66,6 +67,22 @@ fn host(view: &Value) -> Vec<String> {
     ]
 }
 
+/// Lines about the database; none with embedded storage.
+fn database(database: &Value) -> Vec<String> {
+    let Some(url) = database["url"].as_str() else {
+        return Vec::new();
+    };
+    let state = if database["available"] == true {
+        "available"
+    } else {
+        "unavailable"
+    };
+    let error = database["error"]
+        .as_str()
+        .map(|error| format!("        last error: {error}"));
+    [format!("storage {url}, {state}")].into_iter().chain(error).collect()
+}
+
 const HEAD: [&str; 11] = [
     "  HOST", "ADDRESS", "VERSION", "STATE", "ZONE", "WEIGHT", "SLOTS", "GRAINS", "CPU", "MEMORY", "WAIT",
 ];
@@ -80,7 +97,10 @@ fn cluster(view: &Value) -> Vec<String> {
     let members = view["members"].as_array().into_iter().flatten();
     rows.extend(members.map(|of| member(of, of["host"] == view["host"])));
     let mut lines = table(&rows);
-    let copies = match cluster["slots_degraded"].as_u64() {
+    let copies = match cluster["slots_degraded"]
+        .as_u64()
+        .filter(|_| view["database"].is_null())
+    {
         None => String::new(),
         Some(0) => "; all slots are fully replicated".to_owned(),
         Some(1) => "; 1 slot is under-replicated".to_owned(),

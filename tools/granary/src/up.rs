@@ -10,7 +10,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, Parser};
-use granary_host::config::HostConfig;
+use granary_host::config::{DatabaseConfig, HostConfig};
 use granary_host::snapshot::Choice;
 use granary_host::wasm::{CompilerPlace, ModuleLimits};
 
@@ -35,6 +35,9 @@ pub(crate) struct Up {
     /// Data directory [default: granary-data]
     #[arg(long, env = "GRANARY_DATA", value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Keep all state in this PostgreSQL database instead of the data directory. Hosts with the same one form a cluster
+    #[arg(long, env = "GRANARY_STORAGE", value_name = "URL", hide_env_values = true)]
+    storage: Option<String>,
     /// HTTP listen address [default: 127.0.0.1:7777]
     #[arg(long, env = "GRANARY_LISTEN", value_name = "ADDR")]
     listen: Option<String>,
@@ -257,7 +260,10 @@ impl Up {
         }
         self.outgoing.apply(file.outgoing, &mut config)?;
         config.archive = self.archive.config(file.archive)?;
-        config.cluster = self.cluster.settings(file.cluster, config.listen)?;
+        config.database = self.storage.or(file.storage).as_deref().map(database).transpose()?;
+        config.cluster = self
+            .cluster
+            .settings(file.cluster, config.listen, config.database.is_some())?;
         Ok(config)
     }
 }
@@ -271,6 +277,12 @@ pub(crate) fn resolve(flag: &str, listen: &str) -> Result<SocketAddr, String> {
             "expected a resolvable HOST:PORT, for example 127.0.0.1:7777",
         )
     })
+}
+
+/// The settings for `--storage`, completed from the `PG*` variables.
+pub(crate) fn database(url: &str) -> Result<DatabaseConfig, String> {
+    let parsed = DatabaseConfig::parse(url, |name| std::env::var(name).ok());
+    parsed.map_err(|why| format!("invalid --storage: {why}"))
 }
 
 fn dirty_choice(how: &str) -> Result<Choice, String> {

@@ -54,6 +54,13 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
     });
     if let Some(operations) = api.backend.operations() {
         super::backup::add_status(operations, &mut shown);
+        if let Some(link) = operations.parts().link() {
+            shown["database"] = json!({
+                "url": link.store().location(),
+                "available": link.is_available(),
+                "error": link.last_error(),
+            });
+        }
     }
     match api.backend.cluster().await {
         None => shown["members"] = json!([{ "host": host, "address": facts.address.to_string() }]),

@@ -15,7 +15,7 @@ use granary_core::id::{Ballot, GrainName};
 use granary_core::message::Token;
 use granary_core::reply_table::absent::AbsentTables;
 use granary_core::waits::WaitGraph;
-use granary_storage::{Storage, Stored};
+use granary_storage::{LocalGrains, SharedStore, Storage, StorageError, Stored, StoredGrains};
 use granary_wasm::snapshot::Tracking;
 use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
@@ -85,19 +85,44 @@ impl Parts {
         reading.await.expect("storage catches its panics")
     }
 
+    /// Reads grains from wherever this host keeps them, without stopping anybody else.
+    pub(crate) async fn read_grains<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn StoredGrains) -> T + Send + 'static,
+    ) -> T {
+        let shared = self.shared_store().cloned();
+        self.read(move |storage| match shared {
+            Some(shared) => read(&*shared),
+            None => read(&LocalGrains(storage)),
+        })
+        .await
+    }
+
+    /// The link to the cluster's shared store, if it has one.
+    pub fn link(&self) -> Option<&Arc<cluster::Link>> {
+        self.cluster()?.link()
+    }
+
+    /// The store that holds the grains instead of `storage`.
+    pub(crate) fn shared_store(&self) -> Option<&Arc<dyn SharedStore>> {
+        Some(self.link()?.store())
+    }
+
     /// A grain's stored state. When it can't be read the log says why.
     pub(crate) async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
         let name = grain.clone();
-        self.read(move |storage| storage.load(&name)).await.map_err(|error| {
-            tracing::error!(%grain, %error, "cannot load a grain");
-            unreadable()
-        })
+        self.read_grains(move |grains| grains.load(&name))
+            .await
+            .map_err(|error| {
+                tracing::error!(%grain, %error, "cannot load a grain");
+                unavailable(&error).unwrap_or_else(unreadable)
+            })
     }
 
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't
     /// charged for them before.
     pub(super) async fn stored_state(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
-        if !self.storage.may_have(grain) {
+        if self.link().is_none() && !self.storage.may_have(grain) {
             return Ok(None);
         }
         let _one_of_few = self.restores.acquire().await;
@@ -138,6 +163,12 @@ impl Parts {
 pub(super) fn unreadable() -> CallFailure {
     let detail = "cannot read the grain's stored state; see the host's log";
     CallFailure::before(Code::Internal, detail)
+}
+
+/// The failure of a read that a shared store has not answered, which is worth a retry.
+pub(crate) fn unavailable(error: &StorageError) -> Option<CallFailure> {
+    let detail = "cannot read from the database: check `granary status`";
+    matches!(error, StorageError::Unavailable(_)).then(|| CallFailure::before(Code::NoQuorum, detail))
 }
 
 impl std::fmt::Debug for Parts {

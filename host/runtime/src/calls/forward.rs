@@ -211,7 +211,7 @@ impl Calls {
             Ok(false) if may_run_again => Reply::refused(CallFailure::moved()),
             Ok(false) | Err(_) => {
                 let detail = "too few of the grain's replicas confirmed its state: check `granary status`";
-                Reply::refused(CallFailure::before(Code::NoQuorum, detail))
+                Reply::refused(cluster.no_quorum(detail))
             }
         }
     }

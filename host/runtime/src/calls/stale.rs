@@ -37,7 +37,9 @@ impl Calls {
 
     /// Checks that this host keeps a copy of the grain.
     fn keeps(&self, grain: &GrainName) -> Result<(), CallFailure> {
-        let Some(config) = self.parts().cluster().and_then(|cluster| cluster.config()) else {
+        // Every host can read a shared store.
+        let replicating = self.parts().cluster().filter(|cluster| cluster.link().is_none());
+        let Some(config) = replicating.and_then(|cluster| cluster.config()) else {
             return Ok(());
         };
         let hosts = config.replicas(Slot::of(grain.id()));

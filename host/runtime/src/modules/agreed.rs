@@ -89,6 +89,7 @@ impl Shared {
             by.format_level()
                 .require_effects(Code::EffectNotAllowed, "deleting a type")?;
         }
+        by.publish(&bytes).await?;
         // Kept first: a current module that all hosts have lost is made good by deploying it again.
         let shared = self.clone();
         self.store(move || shared.storage.put_module(&bytes).map(drop)).await?;

@@ -60,6 +60,11 @@ pub trait Consensus: Send + Sync {
     /// The cluster's format level.
     fn format_level(&self) -> FormatLevel;
 
+    /// Makes a module available to hosts that will ask for it, before any revision names it.
+    fn publish<'a>(&'a self, _module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// A module's bytes from a host that has them.
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>>;
 
@@ -71,8 +76,11 @@ pub trait Consensus: Send + Sync {
 }
 
 impl Table {
+    /// The name of the agreed table.
+    pub const NAME: &str = "granary: the types' revisions";
+
     /// The table of a host that was alone so far.
-    pub(crate) fn of(records: &[ModuleRecord], currents: &[(GrainType, Revision)]) -> Table {
+    pub fn of(records: &[ModuleRecord], currents: &[(GrainType, Revision)]) -> Table {
         let mut table = Table::default();
         for record in records {
             let row = table.rows.entry(record.kind.as_str().to_owned()).or_default();
@@ -105,7 +113,7 @@ impl Table {
     }
 
     /// A type's revisions, oldest first, and which is current.
-    pub(super) fn row(&self, kind: &GrainType) -> (Vec<ModuleRecord>, Revision) {
+    pub fn row(&self, kind: &GrainType) -> (Vec<ModuleRecord>, Revision) {
         let Some(row) = self.rows.get(kind.as_str()) else {
             return (Vec::new(), Revision(0));
         };

@@ -67,7 +67,7 @@ impl Operations {
                 ViewResponse::HealthNoted
             }
             ViewRequest::DryRun(request) => self.answer_dry_run(request).await,
-            ViewRequest::DeadLetterGrains(from) => self.answer_dead_letter_grains(from.as_ref()),
+            ViewRequest::DeadLetterGrains(from) => self.answer_dead_letter_grains(from.as_ref()).await?,
             ViewRequest::ListForQuery { .. }
             | ViewRequest::Read(_)
             | ViewRequest::ListHeads { .. }

@@ -8,6 +8,7 @@
 mod archiver;
 mod gathered;
 mod round;
+mod snapshot;
 mod tapes;
 
 use std::collections::BTreeSet;
@@ -92,6 +93,8 @@ pub(super) struct Archiving {
     reader: tokio::sync::Mutex<Option<Archive>>,
     /// The reader and floors of the last backup. Held during a batch, which bounds the memory of backups.
     backup: Arc<tokio::sync::Mutex<(u64, Floors)>>,
+    /// The backups from a shared store that are in progress.
+    snapshots: Arc<snapshot::Sessions>,
 }
 
 impl Archiving {
@@ -150,6 +153,10 @@ impl Operations {
     /// Collects a backup's next batch. Returns it encoded, with the cursor for the one after. The backup is complete
     /// with the batch that ends a base. A request that failed may be repeated.
     pub async fn backup(self: &Arc<Self>, cursor: BackupCursor) -> Result<(Vec<u8>, BackupCursor), CallFailure> {
+        if let Some(store) = self.parts().shared_store() {
+            let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;
+            return collected.map_err(|why| CallFailure::before(Code::NoQuorum, why));
+        }
         let (this, mut last) = (self.clone(), self.archiving.backup.clone().lock_owned().await);
         let collect = move || async move {
             let random = || getrandom::u64().map(|random| random >> 11 | 1);

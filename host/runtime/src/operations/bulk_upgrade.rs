@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 pub(super) use self::shares::{Division, Share};
 use granary_base::threads;
-use granary_storage::Storage;
+use granary_storage::StoredGrains;
 
 use super::{Operations, UpgradeStatus};
 use crate::modules::TypeRevisions;
@@ -286,8 +286,8 @@ pub(super) async fn page(
         Some(Some(key)) => Some(key.clone()),
     };
     let kind = revisions.kind().clone();
-    let list = move |storage: &dyn Storage| storage.list(&kind, "", from.as_ref(), PAGE);
-    let listing = operations.parts().read(list).await;
+    let list = move |grains: &dyn StoredGrains| grains.list(&kind, "", from.as_ref(), PAGE);
+    let listing = operations.parts().read_grains(list).await;
     let listing = listing.map_err(|error| CallFailure::before(Code::Internal, error.to_string()))?;
     *after = Some(listing.keys.last().filter(|_| listing.more).cloned());
     let grains = listing
@@ -331,7 +331,7 @@ async fn ask(operations: &Operations, revisions: &TypeRevisions, grain: &GrainNa
     let parts = operations.parts();
     if operations.catalog().find(grain.id()).is_none() {
         let name = grain.clone();
-        let head = parts.read(move |storage| storage.head(&name)).await;
+        let head = parts.read_grains(move |grains| grains.head(&name)).await;
         let is_current = |module| module == revisions.current().module;
         // A grain that can't be read fails when it's loaded, and says so then.
         if let Ok(Some(head)) = &head

@@ -1,7 +1,6 @@
 //! Shows operators a grain's schedules and pending messages, and lets them list, retry and drop dead letters.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::configuration::config::Config;
@@ -9,9 +8,9 @@ use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::{DeadLetter, Listing, SystemWork};
 
-use super::Operations;
 use super::peers::{PATIENCE, ask_all, silent};
 use super::wire::{ViewRequest, ViewResponse};
+use super::{Operations, unreadable};
 
 /// A page ends once it has this many dead letters, or has looked at this many grains.
 const PAGE: usize = 100;
@@ -82,21 +81,22 @@ impl Operations {
         Ok(page)
     }
 
-    pub(super) fn answer_dead_letter_grains(&self, from: Option<&(String, String)>) -> ViewResponse {
-        let grains = self.dead_letter_grains_here(from.and_then(received_name).as_ref());
-        ViewResponse::Grains(grains.iter().map(sent_name).collect())
+    pub(super) async fn answer_dead_letter_grains(&self, from: Option<&(String, String)>) -> Option<ViewResponse> {
+        let grains = self.dead_letter_grains_here(from.and_then(received_name)).await.ok()?;
+        Some(ViewResponse::Grains(grains.iter().map(sent_name).collect()))
     }
 
     /// The first grains from `from` on that have dead letters, according to this host's replicas.
-    fn dead_letter_grains_here(&self, from: Option<&GrainName>) -> Vec<GrainName> {
-        let index = self.parts().storage.due().lock();
-        let grains = index.dead_letters(from.map_or(Bound::Unbounded, Bound::Included));
-        grains.take(PAGE).cloned().collect()
+    async fn dead_letter_grains_here(&self, from: Option<GrainName>) -> Result<Vec<GrainName>, CallFailure> {
+        let grains = self
+            .parts()
+            .read_grains(move |grains| grains.with_dead_letters(from.as_ref(), PAGE));
+        grains.await.map_err(|error| unreadable(&error))
     }
 
     /// The same for all hosts. Fails if those that answer may have missed a grain.
     async fn dead_letter_grains(&self, from: Option<&GrainName>) -> Result<BTreeSet<GrainName>, CallFailure> {
-        let mut grains: BTreeSet<_> = self.dead_letter_grains_here(from).into_iter().collect();
+        let mut grains: BTreeSet<_> = self.dead_letter_grains_here(from.cloned()).await?.into_iter().collect();
         let has_effects = self.parts().format_level() >= FormatLevel::EFFECTS;
         let Some(cluster) = self.cluster().filter(|_| has_effects) else {
             return Ok(grains);

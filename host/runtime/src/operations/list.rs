@@ -8,7 +8,7 @@ use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Durability};
 use granary_core::configuration::config::Config;
 use granary_core::id::{GrainKey, GrainType};
-use granary_storage::Storage;
+use granary_storage::StoredGrains;
 
 use super::peers::{PATIENCE, ask_all, silent};
 use super::wire::{ViewRequest, ViewResponse};
@@ -46,8 +46,8 @@ impl Operations {
             Durability::Relaxed | Durability::Volatile => self.catalog().uncommitted_keys(kind),
         };
         let (of, within, from) = (kind.clone(), prefix.to_owned(), after.cloned());
-        let list = move |storage: &dyn Storage| storage.list(&of, &within, from.as_ref(), limit);
-        let listing = parts.read(list).await.map_err(|error| unreadable(&error))?;
+        let list = move |grains: &dyn StoredGrains| grains.list(&of, &within, from.as_ref(), limit);
+        let listing = parts.read_grains(list).await.map_err(|error| unreadable(&error))?;
         // Storage's page has nothing of the keys behind its last one.
         let last = listing.keys.last().filter(|_| listing.more).cloned();
         let mut keys: BTreeSet<GrainKey> = listing.keys.into_iter().collect();

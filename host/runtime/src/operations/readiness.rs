@@ -43,6 +43,9 @@ impl Operations {
         if !cluster.is_responsive(PATIENCE).await {
             return Err("the cluster task is not responding");
         }
+        if cluster.link().is_some_and(|link| !link.is_available()) {
+            return Err("the database is unavailable or too slow; see `granary status`");
+        }
         let me = self.parts().storage.host();
         readiness::check(me, cluster.config().as_deref(), &cluster.others()).map_err(NotReady::reason)
     }

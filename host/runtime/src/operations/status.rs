@@ -21,9 +21,10 @@ impl Operations {
         }
     }
 
-    /// Returns the hosts that keep a grain's copies, the slot's primary first; none when this host is alone.
+    /// Returns the hosts that keep a grain's copies, the slot's primary first; none when this host is alone or
+    /// uses a shared store.
     pub fn replicas(&self, grain: &GrainName) -> Vec<HostId> {
-        let config = self.cluster().and_then(Handle::config);
+        let config = self.cluster().filter(|it| it.link().is_none()).and_then(Handle::config);
         config.map_or_else(Vec::new, |config| config.replicas(Slot::of(grain.id())).to_vec())
     }
 
@@ -52,7 +53,7 @@ impl Operations {
             }
         }
         let name = grain.clone();
-        let stored = parts.read(move |storage| storage.head(&name)).await;
+        let stored = parts.read_grains(move |grains| grains.head(&name)).await;
         let stored = stored.map_err(|error| unreadable(&error))?;
         let head = stored.as_ref().map(|stored| &stored.head);
         let durability = current.contract.durability;

@@ -53,19 +53,10 @@ impl Operations {
 
     /// Takes note of the vacancies that storage has.
     async fn search_vacancies(self: &Arc<Self>) {
-        let search = self.parts().read(|storage| {
-            let (mut found, mut more) = (Vec::new(), false);
-            let visited = storage.each(&mut |grain, head| {
-                if head.vacant && found.len() < LIMIT {
-                    found.push((grain, head.head.hash));
-                } else {
-                    more |= head.vacant;
-                }
-            });
-            visited.map(|()| (found, more))
-        });
-        match search.await {
-            Ok((found, more)) => {
+        match self.parts().read_grains(|grains| grains.vacancies(LIMIT + 1)).await {
+            Ok(mut found) => {
+                let more = found.len() > LIMIT;
+                found.truncate(LIMIT);
                 let now = self.parts().clock.time();
                 let mut absent = self.absent();
                 found.iter().for_each(|(grain, state)| absent.find(grain, *state, now));

@@ -4,6 +4,8 @@
 //!
 //! **Not here:** the index (`granary_core::system`), and what is really due, which the grain's activation decides.
 
+mod polling;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,10 +40,20 @@ impl Operations {
     /// Fills the index at the start, and again when the pause after a restore ends.
     async fn fill_due_index(&self) {
         loop {
-            self.rebuild_due_index().await;
-            self.woken_paused.notified().await;
-            while self.parts().configs.paused_since_ms().is_some() {
-                tokio::time::sleep(PAUSE_POLL).await;
+            let resumed = async {
+                self.woken_paused.notified().await;
+                while self.parts().configs.paused_since_ms().is_some() {
+                    tokio::time::sleep(PAUSE_POLL).await;
+                }
+            };
+            if let Some(store) = self.parts().shared_store() {
+                tokio::select! {
+                    () = self.poll_due_grains(&**store) => {}
+                    () = resumed => {}
+                }
+            } else {
+                self.rebuild_due_index().await;
+                resumed.await;
             }
         }
     }

@@ -37,10 +37,13 @@ pub(super) struct Replicated {
 }
 
 impl TypeConfigs {
+    /// The name of the agreed table.
+    pub const TABLE: &str = "granary: the types' configuration";
+
     /// Lets the cluster decide on changes from now on.
     pub async fn replicate(&self, handle: Handle, me: HostId) {
         let _changing = self.changing.lock().await;
-        let agreed = AgreedTable::new(handle.clone(), me, "granary: the types' configuration");
+        let agreed = AgreedTable::new(handle.clone(), me, TypeConfigs::TABLE);
         self.cluster.get_or_init(|| Replicated { handle, agreed });
     }
 
@@ -53,17 +56,24 @@ impl TypeConfigs {
             return Ok(());
         };
         let seed = move |bytes: &[u8]| bytes.is_empty().then(|| encode(&own).to_vec());
-        cluster.agreed.edit(AGREE_TIMEOUT, seed).await.ok_or_else(no_quorum)?;
+        cluster
+            .agreed
+            .edit(AGREE_TIMEOUT, seed)
+            .await
+            .ok_or_else(|| no_quorum(cluster))?;
         Ok(())
     }
 
-    /// Reads the agreed table. Without a quorum, this host keeps the version that it has.
-    pub async fn refresh(&self) {
-        if let Some(cluster) = self.active_cluster()
-            && let Some((_, bytes)) = cluster.agreed.edit(RPC_TIMEOUT, |_| None).await
-        {
-            self.hear(decode(&bytes)).await;
-        }
+    /// Reads the agreed table. Without a quorum, this host keeps the version that it has, and returns false.
+    pub async fn refresh(&self) -> bool {
+        let Some(cluster) = self.active_cluster() else {
+            return true;
+        };
+        let Some((_, bytes)) = cluster.agreed.edit(RPC_TIMEOUT, |_| None).await else {
+            return false;
+        };
+        self.hear(decode(&bytes)).await;
+        true
     }
 
     /// Keeps asking for changes until the task is dropped.
@@ -110,7 +120,11 @@ impl TypeConfigs {
             *outcome = next.as_ref().map(drop).map_err(CallFailure::clone);
             Some(encode(&next.ok()?).to_vec())
         };
-        let (_, bytes) = cluster.agreed.edit(AGREE_TIMEOUT, change).await.ok_or_else(no_quorum)?;
+        let (_, bytes) = cluster
+            .agreed
+            .edit(AGREE_TIMEOUT, change)
+            .await
+            .ok_or_else(|| no_quorum(cluster))?;
         self.hear(decode(&bytes)).await;
         let table = ConfigTable::clone(&self.table());
         self.exchange(cluster, cluster.handle.others().iter(), Some(table))
@@ -146,11 +160,11 @@ impl TypeConfigs {
     }
 }
 
-fn no_quorum() -> CallFailure {
+fn no_quorum(cluster: &Replicated) -> CallFailure {
     let detail = "no quorum to change the configuration; repeat the command when more hosts are reachable";
     CallFailure {
         committed: Committed::Unknown,
-        ..CallFailure::before(Code::NoQuorum, detail)
+        ..cluster.handle.no_quorum(detail)
     }
 }
 

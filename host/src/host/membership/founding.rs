@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::threads;
-use granary_cluster::MemberError;
+use granary_cluster::{Link, MemberError};
 use tokio::time::Instant;
 
 use super::Membership;
@@ -45,8 +45,30 @@ impl Membership {
             // From a quorum, because a restarted host is ready before it has seen any peer alive.
             self.operations.parts().configs.refresh().await;
         }
+        if let Some((link, follower)) = self.handle.link().zip(self.follower.get()) {
+            self.follow_store(link, follower.clone()).await;
+        }
         self.member.finish_startup().await;
         Ok(())
+    }
+
+    /// Loads the deployed types, which an empty directory lacks. From then on, reads the tables whenever they change,
+    /// since the host that changed them may be unreachable.
+    async fn follow_store(&self, link: &Link, follower: Arc<Follower>) {
+        let (parts, mut tables) = (self.operations.parts(), link.watch_tables());
+        // The first search may have looked into the data directory.
+        parts.absent.lock().expect("no panic under this lock").search_again();
+        follower.refresh().await;
+        let configs = parts.configs.clone();
+        tables.mark_changed();
+        self.tasks.lock().await.spawn(threads::task("tables", async move {
+            while tables.changed().await.is_ok() {
+                if !(configs.refresh().await && follower.refresh().await) {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    tables.mark_changed();
+                }
+            }
+        }));
     }
 
     /// Takes part in the cluster from now on, if it doesn't yet. An error says why not; nothing has changed then.

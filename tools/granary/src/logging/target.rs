@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 
 /// Module path prefixes and the targets they are logged under. The first match wins.
-const PREFIXES: [(&str, &str); 9] = [
+const PREFIXES: [(&str, &str); 10] = [
     ("granary_archive", "granary_host::archive"),
     ("granary_base", "granary_host"),
     ("granary_cluster", "granary_host::cluster"),
     ("granary_http", "granary_host::http"),
     ("granary_outgoing", "granary_host::outgoing"),
+    ("granary_postgres", "granary_host::postgres"),
     ("granary_runtime", "granary_host"),
     ("granary_storage", "granary_host::storage"),
     ("granary_wasm::snapshot", "granary_host::snapshot"),

@@ -1,5 +1,5 @@
 //! Commits of an activation in a cluster. Replicas promise before the grain is loaded, and a quorum of them accepts
-//! each commit before its reply leaves.
+//! each commit before its reply leaves. On a shared store, that store takes the part of the quorum.
 //!
 //! **Not here:** which activation may commit (`granary_core::replication`), where a grain is (`calls`).
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
-use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::replication::messages::{Payload, Proposal};
@@ -68,11 +68,15 @@ impl Replicas {
     }
 
     pub(super) fn admit(&self) -> Result<(), CallFailure> {
-        if self.status().is_isolated {
+        if self.status().is_isolated || self.is_store_down() {
             let detail = "a quorum of the grain's replicas is not reachable from this host: check `granary status`";
-            return Err(CallFailure::before(Code::NoQuorum, detail));
+            return Err(self.cluster.no_quorum(detail));
         }
         Ok(())
+    }
+
+    fn is_store_down(&self) -> bool {
+        self.cluster.link().is_some_and(|link| !link.is_available())
     }
 
     /// Becomes the grain's activation, or goes on being it after a turn that failed.
@@ -96,12 +100,13 @@ impl Replicas {
             listener.on_event(ActivationEvent::Over);
             return Err(CallFailure::moved());
         }
+        self.admit()?;
         let open = self.cluster.open(name, listener);
         let opened = match tokio::time::timeout(PROMISE_PATIENCE, open).await {
             Err(_) => {
                 self.cluster.close(self.grain, None);
                 let detail = "too few of the grain's replicas responded: check `granary status`";
-                return Err(CallFailure::before(Code::NoQuorum, detail));
+                return Err(self.cluster.no_quorum(detail));
             }
             Ok(Err(OpenError::Held(_) | OpenError::Over)) => return Err(CallFailure::moved()),
             Ok(Err(OpenError::Unreadable)) => return Err(unreadable()),

@@ -110,7 +110,7 @@ async fn convert_in_time(
 /// The state that the grain had under `target` before it came here, when nothing was written since.
 async fn before(grain: &Grain, target: &Deployment) -> Option<Vec<Delta>> {
     let name = grain.name.clone();
-    match grain.parts.read(move |storage| storage.load_before(&name)).await {
+    match grain.parts.read_grains(move |grains| grains.load_before(&name)).await {
         Ok(Some(before)) if before.module == target.module && !before.parts.is_empty() => Some(before.parts),
         Ok(_) => None,
         Err(error) => {

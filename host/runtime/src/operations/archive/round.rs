@@ -12,6 +12,7 @@ use granary_core::archive::{Floors, Freeze, Mark, Progress, Start};
 use granary_core::configuration::config::Config;
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainName, HostId, ModuleHash};
+use granary_core::replication::body::Body;
 use granary_core::system::{Listing, SystemWork};
 use granary_storage::TapeRecord;
 use tokio::time::{Instant, timeout_at};
@@ -88,24 +89,35 @@ impl Operations {
         }
         let catalog = self.catalog_with(&gathered.modules, ends_base).await?;
         let (entries, floors) = gathered.finish(&imaged)?;
-        let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
-        let mut batch = Batch {
+        let batch = Batch {
             time_ms,
             follows_gap: start == Start::Gap,
             starts_base: start != Start::Continued,
             ends_base,
             entries,
+            modules: self.modules_of(&catalog, known).await?,
             catalog,
-            modules: Vec::new(),
         };
-        for module in modules.difference(known) {
-            let bytes = self.parts().modules.any_bytes(*module).await;
-            let bytes = bytes.map_err(|failure| format!("cannot read module {module}: {}", failure.detail))?;
-            batch.modules.push(bytes.into());
-        }
+
         round.progress.end(&round.marks, ends_base);
         (series.progress, series.floors) = (round.progress, floors);
         Ok(batch)
+    }
+
+    /// The bytes of a catalog's modules, except the `known` ones.
+    pub(super) async fn modules_of(
+        &self,
+        catalog: &Catalog,
+        known: &BTreeSet<ModuleHash>,
+    ) -> Result<Vec<Body>, String> {
+        let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
+        let mut all = Vec::new();
+        for module in modules.difference(known) {
+            let bytes = self.parts().modules.any_bytes(*module).await;
+            let bytes = bytes.map_err(|failure| format!("cannot read module {module}: {}", failure.detail))?;
+            all.push(bytes.into());
+        }
+        Ok(all)
     }
 
     /// The hosts that may have replicas and seem to be alive.
@@ -129,7 +141,7 @@ impl Operations {
     }
 
     /// The revisions and configuration. Asks a quorum if `is_fresh`, or if one of `modules` is unknown here.
-    async fn catalog_with(&self, modules: &BTreeSet<ModuleHash>, is_fresh: bool) -> Result<Catalog, String> {
+    pub(super) async fn catalog_with(&self, modules: &BTreeSet<ModuleHash>, is_fresh: bool) -> Result<Catalog, String> {
         let parts = self.parts();
         let failed = |failure: granary_core::api::CallFailure| format!("cannot read the revisions: {}", failure.detail);
         let mut agreed = parts.modules.agreed_revisions(is_fresh).await.map_err(failed)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::query::plan::{Head, Presence};
 use granary_core::query::{Lister, PAGE};
-use granary_storage::{Storage, StoredHead};
+use granary_storage::{StoredGrains, StoredHead};
 use serde::{Deserialize, Serialize};
 
 use crate::operations::Operations;
@@ -39,32 +39,31 @@ impl Operations {
         };
         let grains: Vec<_> = keys.into_iter().take(PAGE).map(in_memory).collect();
         let current = revisions.current().module;
-        let with_heads = move |storage: &dyn Storage| {
-            let grain = |(name, is_resident, departed): (GrainName, bool, Option<Head>)| {
-                let stored = storage
-                    .head(&name)
-                    .ok()?
-                    .filter(StoredHead::exists)
-                    .map(|stored| stored.head);
-                let head = stored.as_ref().map(|head| Head {
-                    ballot: head.ballot,
-                    seq: head.seq,
-                    hash: head.hash,
-                });
-                let head = head.max(departed);
-                let is_readable = stored
-                    .zip(head)
-                    .is_some_and(|(stored, head)| stored.hash == head.hash && stored.module == current);
-                let presence = Presence {
-                    is_resident,
-                    head,
-                    is_readable,
+        let with_heads = move |storage: &dyn StoredGrains| {
+            let names: Vec<_> = grains.iter().map(|(name, ..)| name.clone()).collect();
+            let heads = storage.heads(&names).ok()?;
+            let grain =
+                |((name, is_resident, departed), stored): ((GrainName, bool, Option<Head>), Option<StoredHead>)| {
+                    let stored = stored.filter(StoredHead::exists).map(|stored| stored.head);
+                    let head = stored.as_ref().map(|head| Head {
+                        ballot: head.ballot,
+                        seq: head.seq,
+                        hash: head.hash,
+                    });
+                    let head = head.max(departed);
+                    let is_readable = stored
+                        .zip(head)
+                        .is_some_and(|(stored, head)| stored.hash == head.hash && stored.module == current);
+                    let presence = Presence {
+                        is_resident,
+                        head,
+                        is_readable,
+                    };
+                    (name.key.as_str().to_owned(), presence)
                 };
-                Some((name.key.as_str().to_owned(), presence))
-            };
-            grains.into_iter().map(grain).collect::<Option<Vec<_>>>()
+            Some(grains.into_iter().zip(heads).map(grain).collect::<Vec<_>>())
         };
-        let grains = self.parts().read(with_heads).await?;
+        let grains = self.parts().read_grains(with_heads).await?;
         let config = self.cluster().and_then(|cluster| cluster.config());
         let knows_departures = departures.is_whole(self.parts().clock.time());
         let lister = Lister::new(departures.weakest(), knows_departures, config.as_deref());

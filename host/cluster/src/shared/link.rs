@@ -1,0 +1,139 @@
+//! Whether this host can use its shared store, readable without a round trip to the cluster task.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use granary_base::clock::Clock;
+use granary_core::id::GrainId;
+use granary_core::time::Time;
+use granary_storage::{SharedStore, StorageError};
+use tokio::sync::{Notify, watch};
+
+use crate::commands::{Edit, Edited};
+
+/// How long turns may start after the last heartbeat that the store answered. Shorter than the time after which other
+/// hosts take over, so that a host which is cut off refuses calls instead of leaving their outcome unknown.
+pub(crate) const LEASE: Duration = Duration::from_secs(3);
+/// A failure that lasts is logged again after this time.
+const REMINDER_NANOS: u64 = 10_000_000_000;
+
+/// This host's connection to the shared store of its cluster.
+pub struct Link {
+    store: Arc<dyn SharedStore>,
+    clock: Clock,
+    /// Turns that may commit wait while more bytes than this are on their way to the store.
+    pending_limit: u64,
+    lease_end: AtomicU64,
+    is_stalled: AtomicBool,
+    pending_bytes: AtomicU64,
+    /// The last error, its time, and when one was last logged.
+    failure: Mutex<Option<(String, Time, Time)>>,
+    pub(crate) is_member: AtomicBool,
+    /// Asks for a heartbeat now.
+    pub(crate) hurry: Notify,
+    pub(crate) tables: watch::Sender<u64>,
+}
+
+impl Link {
+    /// A link that is unavailable until the first heartbeat.
+    pub fn new(store: Arc<dyn SharedStore>, clock: Clock, pending_limit: u64) -> Link {
+        Link {
+            store,
+            clock,
+            pending_limit,
+            lease_end: AtomicU64::new(0),
+            is_stalled: AtomicBool::new(false),
+            pending_bytes: AtomicU64::new(0),
+            failure: Mutex::default(),
+            is_member: AtomicBool::new(true),
+            hurry: Notify::new(),
+            tables: watch::Sender::default(),
+        }
+    }
+
+    /// The store.
+    pub fn store(&self) -> &Arc<dyn SharedStore> {
+        &self.store
+    }
+
+    /// Whether the store has answered lately, and no commit is overdue.
+    pub fn is_available(&self) -> bool {
+        self.clock.time().0 < self.lease_end.load(Ordering::Relaxed) && !self.is_stalled.load(Ordering::Relaxed)
+    }
+
+    /// Bytes of commits that the store has not accepted yet.
+    pub fn pending_bytes(&self) -> u64 {
+        self.pending_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether turns that may commit should wait for the store to catch up.
+    pub fn is_backlogged(&self) -> bool {
+        self.pending_bytes() > self.pending_limit
+    }
+
+    /// The store's last error, if it is recent. It is for operators, because it may name addresses and roles.
+    pub fn last_error(&self) -> Option<String> {
+        let failure = self.failure.lock().expect("no panic under this lock");
+        let (error, at, _) = failure.as_ref()?;
+        (self.clock.time().nanos_since(*at) < REMINDER_NANOS).then(|| error.clone())
+    }
+
+    /// Changes whenever any host has changed a table.
+    pub fn watch_tables(&self) -> watch::Receiver<u64> {
+        self.tables.subscribe()
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.clock.time()
+    }
+
+    pub(crate) fn renew(&self, asked: Time) {
+        let end = asked.plus_nanos(LEASE.as_nanos() as u64);
+        self.lease_end.store(end.0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_load(&self, pending_bytes: u64, is_stalled: bool) {
+        self.pending_bytes.store(pending_bytes, Ordering::Relaxed);
+        if self.is_stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
+            match is_stalled {
+                true => tracing::warn!("the database is not completing commits; refusing calls until it does"),
+                false => tracing::info!("the database is completing commits again"),
+            }
+        }
+    }
+
+    pub(crate) fn failed(&self, error: &StorageError) {
+        let (now, mut failure) = (self.now(), self.failure.lock().expect("no panic under this lock"));
+        let logged = failure.as_ref().map(|(_, _, logged)| *logged);
+        let logged = logged.filter(|at| now.nanos_since(*at) < REMINDER_NANOS);
+        if logged.is_none() {
+            tracing::warn!(%error, "a database request failed; will retry");
+        }
+        *failure = Some((error.to_string(), now, logged.unwrap_or(now)));
+    }
+
+    /// Changes a table by compare-and-swap.
+    pub(crate) async fn edit(&self, table: GrainId, edit: Edit) -> Edited {
+        let edited = async {
+            let (version, bytes) = self.store.table(table).await?;
+            let Some(next) = edit(bytes.as_deref()) else {
+                return Ok(Edited::Done(version, bytes));
+            };
+            Ok(match self.store.replace_table(table, version, next.clone()).await? {
+                true => Edited::Done(version + 1, Some(next)),
+                false => Edited::Again,
+            })
+        };
+        edited
+            .await
+            .inspect_err(|error| self.failed(error))
+            .unwrap_or(Edited::Again)
+    }
+}
+
+impl std::fmt::Debug for Link {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Link").field(&self.store.location()).finish()
+    }
+}

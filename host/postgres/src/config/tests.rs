@@ -1,0 +1,108 @@
+//! These tests only parse; they connect to nothing.
+
+use super::*;
+
+fn parse(url: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
+    Config::parse(url, |name| {
+        let found = variables.iter().find(|(known, _)| *known == name);
+        found.map(|(_, value)| (*value).to_owned())
+    })
+}
+
+fn password(config: &Config) -> &str {
+    std::str::from_utf8(config.servers[0].get_password().unwrap_or_default()).unwrap()
+}
+
+#[test]
+fn urls_name_their_servers_and_hide_their_passwords() {
+    for (url, shown, secret) in [
+        ("postgres://app:s3cret@db/shop", "app@db:5432/shop", "s3cret"),
+        (
+            " PostgreSQL://app:p%40ss%2F@db:6000/shop\n",
+            "app@db:6000/shop",
+            "p@ss/",
+        ),
+        (
+            "postgres://app:a@b?c#d:e@db/shop?sslmode=require",
+            "app@db:5432/shop",
+            "a@b?c#d:e",
+        ),
+        ("postgres://app@a:1,[::1]:2,c", "app@a:1,[::1]:2,c:5432/app", ""),
+        (
+            "postgres://db?user=me@cloud&password=x@y&port=7",
+            "me@cloud@db:7/me@cloud",
+            "x@y",
+        ),
+        ("postgres://app@%2Frun%2Fown/shop", "app@%2Frun%2Fown:5432/shop", ""),
+        (
+            "postgres:///shop?host=/run/own&user=app&pgbouncer=true",
+            "app@%2Frun%2Fown:5432/shop",
+            "",
+        ),
+    ] {
+        let config = parse(url, &[]).unwrap_or_else(|error| panic!("{url}: {error}"));
+        assert_eq!(
+            (config.to_string(), password(&config)),
+            (format!("postgres://{shown}"), secret)
+        );
+    }
+}
+
+#[test]
+fn variables_supply_what_the_url_leaves_out() {
+    let variables = [
+        ("PGHOST", "other"),
+        ("PGPORT", "7"),
+        ("PGUSER", "app"),
+        ("PGPASSWORD", "s3cret"),
+        ("PGDATABASE", "shop"),
+        ("PGSSLMODE", "verify-full"),
+        ("PGOPTIONS", "-c work_mem='8MB'"),
+    ];
+    let config = parse("postgres://", &variables).unwrap();
+    assert_eq!(
+        (&*config.to_string(), password(&config)),
+        ("postgres://app@other:7/shop", "s3cret")
+    );
+    assert_eq!(config.tls.verifies, Verifies::Name);
+    assert_eq!(config.servers[0].get_options(), Some("-c work_mem='8MB'"));
+    let config = parse("postgres://me:own@db/mine?sslmode=disable", &variables).unwrap();
+    assert_eq!(
+        (&*config.to_string(), password(&config)),
+        ("postgres://me@db:7/mine", "own")
+    );
+    assert_eq!(config.tls.verifies, Verifies::Nothing);
+}
+
+#[test]
+fn mistakes_are_named_without_the_password() {
+    for (url, expected) in [
+        ("mysql://app:s3cret@db/shop", "expected a URL"),
+        ("host=db password=s3cret", "expected a URL"),
+        ("postgres://app:s3cret/x@db/shop", "percent-encode"),
+        ("postgres://app:1/?s3cret=x@db/shop", "unknown option"),
+        ("postgres://app:s3cret", "no user name"),
+        ("postgres://app:s3cret?user=app", "invalid port"),
+        ("postgres://app:s3cret%ff@db", "percent escape"),
+        ("postgres://app:s3cret@/shop", "PGHOST"),
+        ("postgres://app:s3cret@db?sslmod=require", "unknown option `sslmod`"),
+        ("postgres://app:s3cret@db?sslmode=on", "invalid sslmode"),
+        ("postgres://app:s3cret@db?sslmode=verify-ca", "sslrootcert"),
+        ("postgres://app:s3cret@db?channel_binding=yes", "channel_binding"),
+        (
+            "postgres://app:s3cret@db?target_session_attrs=standby",
+            "needs the primary",
+        ),
+    ] {
+        let error = parse(url, &[]).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("s3cret"), "{url}: {error}");
+    }
+}
+
+#[test]
+fn a_password_file_gives_the_first_matching_line() {
+    let file = "# comment\nother:*:*:app:no\n\ndb:5432:*:app:a\\:b\\\\:c\n*:*:*:*:any";
+    assert_eq!(stored_password(file, ["db", "5432", "shop", "app"]).unwrap(), "a:b\\:c");
+    assert_eq!(stored_password(file, ["db", "1", "shop", "app"]).unwrap(), "any");
+    assert_eq!(stored_password("db:5432:shop:app", ["db", "5432", "shop", "app"]), None);
+}

@@ -1,0 +1,126 @@
+//! Fills an unused database from a backup, in one transaction.
+
+use granary_core::commit::Commit;
+use granary_core::id::{Ballot, GrainId};
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+use crate::chunk;
+use crate::error::Error;
+use crate::rows::{self, Heads, slices};
+use crate::store::{PUT_MODULE, Postgres};
+
+const BATCH_GRAINS: usize = 4096;
+const BATCH_BYTES: usize = 8 << 20;
+
+/// A restore in progress. If it is dropped before [`Restore::finish`], the database stays empty.
+pub struct Restore {
+    client: Client,
+    /// Drives the connection.
+    _database: Postgres,
+    heads: Heads,
+    kinds: Vec<String>,
+    keys: Vec<Vec<u8>>,
+    bytes: usize,
+}
+
+impl Restore {
+    /// Fails if a host or a restore has ever used the database. Hosts that start meanwhile wait.
+    pub async fn begin(database: Postgres) -> Result<Restore, Error> {
+        let client = database.pool.clone().dedicated().await?;
+        client.batch_execute("BEGIN; LOCK granary.tables").await?;
+        if !client.query_typed("SELECT FROM granary.tables", &[]).await?.is_empty() {
+            let why = "it already holds a cluster: restore into a new database, or stop its hosts and drop the schema granary";
+            return Err(Error::Refused(why.to_owned()));
+        }
+        Ok(Restore {
+            client,
+            _database: database,
+            heads: Heads::default(),
+            kinds: Vec::new(),
+            keys: Vec::new(),
+            bytes: 0,
+        })
+    }
+
+    /// Stores a module.
+    pub async fn put_module(&self, bytes: &[u8]) -> Result<(), Error> {
+        let hash = blake3::hash(bytes).as_bytes().to_vec();
+        self.client
+            .query_typed(PUT_MODULE, &[(&hash, Type::BYTEA), (&bytes, Type::BYTEA)])
+            .await?;
+        Ok(())
+    }
+
+    /// Stores the first version of a table.
+    pub async fn put_table(&self, table: GrainId, bytes: &[u8]) -> Result<(), Error> {
+        let (statement, id) = ("INSERT INTO granary.tables VALUES ($1, 1, $2)", &table.0[..]);
+        self.client
+            .query_typed(statement, &[(&id, Type::BYTEA), (&bytes, Type::BYTEA)])
+            .await?;
+        Ok(())
+    }
+
+    /// Stores a grain from a commit that copies its whole state.
+    pub async fn put_grain(&mut self, mut image: Commit) -> Result<(), Error> {
+        // The old ballot could be above those of this database's sequence.
+        image.ballot = Ballot::LEAST;
+        let encoded = chunk::encoded(&image);
+        let summary = Commit::summary(&encoded).map_err(|error| Error::Corrupt(error.to_string()))?;
+        let (hash, state) = (image.head([0; 16]).hash, rows::state_after(&summary));
+        (self.heads).push(image.grain.id(), hash, &summary, state, chunk::encode([&encoded[..]]));
+        self.kinds.push(image.grain.kind.to_string());
+        self.keys.push(image.grain.key.as_str().into());
+        self.bytes += encoded.len();
+        if self.keys.len() >= BATCH_GRAINS || self.bytes >= BATCH_BYTES {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Makes everything durable and visible.
+    pub async fn finish(mut self) -> Result<(), Error> {
+        self.flush().await?;
+        Ok(self
+            .client
+            .batch_execute("ANALYZE granary.grains, granary.chunks; COMMIT")
+            .await?)
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        let statement = "WITH i AS (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
+                AS i (id, kind, key, hash, seq, revision, state, due_ms, has_dead_letters, head, chunk) \
+            ), images AS (INSERT INTO granary.chunks (id, seq, bytes) SELECT id, seq, chunk FROM i) \
+            INSERT INTO granary.grains \
+                (ballot, id, kind, key, hash, seq, revision, state, due_ms, has_dead_letters, head, image_seq, image_bytes) \
+            SELECT 0, id, kind, key, hash, seq, revision, state, due_ms, has_dead_letters, head, seq, length(chunk) FROM i";
+        let heads = std::mem::take(&mut self.heads);
+        let (kinds, keys) = (std::mem::take(&mut self.kinds), std::mem::take(&mut self.keys));
+        self.bytes = 0;
+        self.client
+            .query_typed(
+                statement,
+                &[
+                    (&slices(&heads.ids), Type::BYTEA_ARRAY),
+                    (&kinds, Type::TEXT_ARRAY),
+                    (&keys, Type::BYTEA_ARRAY),
+                    (&slices(&heads.hashes), Type::BYTEA_ARRAY),
+                    (&heads.seqs, Type::INT8_ARRAY),
+                    (&heads.revisions, Type::INT8_ARRAY),
+                    (&heads.states, Type::INT2_ARRAY),
+                    (&heads.dues, Type::INT8_ARRAY),
+                    (&heads.dead_letters, Type::BOOL_ARRAY),
+                    (&heads.rests, Type::BYTEA_ARRAY),
+                    (&heads.chunks, Type::BYTEA_ARRAY),
+                ],
+            )
+            .await?;
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for Restore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Restore").finish_non_exhaustive()
+    }
+}

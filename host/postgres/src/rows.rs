@@ -1,0 +1,158 @@
+//! Converts between commits and the rows of `granary.grains`, and loads grains' chunks.
+//!
+//! All numbers are stored as `bigint`. Those that are compared stay below 2^63.
+
+use granary_core::commit::{Head, Summary};
+use granary_core::id::{Ballot, GrainId, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
+use granary_core::system::Agenda;
+use granary_storage::StoredHead;
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Row};
+
+use crate::chunk::{self, Folded};
+use crate::error::Error;
+
+/// The values of the column `state`.
+const ABSENT: i16 = 0;
+const EXISTS: i16 = 1;
+const VACANT: i16 = 2;
+
+/// The column `head`: the rest of the last commit's facts, which no statement needs.
+type Rest = (Ballot, ModuleHash, Option<(Option<u64>, bool, bool)>);
+
+/// The columns that describe grains' last commits, as arrays for one statement.
+#[derive(Default)]
+pub(crate) struct Heads {
+    pub(crate) ids: Vec<[u8; 16]>,
+    pub(crate) hashes: Vec<[u8; 16]>,
+    pub(crate) seqs: Vec<i64>,
+    pub(crate) revisions: Vec<i64>,
+    /// `None` leaves the state as it is.
+    pub(crate) states: Vec<Option<i16>>,
+    pub(crate) dues: Vec<Option<i64>>,
+    pub(crate) dead_letters: Vec<bool>,
+    pub(crate) rests: Vec<Vec<u8>>,
+    pub(crate) chunks: Vec<Vec<u8>>,
+}
+
+impl Heads {
+    pub(crate) fn push(&mut self, id: GrainId, hash: [u8; 16], last: &Summary, state: Option<i16>, chunk: Vec<u8>) {
+        let agenda = last.header.map(|header| header.agenda).filter(|_| !last.deletes);
+        let fields = agenda.map(|it| (it.next_due_ms, it.is_sending, it.has_dead_letters));
+        let rest: Rest = (last.ballot, last.module, fields);
+        let agenda = agenda.unwrap_or_default();
+        // A constant, because a time that changed with every commit would cost an index update each.
+        let due_ms = if agenda.is_sending { Some(0) } else { agenda.next_due_ms };
+        self.ids.push(id.0);
+        self.hashes.push(hash);
+        self.seqs.push(last.seq.0 as i64);
+        self.revisions.push(last.revision.0.into());
+        self.states.push(state);
+        self.dues.push(due_ms.map(|due| i64::try_from(due).unwrap_or(i64::MAX)));
+        self.dead_letters.push(agenda.has_dead_letters);
+        self.rests
+            .push(postcard::to_allocvec(&rest).expect("numbers can be serialized"));
+        self.chunks.push(chunk);
+    }
+}
+
+/// The column `state` after a commit, unless the commit leaves it as it is.
+pub(crate) fn state_after(commit: &Summary) -> Option<i16> {
+    match commit {
+        Summary {
+            is_system_only: true, ..
+        } => None,
+        Summary { deletes: true, .. } => Some(ABSENT),
+        Summary { vacates: true, .. } => Some(VACANT),
+        _ => Some(EXISTS),
+    }
+}
+
+/// The argument for a `bytea[]`.
+pub(crate) fn slices<T: AsRef<[u8]>>(items: &[T]) -> Vec<&[u8]> {
+    items.iter().map(AsRef::as_ref).collect()
+}
+
+pub(crate) fn number(row: &Row, column: &str) -> u64 {
+    row.get::<_, i64>(column) as u64
+}
+
+pub(crate) fn bytes16(row: &Row, column: &str) -> Result<[u8; 16], Error> {
+    let bytes = row.get::<_, &[u8]>(column).try_into();
+    bytes.map_err(|_| damaged(column))
+}
+
+pub(crate) fn key(bytes: &[u8]) -> Result<GrainKey, Error> {
+    let key = std::str::from_utf8(bytes).ok().and_then(|key| GrainKey::new(key).ok());
+    key.ok_or_else(|| damaged("key"))
+}
+
+pub(crate) fn name(row: &Row) -> Result<GrainName, Error> {
+    let kind = GrainType::new(row.get("kind")).map_err(|_| damaged("kind"))?;
+    Ok(GrainName::new(kind, key(row.get("key"))?))
+}
+
+/// The ballot in these three columns.
+pub(crate) fn ballot(row: &Row, [ballot, holder, incarnation]: [&str; 3]) -> Result<Ballot, Error> {
+    Ok(Ballot {
+        counter: number(row, ballot),
+        host: HostId(bytes16(row, holder)?),
+        incarnation: number(row, incarnation) as u32,
+    })
+}
+
+/// The grain's last commit, if it has made one.
+pub(crate) fn head(row: &Row) -> Result<Option<StoredHead>, Error> {
+    let Some(rest) = row.get::<_, Option<&[u8]>>("head") else {
+        return Ok(None);
+    };
+    let (ballot, module, agenda): Rest = postcard::from_bytes(rest).map_err(|_| damaged("head"))?;
+    let state: i16 = row.get("state");
+    Ok(Some(StoredHead {
+        head: Head {
+            ballot,
+            seq: Seq(number(row, "seq")),
+            hash: bytes16(row, "hash")?,
+            module,
+            revision: Revision(number(row, "revision") as u32),
+        },
+        deleted: state == ABSENT,
+        vacant: state == VACANT,
+        agenda: agenda.map(|(next_due_ms, is_sending, has_dead_letters)| Agenda {
+            next_due_ms,
+            is_sending,
+            has_dead_letters,
+        }),
+    }))
+}
+
+/// The bytes of a grain's chunks.
+pub(crate) fn size(row: &Row) -> u64 {
+    number(row, "image_bytes") + number(row, "log_bytes")
+}
+
+/// Reads the chunks of those grains that have a row, for [`fold`].
+pub(crate) async fn load(client: &Client, ids: &[[u8; 16]], only_long: bool) -> Result<Vec<Row>, Error> {
+    let (statement, ids) = ("SELECT * FROM granary.load($1, $2)", slices(ids));
+    let rows = client
+        .query_typed(statement, &[(&ids, Type::BYTEA_ARRAY), (&only_long, Type::BOOL)])
+        .await;
+    Ok(rows?)
+}
+
+/// The state in a row of [`load`]. Takes as long as the state is large.
+pub(crate) fn fold(row: &Row) -> Result<Option<Folded>, Error> {
+    let id = GrainId(bytes16(row, "o_id")?);
+    let folded = chunk::fold(&row.get::<_, Vec<&[u8]>>("o_chunks"), row.get("o_hash"));
+    folded.map_err(|why| Error::Corrupt(format!("grain {id} in granary.chunks: {why}")))
+}
+
+fn damaged(column: &str) -> Error {
+    Error::Corrupt(format!("invalid value in the database column `{column}`"))
+}
+
+/// The columns `kind` and `key` of a grain, or values before all grains.
+pub(crate) fn position(grain: Option<&GrainName>) -> (String, Vec<u8>) {
+    let columns = grain.map(|grain| (grain.kind.to_string(), grain.key.as_str().into()));
+    columns.unwrap_or_default()
+}

@@ -1,0 +1,118 @@
+//! Checks the server at a host's start, and creates or migrates the schema `granary`.
+
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+use crate::error::Error;
+
+/// Migration N brings the schema to version N + 1. Released ones never change. Hosts of the previous release keep
+/// running during an upgrade, so a migration must leave their statements working.
+const MIGRATIONS: [&str; 1] = [include_str!("schema/1.sql")];
+/// The settings of the functions that access grains. The lock timeout keeps repeated requests from piling up on the
+/// server behind one that waits for a standby.
+const INDEX_PLANS: &str = "SET plan_cache_mode = force_generic_plan SET enable_seqscan = off \
+    SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off \
+    SET lock_timeout = '3s'";
+/// Serializes the migrations of hosts that start together. The key is `granary` in ASCII.
+const LOCK: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '30s'; \
+    SELECT pg_advisory_xact_lock(29117685391454841)";
+const OLDEST_SERVER: i32 = 130_000;
+
+/// Makes the database ready for this release, and logs the settings that endanger it.
+pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
+    check_server(client).await?;
+    if version(client).await? < MIGRATIONS.len() {
+        client.batch_execute(LOCK).await?;
+        for (done, migration) in MIGRATIONS.iter().enumerate().skip(version(client).await?) {
+            if done == 0 {
+                create(client).await?;
+            }
+            client
+                .batch_execute(&migration.replace("{index_plans}", INDEX_PLANS))
+                .await?;
+            let record = format!("INSERT INTO granary.migrations (version) VALUES ({})", done + 1);
+            client.batch_execute(&record).await?;
+            tracing::info!(version = done + 1, "migrated the database schema");
+        }
+        client.batch_execute("COMMIT").await?;
+    }
+    check_rights(client).await
+}
+
+async fn version(client: &Client) -> Result<usize, Error> {
+    // Not `to_regclass`, whose cache may not yet show a table that was created while this host waited for the lock.
+    let exists = "SELECT FROM pg_tables WHERE schemaname = 'granary' AND tablename = 'migrations'";
+    if client.query_typed(exists, &[]).await?.is_empty() {
+        return Ok(0);
+    }
+    let newest = "SELECT coalesce(max(version), 0) FROM granary.migrations";
+    let version = client.query_typed_one(newest, &[]).await?.get::<_, i32>(0) as usize;
+    if version > MIGRATIONS.len() {
+        return Err(Error::Refused(format!(
+            "its schema has version {version}, but this release only knows version {}: use the newer release that \
+             wrote it",
+            MIGRATIONS.len()
+        )));
+    }
+    Ok(version)
+}
+
+async fn create(client: &Client) -> Result<(), Error> {
+    // `IF NOT EXISTS` would need the right to create a schema even if an administrator has done so.
+    let exists = "SELECT FROM pg_namespace WHERE nspname = 'granary'";
+    if client.query_typed(exists, &[]).await?.is_empty() {
+        client.batch_execute("CREATE SCHEMA granary").await?;
+    }
+    let table = "CREATE TABLE granary.migrations (version int PRIMARY KEY, applied_at timestamptz DEFAULT now())";
+    Ok(client.batch_execute(table).await?)
+}
+
+async fn check_rights(client: &Client) -> Result<(), Error> {
+    let missing = "SELECT p.name || ' on granary.' || c.relname FROM pg_class c, unnest($1) AS p (name) \
+        WHERE c.relnamespace = 'granary'::regnamespace AND c.relname <> 'migrations' AND CASE c.relkind \
+            WHEN 'r' THEN NOT has_table_privilege(c.oid, p.name) \
+            WHEN 'S' THEN p.name = 'UPDATE' AND NOT has_sequence_privilege(c.oid, 'USAGE, UPDATE') END";
+    let rights = ["SELECT", "INSERT", "UPDATE", "DELETE"];
+    match client
+        .query_typed(missing, &[(&&rights[..], Type::TEXT_ARRAY)])
+        .await?
+        .first()
+    {
+        Some(row) => Err(Error::Refused(format!(
+            "the role lacks the privilege {}: grant it, or connect as the schema's owner",
+            row.get::<_, &str>(0)
+        ))),
+        None => Ok(()),
+    }
+}
+
+async fn check_server(client: &Client) -> Result<(), Error> {
+    let settings = "SELECT current_setting('server_version_num')::int, current_setting('fsync'), \
+        current_setting('full_page_writes'), current_setting('synchronous_commit'), current_setting('autovacuum'), \
+        current_setting('synchronous_standby_names'), EXISTS (SELECT FROM pg_stat_replication)";
+    let row = client.query_typed_one(settings, &[]).await?;
+    if row.get::<_, i32>(0) < OLDEST_SERVER {
+        return Err(Error::Refused("PostgreSQL 13 or later is required".to_owned()));
+    }
+    let setting = |at: usize| row.get::<_, &str>(at);
+    for (at, name, danger) in [
+        (1, "fsync", "a power failure can corrupt the database"),
+        (2, "full_page_writes", "a power failure can corrupt the database"),
+        (
+            3,
+            "synchronous_commit",
+            "a crash of the database loses acknowledged calls",
+        ),
+        (4, "autovacuum", "the database grows with every commit"),
+    ] {
+        if setting(at) == "off" {
+            tracing::warn!("the database has {name} = off: {danger}");
+        }
+    }
+    if row.get::<_, bool>(6) && (setting(5).is_empty() || setting(3) == "local") {
+        tracing::warn!(
+            "the database replicates asynchronously: a failover loses acknowledged calls; set synchronous_standby_names"
+        );
+    }
+    Ok(())
+}

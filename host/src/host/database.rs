@@ -1,0 +1,118 @@
+//! The part of a host's start that `--storage` adds: connecting to PostgreSQL, and its metrics.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use granary_base::telemetry::Figure;
+use granary_cluster::{ClusterConfig, Link, has_shared_store};
+use granary_postgres::Postgres;
+use granary_runtime::activation::Parts;
+
+use crate::config::{DatabaseConfig, HostConfig};
+
+/// How long a new process waits for a database that may be starting at the same time.
+const START_WAIT: Duration = Duration::from_secs(15);
+const RETRY: Duration = Duration::from_millis(250);
+/// A grain's image and commits are read as one value, which PostgreSQL limits to 1 GB.
+const MEMORY_LIMIT: usize = 256 << 20;
+
+const FIGURES: [Figure<(Arc<Postgres>, Arc<Link>)>; 8] = [
+    (
+        "granary_database_available",
+        "1 while the database answers heartbeats and completes commits.",
+        |(_, link)| link.is_available().into(),
+    ),
+    (
+        "granary_database_pending_bytes",
+        "Bytes of commits that the database has not accepted yet.",
+        |(_, link)| link.pending_bytes(),
+    ),
+    (
+        "granary_database_requests_total",
+        "Requests to the database.",
+        |(database, _)| database.stats().requests.load(Relaxed),
+    ),
+    (
+        "granary_database_failures_total",
+        "Requests to the database that failed.",
+        |(database, _)| database.stats().failures.load(Relaxed),
+    ),
+    (
+        "granary_database_appends_total",
+        "Transactions that appended commits.",
+        |(database, _)| database.stats().appends.load(Relaxed),
+    ),
+    (
+        "granary_database_commits_total",
+        "Commits stored in the database.",
+        |(database, _)| database.stats().commits.load(Relaxed),
+    ),
+    (
+        "granary_database_fenced_total",
+        "Appends rejected because another host had taken the grain.",
+        |(database, _)| database.stats().fenced.load(Relaxed),
+    ),
+    (
+        "granary_database_compactions_total",
+        "Images written to replace a grain's commits.",
+        |(database, _)| database.stats().compactions.load(Relaxed),
+    ),
+];
+
+/// Refuses the settings that cannot work with a database, or without the one that the data directory was used with.
+pub(super) fn check(config: &HostConfig) -> Result<(), String> {
+    let refusal = match (&config.database, &config.cluster) {
+        (None, _) if has_shared_store(&config.data) => format!(
+            "{} belongs to a host that keeps its state in PostgreSQL: start it with --storage, or use another directory",
+            config.data.display()
+        ),
+        (None, _) => return Ok(()),
+        (Some(_), None) => "--storage cannot be combined with --alone: all hosts of a database form a cluster".into(),
+        (Some(_), Some(cluster)) if cluster.join.is_some() || cluster.secret.is_some() => {
+            "--storage cannot be combined with --join or --cluster-secret-file: hosts join through the database".into()
+        }
+        _ if config.archive.is_some() => {
+            "--storage cannot be combined with --archive: use the database's own point-in-time recovery".into()
+        }
+        _ if config.wasm.memory_limit > MEMORY_LIMIT => "with --storage, --memory-limit can be at most 256MiB".into(),
+        _ => return Ok(()),
+    };
+    Err(refusal)
+}
+
+/// Connects to the database, if the host has one. A planned restart waits for it indefinitely, as the process that it
+/// replaces would have.
+pub(super) async fn connect(
+    config: &HostConfig,
+    cluster: &ClusterConfig,
+    parts: &Parts,
+    is_restart: bool,
+) -> Result<Option<Arc<Link>>, String> {
+    let Some(url) = &config.database else { return Ok(None) };
+    let database = Arc::new(open(url, cluster, is_restart).await?);
+    tracing::info!(database = %url, "connected to the database");
+    let limit = config.storage.pending_limit_bytes as u64;
+    let link = Arc::new(Link::new(database.clone(), parts.clock, limit));
+    let watched = (database, link.clone());
+    parts.metrics.watch(&FIGURES, move || watched.clone());
+    Ok(Some(link))
+}
+
+async fn open(url: &DatabaseConfig, cluster: &ClusterConfig, is_restart: bool) -> Result<Postgres, String> {
+    let (began, mut has_waited) = (Instant::now(), false);
+    loop {
+        let error = match Postgres::open(url).await {
+            Ok(database) => return Ok(database),
+            Err(error) => error,
+        };
+        let may_wait = (is_restart || began.elapsed() < START_WAIT) && !cluster.startup.is_cancelled();
+        if !error.is_transient() || !may_wait {
+            return Err(format!("cannot use the database {url}: {error}"));
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            tracing::info!(database = %url, %error, "waiting for the database");
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
