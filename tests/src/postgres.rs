@@ -166,7 +166,7 @@ impl Postgres {
     /// Starts the server on its directory, and waits until it has recovered.
     pub fn start_again(&self) {
         let settings = "listen_addresses=127.0.0.1 unix_socket_directories= shared_buffers=32MB max_wal_size=256MB \
-                        dynamic_shared_memory_type=mmap";
+                        wal_keep_size=64MB dynamic_shared_memory_type=mmap";
         let mut command = self.command("postgres");
         command.args(["-D", "data", "-p", &self.port.to_string()]);
         command.args(settings.split(' ').flat_map(|setting| ["-c", setting]));

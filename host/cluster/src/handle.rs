@@ -208,8 +208,10 @@ impl Handle {
 
     /// Why a request could not be made durable or confirmed: `of_replicas`, unless there is a shared store.
     pub fn no_quorum(&self, of_replicas: &str) -> CallFailure {
-        let of_store = "the database is unavailable or too slow: check `granary status`";
-        CallFailure::before(Code::NoQuorum, self.link().map_or(of_replicas, |_| of_store))
+        match self.link() {
+            Some(_) => Link::unavailable(),
+            None => CallFailure::before(Code::NoQuorum, of_replicas),
+        }
     }
 
     pub(crate) fn store_event(&self, event: StoreEvent) {

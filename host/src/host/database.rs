@@ -1,12 +1,12 @@
 //! The part of a host's start that `--storage` adds: connecting to PostgreSQL, and its metrics.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use granary_base::telemetry::Figure;
 use granary_cluster::{ClusterConfig, Link, has_shared_store};
-use granary_postgres::Postgres;
+use granary_postgres::{Postgres, Stats};
 use granary_runtime::activation::Parts;
 
 use crate::config::{DatabaseConfig, HostConfig};
@@ -17,46 +17,47 @@ const RETRY: Duration = Duration::from_millis(250);
 /// A grain's image and commits are read as one value, which PostgreSQL limits to 1 GB.
 const MEMORY_LIMIT: usize = 256 << 20;
 
-const FIGURES: [Figure<(Arc<Postgres>, Arc<Link>)>; 8] = [
+/// `None` on a host without a database, which reports zeros.
+type Watched = Option<(Arc<Postgres>, Arc<Link>)>;
+
+const FIGURES: [Figure<Watched>; 8] = [
     (
         "granary_database_available",
         "1 while the database answers heartbeats and completes commits.",
-        |(_, link)| link.is_available().into(),
+        |it| it.as_ref().is_some_and(|(_, link)| link.is_available()).into(),
     ),
     (
         "granary_database_pending_bytes",
         "Bytes of commits that the database has not accepted yet.",
-        |(_, link)| link.pending_bytes(),
+        |it| it.as_ref().map_or(0, |(_, link)| link.pending_bytes()),
     ),
-    (
-        "granary_database_requests_total",
-        "Requests to the database.",
-        |(database, _)| database.stats().requests.load(Relaxed),
-    ),
+    ("granary_database_requests_total", "Requests to the database.", |it| {
+        count(it, |stats| &stats.requests)
+    }),
     (
         "granary_database_failures_total",
         "Requests to the database that failed.",
-        |(database, _)| database.stats().failures.load(Relaxed),
+        |it| count(it, |stats| &stats.failures),
     ),
     (
         "granary_database_appends_total",
         "Transactions that appended commits.",
-        |(database, _)| database.stats().appends.load(Relaxed),
+        |it| count(it, |stats| &stats.appends),
     ),
     (
         "granary_database_commits_total",
         "Commits stored in the database.",
-        |(database, _)| database.stats().commits.load(Relaxed),
+        |it| count(it, |stats| &stats.commits),
     ),
     (
         "granary_database_fenced_total",
         "Appends rejected because another host had taken the grain.",
-        |(database, _)| database.stats().fenced.load(Relaxed),
+        |it| count(it, |stats| &stats.fenced),
     ),
     (
         "granary_database_compactions_total",
         "Images written to replace a grain's commits.",
-        |(database, _)| database.stats().compactions.load(Relaxed),
+        |it| count(it, |stats| &stats.compactions),
     ),
 ];
 
@@ -89,12 +90,15 @@ pub(super) async fn connect(
     parts: &Parts,
     is_restart: bool,
 ) -> Result<Option<Arc<Link>>, String> {
-    let Some(url) = &config.database else { return Ok(None) };
+    let Some(url) = &config.database else {
+        parts.metrics.watch(&FIGURES, || None);
+        return Ok(None);
+    };
     let database = Arc::new(open(url, cluster, is_restart).await?);
     tracing::info!(database = %url, "connected to the database");
     let limit = config.storage.pending_limit_bytes as u64;
     let link = Arc::new(Link::new(database.clone(), parts.clock, limit));
-    let watched = (database, link.clone());
+    let watched = Some((database, link.clone()));
     parts.metrics.watch(&FIGURES, move || watched.clone());
     Ok(Some(link))
 }
@@ -115,4 +119,10 @@ async fn open(url: &DatabaseConfig, cluster: &ClusterConfig, is_restart: bool) -
         }
         tokio::time::sleep(RETRY).await;
     }
+}
+
+fn count(watched: &Watched, counter: fn(&Stats) -> &AtomicU64) -> u64 {
+    watched
+        .as_ref()
+        .map_or(0, |(database, _)| counter(database.stats()).load(Ordering::Relaxed))
 }

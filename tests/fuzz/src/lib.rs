@@ -17,6 +17,7 @@ pub type Target = fn(&[u8]);
 pub const TARGETS: &[(&str, Target)] = &[
     ("archive", fuzzing::fuzz_archive),
     ("bundle", fuzzing::fuzz_bundle),
+    ("chunk", fuzzing::fuzz_chunk),
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
     ("effects", effects::effects),
@@ -33,6 +34,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("settings", fuzzing::settings),
     ("socket", fuzzing::socket_message),
     ("state", fuzzing::fuzz_unrepresentable),
+    ("url", fuzzing::fuzz_url),
 ];
 
 /// The environment variable that names a fuzzer's target.

@@ -95,6 +95,7 @@ macro_rules! replays {
 replays! {
     archives: "archive";
     bundles: "bundle";
+    database_chunks: "chunk";
     commits_and_patches: "commit";
     query_conditions: "condition";
     effects: "effects";
@@ -111,6 +112,7 @@ replays! {
     settings: "settings";
     socket_messages: "socket";
     binary_states: "state";
+    database_urls: "url";
 }
 
 #[test]

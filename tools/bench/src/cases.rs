@@ -4,7 +4,7 @@
 //! slower changes nothing. Times are absolute and goals for a quiet machine.
 
 mod archive;
-mod compared;
+pub(crate) mod compared;
 mod crash;
 mod effects;
 mod growth;
@@ -14,7 +14,7 @@ mod resident;
 mod state;
 mod streams;
 mod three_hosts;
-mod throughput;
+pub(crate) mod throughput;
 mod turn;
 
 use crate::Outcome;

@@ -76,8 +76,13 @@ impl Server {
 
     /// Starts the bare axum counter, also in a process of its own.
     pub(crate) fn reference() -> Outcome<Server> {
+        Server::own(&["reference"])
+    }
+
+    /// Starts this binary as a server, with these arguments.
+    pub(crate) fn own(args: &[&str]) -> Outcome<Server> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("reference");
+        command.args(args);
         Server::start(command, tempfile::tempdir()?)
     }
 

@@ -21,6 +21,7 @@ mod memory;
 mod open;
 mod passed_on;
 mod picture;
+mod postgres;
 mod profile;
 mod query;
 mod reference;
@@ -53,6 +54,9 @@ const DETAILS: &[Detail] = &[
     ("balance", balance::measure),
     ("passed-on", passed_on::measure),
     ("query", query::measure),
+    ("postgres", postgres::measure_rates),
+    ("postgres-size", postgres::measure_size),
+    ("postgres-memory", postgres::measure_memory),
 ];
 
 fn main() -> ExitCode {
@@ -61,6 +65,7 @@ fn main() -> ExitCode {
     // Children that this program starts of itself, to be measured apart.
     let own_child = match args.as_slice() {
         ["reference"] => Some(reference::serve()),
+        ["postgres-reference", url] => Some(postgres::serve_reference(url)),
         ["gate-write", folder, grains] => Some(gate::write(folder.as_ref(), grains.parse().unwrap_or(0))),
         ["gate-open", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), false)),
         ["gate-read", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), true)),

@@ -8,8 +8,8 @@
 //! the others.
 //!
 //! With `--shipped` it runs instead the tests of durability, hostility and clusters against the binary that users get.
-//! With `--upgrade` it runs only the rolling upgrade from the previous release, and with `--faults` only the fault
-//! suite.
+//! With `--upgrade` it runs only the rolling upgrade from the previous release, with `--faults` only the fault
+//! suite, and with `--postgres` only the tests and faults on PostgreSQL.
 
 mod fault_suite;
 mod previous_release;
@@ -68,6 +68,12 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
         fault_suite::build(&workspace)?;
         return fault_suite::run(&workspace, rest);
     }
+    if args == ["--postgres"] {
+        let (workspace, mut soak) = (Workspace::find()?, Soak::default());
+        fault_suite::build(&workspace)?;
+        soak.postgres(&workspace);
+        return soak.finish();
+    }
     if args == ["--shipped"] {
         return shipped(&Workspace::find()?);
     }
@@ -83,11 +89,10 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     test::build_binaries(&workspace)?;
     fault_suite::build(&workspace)?;
     let previous = previous_release::build(&workspace)?;
+    let mut soak = Soak::default();
+    // Before the clock starts, because its size is fixed.
+    soak.postgres(&workspace);
     let began = Instant::now();
-    let mut soak = Soak {
-        found: Vec::new(),
-        covered: Vec::new(),
-    };
     soak.test(&workspace, UPGRADE, &[(PREVIOUS_BIN, &previous)]);
     soak.covered.push(format!("rolling upgrade from {previous}"));
     soak.test(&workspace, LOST_DISKS, &[("GRANARY_SEAWEEDFS", "1")]);
@@ -108,12 +113,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     soak.fuzz(&fuzz::targets(&workspace)?, time * FUZZ_PERCENT / 100);
     soak.measured(&workspace, time.saturating_sub(began.elapsed()));
     println!("\nsoak: {}", in_words(began.elapsed()));
-    soak.covered.iter().for_each(|line| println!("  {line}"));
-    if soak.found.is_empty() {
-        println!("  nothing was found");
-        return Ok(());
-    }
-    Err(format!("found:\n{}", soak.found.join("\n")))
+    soak.finish()
 }
 
 fn shipped(workspace: &Workspace) -> Result<(), String> {
@@ -140,15 +140,61 @@ fn minutes(args: &[&str]) -> Result<u64, String> {
         ["--minutes", minutes] => minutes.parse().ok().filter(|minutes| *minutes > 0),
         _ => None,
     }
-    .ok_or_else(|| "usage: cargo xtask soak [--minutes N | --shipped | --upgrade | --faults [--help]]".to_owned())
+    .ok_or_else(|| {
+        "usage: cargo xtask soak [--minutes N | --shipped | --upgrade | --postgres | --faults [--help]]".to_owned()
+    })
 }
 
+#[derive(Default)]
 struct Soak {
     found: Vec<String>,
     covered: Vec<String>,
 }
 
 impl Soak {
+    fn finish(self) -> Result<(), String> {
+        self.covered.iter().for_each(|line| println!("  {line}"));
+        if self.found.is_empty() {
+            println!("  nothing was found");
+            return Ok(());
+        }
+        Err(format!("found:\n{}", self.found.join("\n")))
+    }
+
+    fn postgres(&mut self, workspace: &Workspace) {
+        let tests = ["--test", "end_to_end", "--test", "cluster"];
+        for storage in ["postgres", "pgbouncer"] {
+            let ran = test::parse(&tests).and_then(|mut options| {
+                options.variables.push((test::STORAGE, storage.to_owned()));
+                test::run_with(workspace, &options)
+            });
+            if ran.is_err() {
+                self.found.push(format!(
+                    "  {}={storage} cargo xtask test {}",
+                    test::STORAGE,
+                    tests.join(" ")
+                ));
+            }
+        }
+        let faults = ["--postgres", "--hosts", "3", "--busy", "no"];
+        if let Err(error) = fault_suite::run(workspace, &faults) {
+            self.found
+                .push(format!("  cargo xtask soak --faults {}: {error}", faults.join(" ")));
+        }
+        println!("\nThe next scenario has no fence, and must fail.");
+        if fault_suite::run(
+            workspace,
+            &[&faults[..], &["--no-fence", "--only", "majority"]].concat(),
+        )
+        .is_ok()
+        {
+            self.found
+                .push("  the fault suite passes without PostgreSQL's fence".to_owned());
+        }
+        self.covered
+            .push("the tests and the fault suite on PostgreSQL".to_owned());
+    }
+
     fn browser(&mut self) {
         if let Err(error) = browser::run(&[]) {
             self.found.push(format!("  cargo xtask browser: {error}"));

@@ -18,6 +18,9 @@ use crate::{guests, plugin};
 
 const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
 
+/// The variable that makes the tests' hosts use PostgreSQL.
+pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
+
 /// Which tests run, and how.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
@@ -61,7 +64,7 @@ fn nextest(workspace: &Workspace, build: &Build, options: &Options) -> Result<St
     if build.starts_hosts {
         provide_binaries(workspace, &mut nextest)?;
     }
-    let profile = if options.is_soak() { "soak" } else { "default" };
+    let profile = options.profile();
     let scratch = std::env::temp_dir().join(format!("granary-tests-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| format!("{}: {error}", scratch.display()))?;
     nextest
@@ -131,8 +134,15 @@ impl Options {
         self.jobs.unwrap_or_else(|| cpus() + 1)
     }
 
-    fn is_soak(&self) -> bool {
-        std::env::var_os("GRANARY_SOAK").is_some() || self.variables.iter().any(|(name, _)| *name == "GRANARY_SOAK")
+    /// The profile in `.config/nextest.toml`.
+    fn profile(&self) -> &'static str {
+        let is_set =
+            |variable| std::env::var_os(variable).is_some() || self.variables.iter().any(|(name, _)| *name == variable);
+        match (is_set(STORAGE), is_set("GRANARY_SOAK")) {
+            (true, _) => "postgres",
+            (false, true) => "soak",
+            (false, false) => "default",
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_base::clock::Clock;
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainId;
 use granary_core::time::Time;
 use granary_storage::{SharedStore, StorageError};
@@ -50,6 +51,14 @@ impl Link {
             hurry: Notify::new(),
             tables: watch::Sender::default(),
         }
+    }
+
+    /// The failure of a request that has not run because the store is not available.
+    pub fn unavailable() -> CallFailure {
+        CallFailure::before(
+            Code::NoQuorum,
+            "the database is unavailable or too slow: check `granary status`",
+        )
     }
 
     /// The store.

@@ -65,8 +65,9 @@ CREATE FUNCTION granary.may_append(stored_ballot bigint, stored_hash bytea, ball
 RETURNS boolean LANGUAGE sql IMMUTABLE
 AS 'SELECT stored_ballot = ballot AND (stored_hash = prev_hash OR stored_hash = hash)';
 
--- The placeholder index_plans stands for the settings that force nested loops over indexes. A cached plan then stays right however
--- the tables grow, and locks are taken in the order of the arguments, which are sorted.
+-- A cached plan must stay right however the tables grow, and take locks in the order of the sorted arguments. So the
+-- placeholder index_plans stands for settings that allow only nested loops over indexes. Joins use = ANY (ARRAY[..]),
+-- because with plain equality the planner would scan the whole index of a table that was small when it was analyzed.
 
 -- Returns the accepted grains. The UPDATE is what fences: a plain SELECT of the ballot would take no lock, and so let
 -- the old owner commit what the new one never sees. A repeat writes too, so that its commit waits for the standbys.
@@ -85,7 +86,7 @@ BEGIN
         FROM unnest(p_ids, p_ballots, p_prev_hashes, p_hashes, p_seqs, p_revisions, p_states, p_dues, p_dead_letters,
                     p_heads, p_chunks)
             AS i (id, ballot, prev_hash, hash, seq, revision, state, due_ms, has_dead_letters, head, chunk)
-        WHERE g.id = i.id AND granary.may_append(g.ballot, g.hash, i.ballot, i.prev_hash, i.hash)
+        WHERE g.id = ANY (ARRAY[i.id]) AND granary.may_append(g.ballot, g.hash, i.ballot, i.prev_hash, i.hash)
         RETURNING g.id, g.seq, g.is_repeat, g.log_bytes, g.image_bytes, i.chunk
     ), stored AS (
         INSERT INTO granary.chunks (id, seq, bytes) SELECT a.id, a.seq, a.chunk FROM accepted a WHERE NOT a.is_repeat
@@ -110,7 +111,7 @@ BEGIN
     IF cardinality(p_losers) > 0 THEN
         UPDATE granary.hosts SET epoch = nextval('granary.ballots') WHERE host = ANY (p_losers);
     END IF;
-    RETURN QUERY SELECT g.* FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = i.id;
+    RETURN QUERY SELECT g.* FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = ANY (ARRAY[i.id]);
 END $$;
 
 -- Returns the grains that are worth compacting before they rest. A lost release is harmless, so it waits for no disk.
@@ -121,15 +122,16 @@ BEGIN
     RETURN QUERY
     WITH released AS (
         UPDATE granary.grains g SET holder = NULL FROM unnest(p_ids, p_ballots) AS i (id, ballot)
-        WHERE g.id = i.id AND g.ballot = i.ballot RETURNING g.id, g.state, g.log_bytes, g.image_bytes
+        WHERE g.id = ANY (ARRAY[i.id]) AND g.ballot = i.ballot RETURNING g.id, g.state, g.log_bytes, g.image_bytes
     )
     SELECT r.id, r.log_bytes + r.image_bytes FROM released r
     WHERE r.state > 0 AND r.log_bytes > greatest(r.image_bytes, 2048);
+    -- The addition keeps the planner from scanning the index of all empty grains.
     WITH gone AS (
         DELETE FROM granary.grains g USING unnest(p_ids, p_ballots) AS i (id, ballot)
-        WHERE g.id = i.id AND g.ballot = i.ballot AND g.state + 0 = 0 RETURNING g.id
+        WHERE g.id = ANY (ARRAY[i.id]) AND g.ballot = i.ballot AND g.state + 0 = 0 RETURNING g.id
     )
-    DELETE FROM granary.chunks c USING gone WHERE c.id = gone.id;
+    DELETE FROM granary.chunks c USING gone WHERE c.id = ANY (ARRAY[gone.id]);
 END $$;
 
 -- Deletes the empty grains that dead hosts have not released.
@@ -159,7 +161,8 @@ BEGIN
     RETURN QUERY
     SELECT g.id, g.ballot, g.holder, g.incarnation, g.seq,
         EXISTS (SELECT FROM granary.hosts h WHERE h.host = g.holder AND h.incarnation = g.incarnation)
-    FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = i.id WHERE g.holder IS NOT NULL;
+    FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = ANY (ARRAY[i.id])
+    WHERE g.holder IS NOT NULL;
 END $$;
 
 -- The chunks of the grains, in order. p_only_long leaves out those that have just been compacted.
@@ -170,7 +173,7 @@ BEGIN
     RETURN QUERY
     SELECT g.id, g.hash, g.ballot, g.image_seq, g.log_bytes,
         ARRAY(SELECT c.bytes FROM granary.chunks c WHERE c.id = g.id ORDER BY c.seq)
-    FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = i.id
+    FROM unnest(p_ids) AS i (id) JOIN granary.grains g ON g.id = ANY (ARRAY[i.id])
     WHERE NOT p_only_long OR g.log_bytes > greatest(g.image_bytes, 2048);
 END $$;
 

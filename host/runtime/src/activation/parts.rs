@@ -167,8 +167,7 @@ pub(super) fn unreadable() -> CallFailure {
 
 /// The failure of a read that a shared store has not answered, which is worth a retry.
 pub(crate) fn unavailable(error: &StorageError) -> Option<CallFailure> {
-    let detail = "cannot read from the database: check `granary status`";
-    matches!(error, StorageError::Unavailable(_)).then(|| CallFailure::before(Code::NoQuorum, detail))
+    matches!(error, StorageError::Unavailable(_)).then(cluster::Link::unavailable)
 }
 
 impl std::fmt::Debug for Parts {

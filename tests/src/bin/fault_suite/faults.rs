@@ -22,15 +22,18 @@ pub(crate) struct Fault {
     pub(crate) hold: Duration,
     /// Ends the fault. Afterwards all running hosts must serve every grain.
     pub(crate) heal: fn(&mut Testbed<'_>),
+    /// Whether it is only for PostgreSQL, or only for embedded storage.
+    pub(crate) needs_postgres: Option<bool>,
 }
 
-pub(crate) const FAULTS: [Fault; 14] = [
+pub(crate) const FAULTS: [Fault; 17] = [
     Fault::new("majority", partition, restore_network),
     Fault::new("bridge", bridge, restore_network),
     Fault::new("one-way", one_way, restore_network),
     Fault::new("deaf", deaf, restore_network),
     Fault::new("long-partition", long_partition, restore_network)
-        .prepared(|testbed| testbed.set_flags(&["--cluster-remove-after", "5s"])),
+        .prepared(|testbed| testbed.set_flags(&["--cluster-remove-after", "5s"]))
+        .with_postgres(false),
     Fault::new("loss", loss, restore_network),
     Fault::new("pause", pause, |testbed| {
         testbed.cluster.freeze(testbed.order[0], false)
@@ -43,7 +46,17 @@ pub(crate) const FAULTS: [Fault; 14] = [
         .brief(),
     Fault::new("drain", drain, stop_drained).brief(),
     Fault::new("deploy", deploy, |_| {}).brief(),
-    Fault::new("low-disk", shrink_disk, restore_disk).prepared(|testbed| testbed.mount(testbed.order[0], DISK_BYTES)),
+    Fault::new("low-disk", shrink_disk, restore_disk)
+        .prepared(|testbed| testbed.mount(testbed.order[0], DISK_BYTES))
+        .with_postgres(false),
+    Fault::new("wipe", wipe_all_but_one, start_killed).with_postgres(true),
+    Fault::new("kill-database", kill_database, |testbed| {
+        testbed.database().primary.start_again()
+    })
+    .with_postgres(true),
+    Fault::new("failover", kill_database, promote_standby)
+        .with_postgres(true)
+        .brief(),
 ];
 
 const LOSS_PERCENT: u32 = 20;
@@ -61,6 +74,14 @@ impl Fault {
             inject,
             hold: LIMIT.saturating_add(Duration::from_secs(2)),
             heal,
+            needs_postgres: None,
+        }
+    }
+
+    const fn with_postgres(self, is_needed: bool) -> Fault {
+        Fault {
+            needs_postgres: Some(is_needed),
+            ..self
         }
     }
 
@@ -81,7 +102,11 @@ impl Fault {
 fn partition(testbed: &mut Testbed<'_>) -> Reach {
     let (minority, majority) = split(testbed);
     testbed.namespace.drop_packets(&between(&minority, &majority));
-    Reach(vec![minority, majority])
+    match testbed.database {
+        // A host may reach none of those that keep a grain's part of the directory.
+        Some(_) => Reach(vec![majority]),
+        None => Reach(vec![minority, majority]),
+    }
 }
 
 /// Separates two halves, except for one host that reaches both.
@@ -144,6 +169,25 @@ fn kill_minority(testbed: &mut Testbed<'_>) -> Reach {
 fn kill_all(testbed: &mut Testbed<'_>) -> Reach {
     testbed.cluster.hosts.iter_mut().for_each(Host::kill);
     everyone(testbed)
+}
+
+fn wipe_all_but_one(testbed: &mut Testbed<'_>) -> Reach {
+    for &host in &testbed.order[1..] {
+        let (hosts, survivor) = (&mut testbed.cluster.hosts, testbed.order[0]);
+        hosts[host].kill();
+        hosts[host].wipe();
+        hosts[host].take_machine_code_of(&hosts[survivor]);
+    }
+    everyone(testbed)
+}
+
+fn kill_database(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.database().primary.kill();
+    Reach(Vec::new())
+}
+
+fn promote_standby(testbed: &mut Testbed<'_>) {
+    testbed.database().standby.promote();
 }
 
 fn start_killed(testbed: &mut Testbed<'_>) {

@@ -10,6 +10,7 @@
 )]
 
 mod clients;
+mod database;
 mod faults;
 mod namespace;
 mod outage;
@@ -28,6 +29,7 @@ use clap::{Parser, ValueEnum};
 use granary_tests::Host;
 use granary_tests::seed::Random;
 
+use crate::database::Storage;
 use crate::faults::FAULTS;
 use crate::namespace::Namespace;
 use crate::scenario::Scenario;
@@ -39,6 +41,12 @@ struct Options {
     /// Faults to inject [default: all]
     #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = PossibleValuesParser::new(FAULTS.map(|fault| fault.name)))]
     only: Vec<String>,
+    /// Keep the state in PostgreSQL with a synchronous standby, and include the faults of the database
+    #[arg(long)]
+    postgres: bool,
+    /// Remove the database's fence, to see that `majority` then fails
+    #[arg(long, requires = "postgres")]
+    no_fence: bool,
     /// Cluster sizes
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "3,5", value_parser = clap::value_parser!(u8).range(3..=9))]
     hosts: Vec<u8>,
@@ -129,15 +137,23 @@ impl Options {
             Busy::Both => &[false, true],
         };
         let is_selected = |name: &str| self.only.is_empty() || self.only.iter().any(|only| only == name);
+        let storage = match (self.postgres, self.no_fence) {
+            (false, _) => Storage::Embedded,
+            (true, false) => Storage::Postgres,
+            (true, true) => Storage::Unfenced,
+        };
         let mut scenarios = Vec::new();
         for &busy in busy {
             for &hosts in &self.hosts {
-                let faults = FAULTS.iter().filter(|fault| is_selected(fault.name));
+                let faults = FAULTS.iter().filter(|fault| {
+                    is_selected(fault.name) && fault.needs_postgres.is_none_or(|it| it == self.postgres)
+                });
                 scenarios.extend(faults.map(|&fault| Scenario {
                     fault,
                     hosts: hosts.into(),
                     busy,
                     seed,
+                    storage,
                 }));
             }
         }

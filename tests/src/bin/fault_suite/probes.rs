@@ -47,11 +47,13 @@ pub(crate) fn place(testbed: &Testbed<'_>) -> Vec<Probe> {
         }
         missing[owner] -= 1;
         let replicas: Vec<usize> = status["replicas"].as_array().unwrap().iter().map(index).collect();
-        assert_eq!(replicas.len(), 3, "{status}");
+        // With a database, a host needs no other one.
+        let is_shared = testbed.database.is_some();
+        assert_eq!(replicas.len(), if is_shared { 0 } else { 3 }, "{status}");
         probes.extend((0..testbed.cluster.hosts.len()).map(|host| Probe {
             key: key.clone(),
             owner,
-            replicas: replicas.clone(),
+            replicas: if is_shared { vec![host] } else { replicas.clone() },
             host,
             served: Mutex::default(),
         }));

@@ -92,11 +92,12 @@ impl Report {
     /// The problems, with the command that runs the scenario again.
     pub(crate) fn failure(&self, scenario: &Scenario, logs: &Path) -> String {
         let mut lines = vec![format!(
-            "FAILED: cargo xtask soak --faults --only {} --hosts {} --busy {} --seed {}",
+            "FAILED: cargo xtask soak --faults --only {} --hosts {} --busy {} --seed {}{}",
             scenario.fault.name,
             scenario.hosts,
             busy(scenario),
-            scenario.seed
+            scenario.seed,
+            scenario.storage.flag()
         )];
         lines.extend(self.problems.iter().take(PROBLEMS_SHOWN).cloned());
         if self.problems.len() > PROBLEMS_SHOWN {

@@ -9,6 +9,7 @@ use granary_tests::Host;
 use granary_tests::seed::Random;
 
 use crate::clients::Clients;
+use crate::database::Storage;
 use crate::faults::Fault;
 use crate::namespace::Namespace;
 use crate::outage::{LIMIT, Phase, Reach};
@@ -29,6 +30,7 @@ pub(crate) struct Scenario {
     pub(crate) hosts: usize,
     pub(crate) busy: bool,
     pub(crate) seed: u64,
+    pub(crate) storage: Storage,
 }
 
 /// A scenario in progress.
@@ -90,8 +92,15 @@ impl Run<'_> {
     }
 
     fn set_up(&mut self, compiled: &Host, workloads: &[Box<dyn Workload>]) -> Vec<Probe> {
+        if self.scenario.storage != Storage::Embedded {
+            self.testbed.use_database();
+        }
         (self.scenario.fault.prepare)(&mut self.testbed);
         self.testbed.start(compiled);
+        if self.scenario.storage == Storage::Unfenced {
+            let database = self.testbed.database();
+            database.primary.remove_fence(&database.name);
+        }
         let guests = workloads.iter().flat_map(|workload| workload.guests());
         for guest in guests.chain([&probes::GUEST]) {
             self.testbed.cluster.deploy(guest);

@@ -11,6 +11,7 @@ use granary_tests::seed::Random;
 use granary_tests::{Client, Cluster, Host, Request};
 use serde_json::Value;
 
+use crate::database::Database;
 use crate::namespace::Namespace;
 
 /// How long a cluster may take to form, to change its members, or to restore its replicas.
@@ -28,6 +29,7 @@ pub(crate) struct Testbed<'a> {
     /// The IDs of the initial hosts.
     pub(crate) ids: Vec<String>,
     mounts: Vec<PathBuf>,
+    pub(crate) database: Option<Database>,
 }
 
 impl<'a> Testbed<'a> {
@@ -41,6 +43,7 @@ impl<'a> Testbed<'a> {
             order,
             ids: Vec::new(),
             mounts: Vec::new(),
+            database: None,
         };
         (1..hosts).for_each(|_| testbed.add_spare());
         testbed
@@ -50,6 +53,15 @@ impl<'a> Testbed<'a> {
     pub(crate) fn add_spare(&mut self) {
         let host = prepared(self.cluster.hosts.len());
         self.cluster.hosts.push(host);
+    }
+
+    /// Starts PostgreSQL, and has the hosts use it. Call it before the start.
+    pub(crate) fn use_database(&mut self) {
+        self.database = Some(Database::start());
+    }
+
+    pub(crate) fn database(&self) -> &Database {
+        self.database.as_ref().expect("the fault needs --postgres")
     }
 
     /// Gives every host these additional flags. Call it before the start.
@@ -68,6 +80,9 @@ impl<'a> Testbed<'a> {
 
     /// Starts the initial hosts and waits until they form a cluster.
     pub(crate) fn start(&mut self, compiled: &Host) {
+        if let Some(url) = self.database.as_ref().map(Database::url) {
+            self.set_flags(&["--storage", &url]);
+        }
         for host in &self.cluster.hosts {
             host.take_machine_code_of(compiled);
         }
@@ -77,10 +92,12 @@ impl<'a> Testbed<'a> {
         self.wait_until("the cluster has formed", Testbed::is_healthy);
     }
 
-    /// Starts a host with a join token.
+    /// Starts a host, with a join token unless it has a database.
     pub(crate) fn join(&mut self, host: usize) {
-        let token = self.cluster.token();
-        self.cluster.hosts[host].join_with(&token);
+        if self.database.is_none() {
+            let token = self.cluster.token();
+            self.cluster.hosts[host].join_with(&token);
+        }
         self.cluster.hosts[host].start_again();
     }
 

@@ -143,7 +143,7 @@ fn many_keys(
 }
 
 /// A load for as long as a round's run lasts.
-pub(super) fn timed(effort: Effort, server: &Server, call: &Call, connections: usize, keys: usize) -> Load {
+pub(crate) fn timed(effort: Effort, server: &Server, call: &Call, connections: usize, keys: usize) -> Load {
     Load {
         to: server.address(),
         call: call.clone(),
