@@ -5,7 +5,7 @@ use std::process::Command;
 use granary_tests::courier::{self, call, check_numbered, read, until_received};
 use granary_tests::openssl::Keys;
 use granary_tests::postgres::{self, PASSWORD, Postgres};
-use granary_tests::streams::Events;
+use granary_tests::streams::{Events, redeploy};
 use granary_tests::{Cluster, Host, Reply, Request, built, cli, query, recovery, wait};
 use serde_json::{Value, json};
 
@@ -108,7 +108,6 @@ fn the_last_of_three_hosts_carries_on_their_grains_messages_schedules_and_stream
         call(host, key, "record", json!([0])).expect(200);
         cluster.migrate(2, &format!("courier/{key}"), to);
     }
-    courier::deploy_variant(&mut host.client());
     call(host, "a", "schedule", json!(["once", { "after": 1000 }, 1])).expect(200);
     call(host, "s", "send_numbered", json!(["r", 300])).expect(200);
     cluster.hosts[..2].iter_mut().for_each(Host::kill);
@@ -154,6 +153,10 @@ fn an_owner_that_was_replaced_unawares_can_neither_write_nor_read() {
     };
     let ballot = || host.client().fetch("/v1/grains/counter/a").value()["ballot"].take();
     host.client().send(&add("a")).expect(200);
+
+    // The upgrade's commit is fenced like any other, so it is made first.
+    redeploy(&mut host.client(), "counter");
+    assert_eq!(count(&host, "a"), 1);
 
     let before = ballot();
     take_over();
@@ -287,7 +290,6 @@ fn backups_move_an_application_to_postgres_and_back() {
     let keyed = keyed.header("idempotency-key", "once");
     embedded.client().send(&keyed).expect(200);
     let scheduled = call(&embedded, "a", "schedule", json!(["x", { "after": 3_600_000 }, 1])).value();
-    courier::deploy_variant(&mut embedded.client());
     cli::granary(&embedded, &["config", "set", "courier", "colour", "red"]).ok();
     let check = |host: &Host, received: Value| {
         host.client().send(&keyed).expect(200);

@@ -25,9 +25,11 @@ const QUEUE_LIMIT: usize = 1 << 17;
 const BATCH_GRAINS: usize = 64;
 const BATCH_BYTES: u64 = 4 << 20;
 
-/// The grains to compact, oldest request first, with their sizes.
+/// The grains to compact with their sizes, oldest request first, and the same as a set.
+type Queue = (VecDeque<(GrainId, u64)>, HashSet<GrainId>);
+
 #[derive(Default)]
-pub(crate) struct Compactor(Mutex<(VecDeque<(GrainId, u64)>, HashSet<GrainId>)>);
+pub(crate) struct Compactor(Mutex<Queue>);
 
 /// The arguments of `granary.compact`.
 #[derive(Default)]
@@ -90,7 +92,7 @@ impl Compactor {
         (ids, queue.is_empty())
     }
 
-    fn lock(&self) -> MutexGuard<'_, (VecDeque<(GrainId, u64)>, HashSet<GrainId>)> {
+    fn lock(&self) -> MutexGuard<'_, Queue> {
         self.0.lock().expect("no panic under this lock")
     }
 }
