@@ -19,6 +19,9 @@ use crate::workspace::Workspace;
 
 const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
 
+/// The variable that makes the tests' hosts use PostgreSQL.
+pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
+
 /// Which tests run, and how.
 #[derive(Debug, Default)]
 pub(crate) struct Options {
@@ -39,7 +42,9 @@ pub(crate) fn run_with(workspace: &Workspace, options: &Options) -> Result<(), S
     let mut report = Report::default();
     let mut runs = Vec::new();
     for build in options.selection.builds(workspace)? {
-        let mode = if options.is_soak() {
+        let mode = if options.is_set(STORAGE) {
+            Mode::Postgres
+        } else if options.is_set("GRANARY_SOAK") {
             Mode::Soak
         } else if build.is_simulator && !runs.is_empty() {
             // It runs in virtual time, so it can use the CPU while the other tests wait.
@@ -123,8 +128,8 @@ impl Options {
         self.jobs.unwrap_or_else(|| cpus() + 2)
     }
 
-    fn is_soak(&self) -> bool {
-        std::env::var_os("GRANARY_SOAK").is_some() || self.variables.iter().any(|(name, _)| *name == "GRANARY_SOAK")
+    fn is_set(&self, variable: &str) -> bool {
+        std::env::var_os(variable).is_some() || self.variables.iter().any(|(name, _)| *name == variable)
     }
 }
 

@@ -18,6 +18,7 @@ const TESTS_FAILED: i32 = 100;
 pub(super) enum Mode {
     Default,
     Soak,
+    Postgres,
     Background,
 }
 
@@ -33,6 +34,7 @@ impl Mode {
         match self {
             Mode::Default => "default",
             Mode::Soak => "soak",
+            Mode::Postgres => "postgres",
             Mode::Background => "background",
         }
     }
@@ -64,7 +66,7 @@ impl Run {
                 eprint!("{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
                 output.status
             }),
-            Mode::Default | Mode::Soak => self.nextest.status(),
+            Mode::Default | Mode::Soak | Mode::Postgres => self.nextest.status(),
         };
         let status = status.map_err(|error| format!("cannot start nextest: {error}"))?;
         clean_up(&scratch, status);
