@@ -101,8 +101,13 @@ function ownFiles(typescript: API, runtime: string): Plugin {
 
 /** esbuild would turn the private fields of a decorated class into weak maps, and an upgrade would silently lose them. */
 function withoutDecorators(typescript: API, file: string, text: string): string {
-  const { outputText, sourceMapText = '{}' } = typescript.transpileModule(text, {
+  const {
+    outputText,
+    sourceMapText = '{}',
+    diagnostics = [],
+  } = typescript.transpileModule(text, {
     fileName: 'module.ts',
+    reportDiagnostics: true,
     compilerOptions: {
       target: ScriptTarget.ESNext,
       module: ModuleKind.Preserve,
@@ -110,6 +115,10 @@ function withoutDecorators(typescript: API, file: string, text: string): string 
       sourceMap: true,
     },
   });
+  // After a syntax error the output is a guess, in which esbuild would find something else to blame.
+  const [error] = diagnostics;
+  if (error)
+    throw new Error(`${path.relative('.', file)}:${text.slice(0, error.pos).split('\n').length}: ${error.text}`);
   const map = JSON.stringify({ ...JSON.parse(sourceMapText), sources: [path.basename(file)], sourcesContent: [text] });
   return `${outputText}\n//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}`;
 }
