@@ -114,6 +114,12 @@ fn a_request_that_is_refused_or_not_committed_never_leaves() {
             .client()
             .call(&format!("fetcher/a/{method}"), &json!([request]).to_string());
         assert_eq!(reply.json()["error"]["code"], code, "{}", reply.text());
+        if method == "fetch" {
+            let passed_on = host
+                .client()
+                .call("fetcher/a/fetch_or_fail", &json!([request]).to_string());
+            assert_eq!(passed_on.json()["code"], code, "{}", passed_on.text());
+        }
     }
     let request = json!([{ "url": url }]);
     host.client()

@@ -106,6 +106,8 @@ codes! {
     BadTopic = "bad_topic", 400, retry false;
     /// The text is not a cursor of an event stream.
     BadCursor = "bad_cursor", 400, retry false;
+    /// A guest's outgoing HTTP request is invalid.
+    BadRequest = "bad_request", 400, retry false;
     /// The request carries no token where one is needed.
     Unauthenticated = "unauthenticated", 401, retry false;
     /// The token, the origin or the host name isn't allowed.
@@ -128,6 +130,10 @@ codes! {
     BreakingChange = "breaking_change", 409, retry false;
     /// Messages and schedules need a turn that commits, and a cluster whose hosts all support them.
     EffectNotAllowed = "effect_not_allowed", 409, retry false;
+    /// The operator has not allowed the origin of a guest's HTTP request.
+    OriginNotAllowed = "origin_not_allowed", 409, retry false;
+    /// A guest's HTTP request names a secret that does not exist, or is for another origin.
+    UnknownSecret = "unknown_secret", 409, retry false;
     /// The grain has as many schedules as it may.
     TooManySchedules = "too_many_schedules", 409, retry false;
     /// There is no earlier revision to go back to.

@@ -26,8 +26,6 @@ const BAD_ARGUMENTS = 0;
 const UNKNOWN_METHOD = 1;
 const GUEST_ERROR = 2;
 const CALL_FAILED = 3;
-/** Refusals of `ctx.fetch` that no call can fail with, so they cannot be passed on. */
-const MISCONFIGURED = ['bad_request', 'origin_not_allowed', 'unknown_secret'];
 
 let type: new () => Grain;
 let options: GrainOptions<object>;
@@ -152,8 +150,7 @@ function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): 
 }
 
 function isExpected(error: unknown): error is GrainError | CallError | EffectError {
-  if (error instanceof EffectError) return !MISCONFIGURED.includes(error.code);
-  return error instanceof GrainError || error instanceof CallError;
+  return error instanceof GrainError || error instanceof CallError || error instanceof EffectError;
 }
 
 function fault(error: unknown): Fault {

@@ -73,6 +73,11 @@ impl Fetcher {
         Ok(ctx.fetch::<Self>(request.build()).fetched(tag.unwrap_or_default())?)
     }
 
+    /// Makes a request, and passes a refusal on to the caller.
+    pub fn fetch_or_fail(&mut self, ctx: &Context, request: Plan) -> Result<RequestId, EffectError> {
+        ctx.fetch::<Self>(request.build()).fetched(Value::Null)
+    }
+
     /// Makes the request `count` times, tagged from 0.
     pub fn fetch_many(&mut self, ctx: &Context, request: Plan, count: u32) -> Result<Vec<RequestId>, Refused> {
         let fetch = |index: u32| self.fetch(ctx, request.clone(), Some(index.into()));
