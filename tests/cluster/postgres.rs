@@ -63,6 +63,7 @@ fn one_host_behind_pgbouncer_keeps_nothing_that_matters_on_its_disk() {
     });
     host.restart();
     assert_eq!(host.client().send(&add("a")).integer(), 151);
+    assert!(host.metric("granary_resumed_total") >= Some(1.0));
     let status = cli::granary(&host, &["status"]);
     assert!(status.ok().contains(&format!("{database}, available")), "{status:?}");
     assert!(!format!("{status:?}{}{}", host.view(), host.log()).contains(PASSWORD));

@@ -108,6 +108,10 @@ impl Leaver {
             self.machine.handle(now, status, &mut out);
             for output in out {
                 match output {
+                    // The only host of a database is a cluster member too, and keeps its grains' memories as members do.
+                    Output::LetGo if self.keeps_memories() && self.catalog.parts.link().is_some() => {
+                        self.hand_over().await
+                    }
                     Output::LetGo => drop(self.catalog.evict_all()),
                     Output::HandOver => self.hand_over().await,
                     Output::Part => self.member.iter().for_each(|member| member.announce_shutdown()),
@@ -119,6 +123,10 @@ impl Leaver {
                 }
             }
         }
+    }
+
+    fn keeps_memories(&self) -> bool {
+        self.purpose == Purpose::Restart { keeps_memories: true }
     }
 
     fn look(&self, requests: usize) -> ShutdownStatus {
@@ -169,7 +177,7 @@ impl Leaver {
         if self.under_way.contains(&driver.id()) || self.operations.calls().migrations.has(driver.id()) {
             return;
         }
-        let keeps_memories = self.purpose == Purpose::Restart { keeps_memories: true };
+        let keeps_memories = self.keeps_memories();
         let idle = driver.idle_ms().map(|ms| ms.saturating_mul(1_000_000));
         let migration_target = member.migration_target(Slot::of(driver.id()), &self.draining);
         match (migration_target, self.catalog.parts.cluster()) {
