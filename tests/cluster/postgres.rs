@@ -218,6 +218,8 @@ fn calls_fail_truthfully_while_the_database_is_stuck_or_down_and_continue_on_its
 
     primary.kill();
     until_refused();
+    let restart = host.order_restart(None).problem(400, "bad_arguments");
+    assert!(restart["detail"].as_str().unwrap().contains("database"), "{restart}");
     standby.promote();
     assert_eq!(count(&host, "a"), 2);
     assert_eq!(
@@ -307,8 +309,12 @@ fn backups_move_an_application_to_postgres_and_back() {
     };
 
     let backup = back_up(&embedded);
+    let both = restore(&[&backup, "--storage", &url, "--data", "unused"]).stderr;
+    let misplaced = restore(&[&backup, &url]).stderr;
+    assert!(both.contains("cannot be used with") && misplaced.contains("unexpected argument 'postgres://...'"));
+    assert!(!both.contains(PASSWORD) && !misplaced.contains(PASSWORD));
     let restored = restore(&[&backup, "--storage", &url]);
-    assert!(restored.ok().contains("restored 1 grains") && !restored.stdout.contains(PASSWORD));
+    assert!(restored.ok().contains("restored 1 grain ") && !restored.stdout.contains(PASSWORD));
     assert!(
         restore(&[&backup, "--storage", &url])
             .stderr

@@ -345,13 +345,11 @@ impl ClusterMember {
 
     /// Returns a token with which one host may join for the time `holds`.
     pub async fn token(&self, holds: Duration) -> Result<String, String> {
-        self.require_own_authority("this cluster needs no join token: start the new host with the same --storage")?;
         self.keys().token(holds).await
     }
 
     /// Moves the cluster to a new authority, to the end, also when the caller has gone. Returns how many hosts have it.
     pub async fn rotate(&self) -> Result<usize, String> {
-        self.require_own_authority("the certificate authority is stored in the database, and cannot be rotated")?;
         let one = self.rotation.clone().try_lock_owned();
         let one = one
             .map_err(|_| "a certificate authority rotation is already in progress; wait for it to finish".to_owned())?;

@@ -58,6 +58,8 @@ const ENCODE: &str = "percent-encode special characters in the user name and pas
 pub struct Config {
     /// Tried in order, until one accepts writes.
     pub(crate) servers: Vec<tokio_postgres::Config>,
+    /// The password file, and what to look up in it for each server.
+    passfile: Option<(PathBuf, Vec<[String; 4]>)>,
     pub(crate) connect_timeout: Duration,
     pub(crate) tls: TlsSettings,
     /// The first server as `name:port`, unless it is a socket directory.
@@ -97,9 +99,10 @@ impl Config {
         let dbname = options.get("dbname").unwrap_or(&user);
         let (mut common, tls) = options.common()?;
         common.user(&user).dbname(dbname);
-        let passwords = options.password_file(&variable)?;
+        let passfile = options.password_file(&variable);
+        let passwords = passfile.as_deref().map(read_passwords).transpose()?.unwrap_or_default();
 
-        let (mut servers, mut shown) = (Vec::new(), Vec::new());
+        let (mut servers, mut shown, mut lookups) = (Vec::new(), Vec::new(), Vec::new());
         let addresses: Vec<&str> = options.get("hostaddr").iter().flat_map(|it| it.split(',')).collect();
         for (at, (host, port)) in options.servers()?.into_iter().enumerate() {
             let mut server = common.clone();
@@ -112,11 +115,13 @@ impl Config {
                 );
             }
             let name = if host.starts_with('/') { "localhost" } else { host };
-            let stored = || stored_password(&passwords, [name, &port.to_string(), dbname, &user]);
+            let lookup = [name, &port.to_string(), dbname, &user].map(str::to_owned);
+            let stored = || stored_password(&passwords, lookup.each_ref().map(String::as_str));
             if let Some(password) = options.get("password").map(str::to_owned).or_else(stored) {
                 server.password(password);
             }
             servers.push(server);
+            lookups.push(lookup);
             shown.push(match host.contains(':') {
                 true => format!("[{host}]:{port}"),
                 false => format!("{host}:{port}"),
@@ -125,11 +130,24 @@ impl Config {
         let seconds = options.number("connect_timeout")?.filter(|seconds| *seconds > 0);
         Ok(Config {
             servers,
+            passfile: passfile.map(|path| (path, lookups)),
             connect_timeout: Duration::from_secs(seconds.unwrap_or(5).into()),
             tls,
             address: shown.first().filter(|first| !first.starts_with('/')).cloned(),
             location: format!("postgres://{user}@{}/{dbname}", shown.join(",").replace('/', "%2F")),
         })
+    }
+
+    /// A server's settings with the password that the file holds now, so that it can be rotated without a restart.
+    pub(crate) fn server(&self, at: usize) -> tokio_postgres::Config {
+        let mut server = self.servers[at].clone();
+        if let Some((path, lookups)) = &self.passfile
+            && let Ok(passwords) = read_passwords(path)
+            && let Some(password) = stored_password(&passwords, lookups[at].each_ref().map(String::as_str))
+        {
+            server.password(password);
+        }
+        server
     }
 }
 
@@ -182,6 +200,11 @@ impl Options {
                 ));
             };
             options.0.insert(name, decoded(value)?);
+        }
+        // After a mistyped separator, a password is part of a value that messages show.
+        let mut shown = options.0.iter().filter(|(name, _)| **name != "password");
+        if shown.any(|(_, value)| value.to_ascii_lowercase().contains("password=")) {
+            return Err("the URL's first option must follow `?`, and the others `&`".to_owned());
         }
         Ok(options)
     }
@@ -266,22 +289,23 @@ impl Options {
         ))
     }
 
-    /// The text of the password file, if it is needed and exists.
-    fn password_file(&self, variable: impl Fn(&str) -> Option<String>) -> Result<String, String> {
+    /// The password file, if one is needed.
+    fn password_file(&self, variable: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
         let default = || Some(Path::new(&variable("HOME")?).join(".pgpass")).filter(|path| path.exists());
         let path = self.get("passfile").map(PathBuf::from).or_else(default);
-        let Some(path) = path.filter(|_| self.get("password").is_none()) else {
-            return Ok(String::new());
-        };
-        let unreadable = |error| format!("cannot read the password file {}: {error}", path.display());
-        if path.metadata().map_err(unreadable)?.permissions().mode() & 0o007 != 0 {
-            return Err(format!(
-                "the password file {} is open to all users: run chmod 600 on it",
-                path.display()
-            ));
-        }
-        text_file::read(&path).map_err(unreadable)
+        path.filter(|_| self.get("password").is_none())
     }
+}
+
+fn read_passwords(path: &Path) -> Result<String, String> {
+    let unreadable = |error| format!("cannot read the password file {}: {error}", path.display());
+    if path.metadata().map_err(unreadable)?.permissions().mode() & 0o007 != 0 {
+        return Err(format!(
+            "the password file {} is open to all users: run chmod 600 on it",
+            path.display()
+        ));
+    }
+    text_file::read(path).map_err(unreadable)
 }
 
 fn decoded(text: &str) -> Result<String, String> {

@@ -53,6 +53,9 @@ fn describe(error: &tokio_postgres::Error) -> String {
             error.message()
         ),
         (Some(error), _) => format!("{} (SQLSTATE {})", error.message(), error.code().code()),
+        (None, Some(source)) if source.to_string() == "password missing" => {
+            "the server asks for a password: set PGPASSWORD, or name a password file with PGPASSFILE".to_owned()
+        }
         (None, Some(source)) => format!("{error}: {source}"),
         (None, None) => error.to_string(),
     }

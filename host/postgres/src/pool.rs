@@ -184,7 +184,8 @@ impl Pool {
         let (servers, first) = (&self.config.servers, self.primary.load(Ordering::Relaxed));
         let mut failure = None::<Error>;
         for at in (0..servers.len()).map(|step| (first + step) % servers.len()) {
-            let connected = timeout(self.config.connect_timeout, Box::pin(self.connect_to(&servers[at]))).await;
+            let server = self.config.server(at);
+            let connected = timeout(self.config.connect_timeout, Box::pin(self.connect_to(&server))).await;
             match connected.unwrap_or(Err(Error::Unresponsive("timed out connecting to the server"))) {
                 Ok(client) => {
                     self.primary.store(at, Ordering::Relaxed);

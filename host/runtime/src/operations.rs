@@ -146,14 +146,22 @@ impl Operations {
 
     /// Returns a token with which one more host may join for the time `holds`.
     pub async fn token(&self, holds: Duration) -> Result<String, CallFailure> {
+        self.require_embedded("this cluster needs no join token: start the new host with the same --storage")?;
         let token = self.member()?.token(holds).await;
         token.map_err(|why| CallFailure::before(Code::Quota, why))
     }
 
     /// Moves the cluster to a new authority. Returns how many hosts have it.
     pub async fn rotate(&self) -> Result<usize, CallFailure> {
+        self.require_embedded("the certificate authority is stored in the database, and cannot be rotated")?;
         let rotated = self.member()?.rotate().await;
         rotated.map_err(|why| CallFailure::before(Code::NoQuorum, why))
+    }
+
+    /// Fails with `why` if the cluster's state is in a shared store.
+    fn require_embedded(&self, why: &str) -> Result<(), CallFailure> {
+        let refusal = |_| Err(CallFailure::before(Code::BadArguments, why));
+        self.parts().link().map_or(Ok(()), refusal)
     }
 
     fn member(&self) -> Result<&Arc<ClusterMember>, CallFailure> {

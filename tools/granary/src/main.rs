@@ -88,6 +88,7 @@ mod workspace;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Parser, Subcommand};
 
 /// Run stateful WebAssembly functions (grains) with durable memory
@@ -270,12 +271,31 @@ impl std::fmt::Display for Failure {
     }
 }
 
+/// Parses the command line, or exits. A usage error would repeat a misplaced URL, and with it a password.
+fn command_line() -> Cli {
+    Cli::try_parse().unwrap_or_else(|mut error| {
+        for kind in [
+            ContextKind::InvalidArg,
+            ContextKind::InvalidValue,
+            ContextKind::InvalidSubcommand,
+        ] {
+            if let Some(ContextValue::String(word)) = error.get(kind)
+                && let Some((scheme, rest)) = word.split_once("://")
+                && (rest.contains('@') || rest.contains("password="))
+            {
+                error.insert(kind, ContextValue::String(format!("{scheme}://...")));
+            }
+        }
+        error.exit()
+    })
+}
+
 fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|word| word == COMPILE_CHILD) {
         signals::unblock();
         return granary_host::wasm::compile_child();
     }
-    let done = match Cli::parse().verb {
+    let done = match command_line().verb {
         Verb::New(new) => new.run(),
         Verb::Dev(dev) => dev.run(),
         Verb::Up(up) => up.run(),

@@ -23,7 +23,7 @@ const DATA_HELP: &str = "The new host's data directory, which must be missing or
 /// Make a new host from a backup or archive, or restore grains in a running cluster
 #[derive(Args, Debug)]
 #[command(mut_arg("data", |data| data.help(DATA_HELP)))]
-#[command(group(ArgGroup::new("destination").args(["data", "storage"]).multiple(true)))]
+#[command(group(ArgGroup::new("destination").args(["data", "storage"])))]
 pub(crate) struct Restore {
     /// A directory, or s3://BUCKET/PREFIX
     #[arg(required_unless_present = "live", conflicts_with = "live", requires = "destination")]

@@ -79,7 +79,7 @@ fn database(database: &Value) -> Vec<String> {
     };
     let error = database["error"]
         .as_str()
-        .map(|error| format!("        last error: {error}"));
+        .map(|error| format!("        last error: {}", error.trim_start_matches("database: ")));
     [format!("storage {url}, {state}")].into_iter().chain(error).collect()
 }
 

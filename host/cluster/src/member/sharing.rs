@@ -62,9 +62,4 @@ impl ClusterMember {
             link.hurry.notify_one();
         }
     }
-
-    /// Fails if the certificate authority is the store's rather than this host's to use.
-    pub(super) fn require_own_authority(&self, refusal: &str) -> Result<(), String> {
-        self.handle.link().map_or(Ok(()), |_| Err(refusal.to_owned()))
-    }
 }

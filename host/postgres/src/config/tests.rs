@@ -81,6 +81,9 @@ fn mistakes_are_named_without_the_password() {
         ("host=db password=s3cret", "expected a URL"),
         ("postgres://app:s3cret/x@db/shop", "percent-encode"),
         ("postgres://app:1/?s3cret=x@db/shop", "unknown option"),
+        ("postgres://app@db/shop&password=s3cret", "must follow `?`"),
+        ("postgres://app@db;Password=s3cret", "must follow `?`"),
+        ("postgres://app@db?dbname=shop?password=s3cret", "must follow `?`"),
         ("postgres://app:s3cret", "no user name"),
         ("postgres://app:s3cret?user=app", "invalid port"),
         ("postgres://app:s3cret%ff@db", "percent escape"),
@@ -97,6 +100,15 @@ fn mistakes_are_named_without_the_password() {
         let error = parse(url, &[]).unwrap_err();
         assert!(error.contains(expected) && !error.contains("s3cret"), "{url}: {error}");
     }
+}
+
+#[test]
+fn a_changed_password_file_applies_to_the_next_connection() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "*:*:*:app:old").unwrap();
+    let config = parse("postgres://app@db", &[("PGPASSFILE", file.path().to_str().unwrap())]).unwrap();
+    std::fs::write(&file, "*:*:*:app:new").unwrap();
+    assert_eq!(config.server(0).get_password(), Some(&b"new"[..]));
 }
 
 #[test]

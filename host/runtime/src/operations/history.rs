@@ -156,8 +156,13 @@ impl Operations {
     }
 
     pub(super) async fn archive_reader(&self) -> Result<Archive, CallFailure> {
-        let detail = "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \
-                      or set `url` under `[archive]` in granary.toml. History begins at that moment";
+        let detail = match self.parts().link() {
+            Some(_) => "a cluster with --storage keeps no history: use the database's point-in-time recovery",
+            None => {
+                "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \
+                 or set `url` under `[archive]` in granary.toml. History begins at that moment"
+            }
+        };
         let opened = self
             .archive()
             .await

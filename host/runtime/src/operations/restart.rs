@@ -51,7 +51,7 @@ impl Operations {
     pub async fn restart(&self, host: Option<HostId>, program: Option<PathBuf>) -> Result<Checked, CallFailure> {
         let refused = |why| CallFailure::before(Code::BadArguments, why);
         let Some(host) = host.filter(|host| !self.is_this(*host)) else {
-            return self.program.restarter.restart(program).await.map_err(refused);
+            return self.begin_restart(program).await.map_err(refused);
         };
         let program = program.map(|program| program.to_string_lossy().into_owned());
         let order = encode_request(Topic::Views, &ViewRequest::Restart { program });
@@ -86,8 +86,16 @@ impl Operations {
             check_owner(program)?;
         }
         tracing::info!(?program, "restart requested by another host");
-        let next = self.program.restarter.restart(program).await?;
+        let next = self.begin_restart(program).await?;
         Ok((next.program.to_string_lossy().into_owned(), next.keeps_memories))
+    }
+
+    async fn begin_restart(&self, program: Option<PathBuf>) -> Result<Checked, String> {
+        // The host could neither hand its grains over nor start again.
+        if self.parts().link().is_some_and(|link| !link.is_available()) {
+            return Err("the database is unavailable: wait for it, or stop the host and start it again".to_owned());
+        }
+        self.program.restarter.restart(program).await
     }
 
     /// The grains that are running right now. Scans the whole catalog.

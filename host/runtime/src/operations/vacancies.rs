@@ -65,7 +65,10 @@ impl Operations {
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "cannot scan storage for deleted grains to clean up");
+                // An outage of the database is reported once, elsewhere.
+                if !matches!(error, granary_storage::StorageError::Unavailable(_)) {
+                    tracing::error!(%error, "cannot scan storage for deleted grains to clean up");
+                }
                 self.absent().search_again();
             }
         }
