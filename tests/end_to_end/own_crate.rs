@@ -9,7 +9,10 @@ use std::process::{Child, Command, Stdio};
 use granary_tests::cli::{granary_in, run};
 use granary_tests::host::signal;
 use granary_tests::{Client, Host, Request, built, soak, wait};
+use serde_json::json;
 use tempfile::TempDir;
+
+use crate::parking::is_on_disk;
 
 const ORIGIN: &str = "http://localhost:5173";
 
@@ -224,6 +227,79 @@ fn types_of_one_crate_call_each_other_and_get_revisions_separately() {
     );
     client.call("store-stock/tea/shrink", "[4]").problem(500, "trap");
     assert_eq!(client.call("store-stock/tea/free", "[]").integer(), 3);
+}
+
+const LOGIN: &str = r#"
+use granary_sdk::prelude::*;
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Login {
+    count: i64,
+}
+
+#[grain]
+impl Login {
+    pub fn login(&mut self, password: String) -> Result<(), String> {
+        self.count += 1;
+        if password.len() == 3 { Ok(()) } else { Err("no".into()) }
+    }
+}
+
+granary_sdk::export!(Login);
+"#;
+
+/// An allocator that never frees.
+const LEAKING: &str = r"
+struct Leaking;
+
+unsafe impl std::alloc::GlobalAlloc for Leaking {
+    unsafe fn alloc(&self, layout: std::alloc::Layout) -> *mut u8 {
+        unsafe { std::alloc::System.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, _: *mut u8, _: std::alloc::Layout) {}
+}
+
+#[global_allocator]
+static ALLOCATOR: Leaking = Leaking;
+";
+
+#[test]
+fn rejected_arguments_of_a_new_crate_stay_off_the_disk_or_deploy_says_so() {
+    let host = Host::start();
+    let (folder, sdk) = (TempDir::new().unwrap(), built::repository().join("guest-sdk"));
+    let login = new(folder.path(), &["login", "--sdk", sdk.to_str().unwrap()]);
+    let manifest = fs::read_to_string(login.join("Cargo.toml")).unwrap();
+    // The template's manifest ends in its release profile.
+    let deploy = |source: &str, profile: &str| {
+        fs::write(login.join("src/lib.rs"), source).unwrap();
+        fs::write(login.join("Cargo.toml"), format!("{manifest}{profile}\n")).unwrap();
+        let deployed = granary_in(&login, &host, &["deploy"], &[("CARGO_TARGET_DIR", &target())]);
+        deployed.ok().to_owned()
+    };
+    let mut profiles = vec![""];
+    if soak::is_on() {
+        // Each compiles the SDK once more.
+        profiles.push("opt-level = 0\ndebug-assertions = true");
+        profiles.push("opt-level = 'z'\nlto = true\ncodegen-units = 1\npanic = 'abort'");
+    }
+    for (round, profile) in profiles.into_iter().enumerate() {
+        let said = deploy(LOGIN, profile);
+        assert!(said.contains("base image") && !said.contains("note:"), "{profile}: {said}");
+        let (mut client, key) = (host.client(), format!("stored-key-{round}"));
+        let mut call = |password: &str| client.call(&format!("login/{key}/login"), &json!([password]).to_string());
+        call("counter-plain-PASSWORD-0123456789").problem(422, "guest_error");
+        call(&"\"PASSWORD\" ".repeat(8_000)).problem(422, "guest_error");
+        call("yes").expect(200);
+        let segment = host.fullest_segment();
+        let log = segment.parent().unwrap();
+        assert!(is_on_disk(log, &key) && !is_on_disk(log, "PASSWORD"), "{profile}");
+    }
+
+    let said = deploy(LOGIN, "[profile.release.package.login]\nstrip = true");
+    assert!(said.contains("note: values on this module's stack"), "{said}");
+    let said = deploy(&format!("{LOGIN}{LEAKING}"), "");
+    assert!(said.contains("note: this module does not clear freed memory"), "{said}");
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn commit_bytes(client: &mut Client, grain: &str) -> u64 {
         .unwrap_or_else(|| panic!("{status}"))
 }
 
-fn is_on_disk(folder: &Path, text: &str) -> bool {
+pub(crate) fn is_on_disk(folder: &Path, text: &str) -> bool {
     std::fs::read_dir(folder).unwrap().any(|entry| {
         let path = entry.unwrap().path();
         match path.is_dir() {

@@ -1,6 +1,6 @@
 //! Clears memory when it is freed, so that arguments, replies and other garbage are in no commit and in no parked grain.
 //!
-//! These two functions wrap libc's, which Rust's default allocator uses. The host redirects all other calls of `free` and
+//! Two functions wrap libc's, which Rust's default allocator uses. The host redirects all other calls of `free` and
 //! `realloc` to them, so each must call the function that it wraps directly. A global allocator would be simpler, but
 //! would not compile beside a program's own.
 //!
@@ -76,6 +76,20 @@ impl Chunk {
         // SAFETY: inside of a free chunk and behind its links.
         unsafe { clear(self.end.max(merged + LINKS_END), self.free_to.min(self.end + LINKS_END)) }
     }
+}
+
+// These two show the host which functions are wrapped. They must call nothing else under any compiler settings, so they
+// have no arithmetic and use no helper.
+#[unsafe(export_name = "granary:grain/wrapped#free")]
+unsafe extern "C" fn wrapped_free(block: *mut c_void) {
+    // SAFETY: the caller's duties are those of `free`.
+    unsafe { free(block) }
+}
+
+#[unsafe(export_name = "granary:grain/wrapped#realloc")]
+unsafe extern "C" fn wrapped_realloc(block: *mut c_void, len: usize) -> *mut c_void {
+    // SAFETY: the caller's duties are those of `realloc`.
+    unsafe { realloc(block, len) }
 }
 
 #[unsafe(export_name = "granary:grain/wrap#free")]

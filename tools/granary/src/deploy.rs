@@ -203,6 +203,9 @@ pub(crate) fn finish(
         if current["footprint"].is_object() {
             out!("{}", footprint::line(&current["footprint"]));
         }
+        if let Some(note) = footprint::garbage_note(&current["footprint"]) {
+            out!("{note}");
+        }
     }
     let upgrade = if now {
         bulk_upgrade::run(client, kind, format)?

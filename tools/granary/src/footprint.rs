@@ -24,3 +24,14 @@ pub(crate) fn line(footprint: &Value) -> String {
     };
     format!("  a new grain's state takes {memory} of memory and {log} of log; {rest}")
 }
+
+/// A line that says which garbage of the module reaches the disk, if any does.
+pub(crate) fn garbage_note(footprint: &Value) -> Option<&'static str> {
+    if footprint["clears_arguments"] == false {
+        Some("  note: this module does not clear freed memory, so arguments and replies can reach the disk")
+    } else if footprint["clears_stack"] == false {
+        Some("  note: values on this module's stack can reach the disk; if its symbols are stripped, keep them")
+    } else {
+        None
+    }
+}

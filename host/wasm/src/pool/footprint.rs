@@ -11,6 +11,9 @@ use crate::module::Module;
 
 /// No SDK has a method of this name, and each makes the grain's first state before it looks for the method.
 const NO_METHOD: &str = "granary:footprint";
+/// Repeated in that call's argument, and then looked for in the commit. The reply may overwrite a part of the argument.
+const MARKER: &str = "granary:garbage;";
+const MARKERS: usize = 16;
 
 /// The cost of a grain that has its first state and has run no method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -23,6 +26,10 @@ pub struct Footprint {
     pub parked: bool,
     /// Bytes of the module's base image.
     pub base_bytes: u64,
+    /// Whether the argument of a rejected call was absent from the commit.
+    pub clears_arguments: bool,
+    /// Whether the host knows where the module's stack is, and so keeps its dead part out of commits.
+    pub clears_stack: bool,
 }
 
 impl Pool {
@@ -32,14 +39,18 @@ impl Pool {
         // The instance keeps this limit, so it is dropped instead of being released.
         instance.limit_cpu(self.engine.config.describe_cpu);
         let host = Arc::new(Listener::default());
-        let answer = instance.call(host, "key", &"0".repeat(32), NO_METHOD, b"[]").await;
+        let (id, args) = ("0".repeat(32), format!(r#"["{}"]"#, MARKER.repeat(MARKERS)));
+        let answer = instance.call(host, "key", &id, NO_METHOD, args.as_bytes()).await;
         answer.map(drop).map_err(|failure| failure.to_string())?;
         let delta = occupant.take_delta(&mut instance).map_err(|error| error.to_string())?;
         let parked = occupant.park(&mut instance).map_err(|error| error.to_string())?;
         let base = module.base();
         let own_pages = delta.patches.iter().filter(|patch| !base.has(patch.index)).count();
         let in_instance = (base.len() + own_pages) * PAGE_SIZE;
+        let mut committed = delta.patches.as_bytes().windows(MARKER.len());
         Ok(Footprint {
+            clears_arguments: !committed.any(|bytes| bytes == MARKER.as_bytes()),
+            clears_stack: module.facts.stack.is_some(),
             commit_bytes: delta.patches.as_bytes().len() as u64,
             resident_bytes: parked.as_ref().map_or(in_instance, |parked| parked.heap_bytes()) as u64,
             parked: parked.is_some(),

@@ -99,22 +99,26 @@ fn a_hook_that_fails_or_reaches_outside_is_told_why() {
 }
 
 #[test]
-fn a_wrapper_replaces_the_function_that_it_calls_unless_that_is_ambiguous() {
+fn a_wrapper_replaces_the_function_that_its_stub_calls_if_they_fit() {
     let report = "(i64.store (i32.const 66016) (call $inner (i64.const 1))) (call $ok (i32.const 66016) (i32.const 8))";
-    for (wrapper, expected) in [
-        ("(i64.mul (call $inner (local.get 0)) (i64.const 10))", 20),
-        ("(call $other (call $inner (local.get 0)))", 2),
-        ("(i64.const 9)", 2),
+    let (inner, both) = ("(call $inner (local.get 0))", "(call $other (call $inner (local.get 0)))");
+    for (wrapper, stub, expected) in [
+        ("(i64.mul (call $inner (local.get 0)) (i64.const 10))", inner, 20),
+        (both, inner, 7),
+        (both, both, 2),
+        (both, "(i64.const 9)", 2),
+        ("(i64.const 9)", inner, 2),
     ] {
         let extra = format!(
             r#"(func $inner (param i64) (result i64) (i64.add (local.get 0) (i64.const 1)))
             (func $other (param i64) (result i64) (i64.const 7))
+            (func (export "granary:grain/wrapped#inner") (param i64) (result i64) {stub})
             (func (export "granary:grain/wrap#inner") (param i64) (result i64) {wrapper})"#
         );
         let guest = Guest {
             extra: extra.leak(),
             ..Guest::calling(report)
         };
-        assert_eq!(add(&mut guest.start(&engine()), 0), expected, "{wrapper}");
+        assert_eq!(add(&mut guest.start(&engine()), 0), expected, "{wrapper}, {stub}");
     }
 }
