@@ -197,6 +197,9 @@ fn missing(completeness: &Value) -> Vec<String> {
         }
         _ => {}
     }
+    if completeness["cut"] == "deadline" {
+        said.push("the deadline passed before the query finished: allow more time with --deadline".to_owned());
+    }
     for failure in completeness["failures"].as_array().into_iter().flatten() {
         let word = |name: &str| failure[name].as_str().unwrap_or_default().to_owned();
         said.push(format!("{}: {} ({})", word("key"), word("detail"), word("code")));
@@ -243,5 +246,17 @@ mod tests {
             "host ab did not respond",
         ];
         assert_eq!(missing(&completeness), said);
+    }
+
+    #[test]
+    fn a_passed_deadline_is_named() {
+        let grains = json!({"expected": 20_000, "answered": 1414});
+        for share in [json!(7.07), Value::Null] {
+            let said = missing(&json!({"per_cent": share, "grains": grains, "cut": "deadline"}));
+            assert!(
+                said[0].starts_with("1414 ") && said[1].contains("--deadline"),
+                "{said:?}"
+            );
+        }
     }
 }
