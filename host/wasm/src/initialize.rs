@@ -23,6 +23,8 @@ use crate::module::{HOST, LOG, Module, ModuleError, WASI, initialized, loaded, m
 
 /// The length of the one request for random bytes that is answered: the keys of Rust's hash maps.
 const SEED_BYTES: usize = 16;
+/// How the error of a forbidden import begins.
+const REFUSED: &str = "it may not ";
 
 /// Why a module could not be initialized.
 #[derive(Debug, thiserror::Error)]
@@ -88,13 +90,15 @@ fn restricted(engine: &Engine, code: &wasmtime::Module, hash: ModuleHash) -> was
 }
 
 fn refusal(what: &str) -> wasmtime::Error {
-    wasmtime::Error::msg(format!(
-        "it may not {what}, because it runs once for all grains: do that in `activate` or in a method"
-    ))
+    wasmtime::Error::msg(format!("{REFUSED}{what}"))
 }
 
 fn explain(failure: TurnFailure) -> String {
     match failure {
+        // The message ends in the guest's stack, so the advice is added behind that.
+        TurnFailure::Trap { message, code: "host" } if message.starts_with(REFUSED) => {
+            format!("{message}. The hook runs once for all grains: do that in `activate` or in a method")
+        }
         TurnFailure::Trap { message, code: "host" } => message,
         TurnFailure::CpuLimit { limit_ms } => format!("it exceeded its CPU time limit of {limit_ms} ms"),
         TurnFailure::MemoryLimit { limit, .. } => format!("it exceeded its memory limit of {limit} bytes"),

@@ -95,13 +95,17 @@ fn a_hook_that_fails_or_reaches_outside_is_told_why() {
     ] {
         let error = run(initialize(&limits, &with_hook(body))).unwrap_err().to_string();
         assert!(error.contains(why), "{body}: {error}");
+        assert_eq!(error.ends_with("or in a method"), why.starts_with("may not"), "{error}");
     }
 }
 
 #[test]
 fn a_wrapper_replaces_the_function_that_its_stub_calls_if_they_fit() {
     let report = "(i64.store (i32.const 66016) (call $inner (i64.const 1))) (call $ok (i32.const 66016) (i32.const 8))";
-    let (inner, both) = ("(call $inner (local.get 0))", "(call $other (call $inner (local.get 0)))");
+    let (inner, both) = (
+        "(call $inner (local.get 0))",
+        "(call $other (call $inner (local.get 0)))",
+    );
     for (wrapper, stub, expected) in [
         ("(i64.mul (call $inner (local.get 0)) (i64.const 10))", inner, 20),
         (both, inner, 7),
