@@ -285,7 +285,10 @@ fn rejected_arguments_of_a_new_crate_stay_off_the_disk_or_deploy_says_so() {
     }
     for (round, profile) in profiles.into_iter().enumerate() {
         let said = deploy(LOGIN, profile);
-        assert!(said.contains("base image") && !said.contains("note:"), "{profile}: {said}");
+        assert!(
+            said.contains("base image") && !said.contains("note:"),
+            "{profile}: {said}"
+        );
         let (mut client, key) = (host.client(), format!("stored-key-{round}"));
         let mut call = |password: &str| client.call(&format!("login/{key}/login"), &json!([password]).to_string());
         call("counter-plain-PASSWORD-0123456789").problem(422, "guest_error");

@@ -35,7 +35,7 @@ const SLICE: u64 = 250;
 /// Seeds of one slice of clusters of whole machines, of which each takes far longer.
 const WHOLE_SLICE: u64 = 4;
 /// Tests that are larger here, or that measure; the ones that say most first.
-const MEASURED: [&str; 15] = [
+const MEASURED: [&str; 16] = [
     "--test faults upgrades::thousands_of_grains",
     "--test faults crash::nothing_acknowledged_is_lost",
     "-p storage tests::growth",
@@ -51,6 +51,7 @@ const MEASURED: [&str; 15] = [
     "--test cluster stopping::each_host_stops",
     "--test faults hostile_guests::",
     "--test end_to_end own_crate::each_template",
+    "--test end_to_end own_crate::rejected_arguments",
 ];
 
 /// Tests whose outcome may depend on how the binary was optimised.
