@@ -129,7 +129,8 @@ impl HostConfig {
         self.http.body_memory_limit = share(self.http.body_memory_limit, 8);
         self.storage.pending_limit_bytes = share(self.storage.pending_limit_bytes, 8);
         self.storage.log_grains = self.storage.log_grains.min(budget / 8 / LOG_GRAIN_BYTES);
-        self.storage.cache_bytes = self.storage.cache_bytes.min(budget / 8);
+        // sled counts its cache in bytes on disk and evicts late, so it takes much more memory than this.
+        self.storage.cache_bytes = self.storage.cache_bytes.min(budget / 32);
         self.memory.waiting_bytes.get_or_insert(budget / 8);
         self.outgoing.requests = self.outgoing.requests.min(self.spare_descriptors());
         self
