@@ -107,6 +107,10 @@ fn freed_memory_is_in_no_commit() {
         );
     }
 
+    let mut parked_bytes = |key| client.fetch(&format!("/v1/grains/probe/{key}")).value()["parked_bytes"].as_u64();
+    assert!(wait::until("the small grain is parked", || parked_bytes("small")) < 8_000);
+    assert_eq!(parked_bytes("unknown"), None);
+
     let (rejected, kept) = ("4929-1863-5570-2048", "key-7395-0261-8834");
     client
         .call("probe/small/fail", &json!([rejected]).to_string())

@@ -208,6 +208,7 @@ fn status() -> Value {
             "ballot": number(),
             "seq": number(),
             "memory_bytes": number(),
+            "parked_bytes": { "type": ["integer", "null"] },
             "idle_ms": { "type": ["integer", "null"] },
             "queued": number(),
             "durability": { "type": "string", "enum": ["committed", "relaxed", "volatile"] },

@@ -81,6 +81,7 @@ async fn status<H: Backend>(
         "ballot": status.ballot,
         "seq": status.seq.0,
         "memory_bytes": status.memory_bytes,
+        "parked_bytes": status.parked_bytes,
         "idle_ms": status.idle_ms,
         "queued": status.queued,
         "durability": status.durability.as_str(),

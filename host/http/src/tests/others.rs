@@ -13,7 +13,7 @@ async fn a_grains_status_is_read_and_a_grain_deleted() {
     let expect = json!({
         "type": "counter", "key": "a/b", "exists": true, "resident": true, "host": "cdcdcdcdcdcdcdcdcdcdcdcdcdcdcdcd", "replicas": [],
         "revision": 3, "current_revision": 3, "ballot": 1, "seq": 7, "memory_bytes": 131_072, "idle_ms": 5, "queued": 0,
-        "durability": "relaxed", "last_error": null,
+        "parked_bytes": 512, "durability": "relaxed", "last_error": null,
         "upgrade_failure": {"key": "a/1", "revision": 2, "code": "trap", "reason": "it trapped"},
     });
     assert_eq!(status, expect);

@@ -330,6 +330,7 @@ impl Backend for Script {
             ballot: 1,
             seq: Seq(7),
             memory_bytes: 131_072,
+            parked_bytes: Some(512),
             idle_ms: Some(5),
             durability: Durability::Relaxed,
             last_error: None,

@@ -49,6 +49,7 @@ impl Operations {
             ViewRequest::Restart { program } => ViewResponse::Restarts(self.restart_here(program).await),
             ViewRequest::Program => ViewResponse::Program(self.program_here().await),
             ViewRequest::HttpAddress => ViewResponse::HttpAddress(self.http_address.get()?.to_string()),
+            ViewRequest::ParkedBytes(grain) => ViewResponse::ParkedBytes(self.parked_bytes_here(grain)),
             ViewRequest::RedeemTicket(number) => {
                 ViewResponse::Ticket(self.tickets.take(number, tokio::time::Instant::now()))
             }

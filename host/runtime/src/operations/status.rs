@@ -2,11 +2,12 @@
 
 use granary_cluster::Handle;
 use granary_core::api::CallFailure;
-use granary_core::id::{GrainName, HostId, Revision, Seq};
+use granary_core::format_level::FormatLevel;
+use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
 use granary_core::slot::Slot;
 use granary_storage::StoredHead;
 
-use super::peers::unknown;
+use super::peers::{ask, unknown};
 use super::wire::{ViewRequest, ViewResponse};
 use super::{GrainStatus, MemoryStatus, Operations, unreadable};
 
@@ -16,9 +17,30 @@ impl Operations {
         let question = |kind, key| ViewRequest::Status { kind, key };
         match self.ask_holder(grain, question).await? {
             None => self.status_here(grain).await,
-            Some(ViewResponse::Status(Some(status))) => Ok(status.open()),
+            Some(ViewResponse::Status(Some(status))) => {
+                let mut status = status.open();
+                if status.resident {
+                    status.parked_bytes = self.parked_bytes_at(status.host, grain.id()).await;
+                }
+                Ok(status)
+            }
             Some(_) => Err(unknown()),
         }
+    }
+
+    /// A separate request, because the wire format of the status is that of 8bdc53f.
+    async fn parked_bytes_at(&self, host: HostId, grain: GrainId) -> Option<u64> {
+        let cluster = self
+            .cluster()
+            .filter(|cluster| cluster.format_level() >= FormatLevel::EFFECTS)?;
+        match ask(cluster, host, &ViewRequest::ParkedBytes(grain)).await? {
+            ViewResponse::ParkedBytes(bytes) => bytes,
+            _ => None,
+        }
+    }
+
+    pub(super) fn parked_bytes_here(&self, grain: GrainId) -> Option<u64> {
+        self.catalog().find(grain)?.status().parked_bytes
     }
 
     /// Returns the hosts that keep a grain's copies, the slot's primary first; none when this host is alone.
@@ -43,6 +65,7 @@ impl Operations {
                     ballot: status.ballot,
                     seq: status.seq,
                     memory_bytes: status.memory_bytes,
+                    parked_bytes: status.parked_bytes,
                     idle_ms: Some(status.idle_ms),
                     durability: status.durability,
                     last_error: status.last_error,
@@ -64,6 +87,7 @@ impl Operations {
             ballot: head.map_or(0, |head| head.ballot.counter),
             seq: head.map_or(Seq(0), |head| head.seq),
             memory_bytes: 0,
+            parked_bytes: None,
             idle_ms: None,
             durability,
             last_error: None,

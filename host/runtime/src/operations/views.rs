@@ -28,6 +28,8 @@ pub struct GrainStatus {
     pub seq: Seq,
     /// The grain's linear memory in bytes; 0 when not resident.
     pub memory_bytes: u64,
+    /// Bytes that the grain's state takes while it is parked; `None` when it is not parked.
+    pub parked_bytes: Option<u64>,
     /// Milliseconds since the grain's last turn; `None` when not resident.
     pub idle_ms: Option<u64>,
     /// The durability that the grain's type promises.

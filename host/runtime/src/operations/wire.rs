@@ -130,6 +130,8 @@ pub(super) enum ViewRequest {
     DeadLetterGrains(Option<(String, String)>),
     /// Use up this ticket, which you have issued.
     RedeemTicket([u8; 16]),
+    /// The size of this grain if it is parked there. Asked only at format level 2.
+    ParkedBytes(GrainId),
 }
 
 /// The answer to a [`ViewRequest`].
@@ -174,6 +176,7 @@ pub(super) enum ViewResponse {
     Grains(Vec<(String, String)>),
     /// The ticket's token, if it was valid.
     Ticket(Option<String>),
+    ParkedBytes(Option<u64>),
 }
 
 /// Purpose of a question about a bulk upgrade.
@@ -252,6 +255,7 @@ impl SentStatus {
             ballot: self.ballot,
             seq: Seq(self.seq),
             memory_bytes: self.memory_bytes,
+            parked_bytes: None,
             idle_ms: self.idle_ms,
             durability: Durability::from_word(&self.durability).unwrap_or_default(),
             last_error: self.last_error,
