@@ -87,6 +87,17 @@ fn max_resident_counts_grains_from_before_a_restart_and_refuses_when_all_are_bus
 }
 
 #[test]
+fn status_has_the_size_of_a_parked_grain() {
+    let host = Host::start();
+    host.deploy("probe");
+    let mut client = host.client();
+    client.call("probe/small/add", "[1]").expect(200);
+    let mut parked_bytes = |key| client.fetch(&format!("/v1/grains/probe/{key}")).value()["parked_bytes"].as_u64();
+    assert!(wait::until("the grain is parked", || parked_bytes("small")) < 8_000);
+    assert_eq!(parked_bytes("unknown"), None);
+}
+
+#[test]
 fn freed_memory_is_in_no_commit() {
     let host = Host::start();
     host.deploy("probe");
@@ -106,10 +117,6 @@ fn freed_memory_is_in_no_commit() {
             "{grain}: {after_read}, {after_churn}"
         );
     }
-
-    let mut parked_bytes = |key| client.fetch(&format!("/v1/grains/probe/{key}")).value()["parked_bytes"].as_u64();
-    assert!(wait::until("the small grain is parked", || parked_bytes("small")) < 8_000);
-    assert_eq!(parked_bytes("unknown"), None);
 
     let (rejected, kept) = ("4929-1863-5570-2048", "key-7395-0261-8834");
     client
