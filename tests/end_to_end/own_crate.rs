@@ -299,8 +299,9 @@ fn rejected_arguments_of_a_new_crate_stay_off_the_disk_or_deploy_says_so() {
         assert!(is_on_disk(log, &key) && !is_on_disk(log, "PASSWORD"), "{profile}");
     }
 
+    // `granary deploy` keeps the symbols that the host needs, whatever the profile says.
     let said = deploy(LOGIN, "[profile.release.package.login]\nstrip = true");
-    assert!(said.contains("note: values on this module's stack"), "{said}");
+    assert!(!said.contains("note:"), "{said}");
     let said = deploy(&format!("{LOGIN}{LEAKING}"), "");
     assert!(said.contains("note: this module does not clear freed memory"), "{said}");
 }
