@@ -19,7 +19,7 @@ fn commit_bytes(client: &mut Client, grain: &str) -> u64 {
         .unwrap_or_else(|| panic!("{status}"))
 }
 
-fn is_on_disk(folder: &Path, text: &str) -> bool {
+pub(crate) fn is_on_disk(folder: &Path, text: &str) -> bool {
     std::fs::read_dir(folder).unwrap().any(|entry| {
         let path = entry.unwrap().path();
         match path.is_dir() {
@@ -84,6 +84,17 @@ fn max_resident_counts_grains_from_before_a_restart_and_refuses_when_all_are_bus
         host.restart();
     }
     client.call("probe/chain/chain", "[4]").problem(503, "overloaded");
+}
+
+#[test]
+fn status_has_the_size_of_a_parked_grain() {
+    let host = Host::start();
+    host.deploy("probe");
+    let mut client = host.client();
+    client.call("probe/small/add", "[1]").expect(200);
+    let mut parked_bytes = |key| client.fetch(&format!("/v1/grains/probe/{key}")).value()["parked_bytes"].as_u64();
+    assert!(wait::until("the grain is parked", || parked_bytes("small")) < 8_000);
+    assert_eq!(parked_bytes("unknown"), None);
 }
 
 #[test]
