@@ -4,7 +4,6 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { API } from 'typescript/sync';
 import type { Setup } from '../src/runtime/handler.ts';
-import type { Signatures } from '../src/schema.ts';
 import { type Bundle, bundle } from './bundle.ts';
 import { readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
@@ -17,11 +16,11 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const { text, positions, sources, grains } = await read(script, sdk);
+  const { text, positions, sources, grains, classFields } = await read(script, sdk);
   const code = await compiling;
   const bytecode = compile(code, text);
   const built = grains.map((signatures, selected) => {
-    const setup: Setup = { grains, selected, sources };
+    const setup: Setup = { grains, selected, sources, classFields };
     return { signatures, ...snapshot(engine, code, bytecode, JSON.stringify(setup), positions) };
   });
   const names = built.map(({ name }) => name);
@@ -37,10 +36,10 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   return names.map((name) => path.join(MODULES, `${name}.wasm`));
 }
 
-async function read(script: string, sdk: string): Promise<Bundle & { grains: Signatures[] }> {
+async function read(script: string, sdk: string): Promise<Bundle & Pick<Setup, 'grains' | 'classFields'>> {
   const typescript = new API({ cwd: process.cwd() });
   try {
-    return { ...(await bundle(typescript, script, sdk)), grains: readSignatures(typescript, script) };
+    return { ...(await bundle(typescript, script, sdk)), ...readSignatures(typescript, script) };
   } finally {
     typescript.close();
   }

@@ -161,6 +161,7 @@ export class Schemas {
       const isNumeric = key.type === 'number' || key.type === 'integer';
       return { type: 'object', additionalProperties: arg(1), 'x-js': isNumeric ? 'Map<number>' : 'Map' };
     }
+    if (name === 'Promise' && this.#use === 'output') this.#refuse(type, 'which has no JSON form: `await` it first');
     if (NO_JSON_FORM.test(name)) this.#refuse(type, 'which has no JSON form');
     return undefined;
   }

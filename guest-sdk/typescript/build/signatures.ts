@@ -11,12 +11,15 @@ import {
   type Symbol as TsSymbol,
   type Type,
 } from 'typescript/sync';
+import type { Setup } from '../src/runtime/handler.ts';
 import type { Schema, Signatures } from '../src/schema.ts';
+import { fieldsOf, readClassFields } from './fields.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
+import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
 
-export function readSignatures(api: API, script: string): Signatures[] {
+export function readSignatures(api: API, script: string): Pick<Setup, 'grains' | 'classFields'> {
   const config = path.resolve(TSCONFIG);
   const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   if (!project) throw new Error('cannot read tsconfig.json');
@@ -30,10 +33,9 @@ export function readSignatures(api: API, script: string): Signatures[] {
   ].filter(({ category }) => category === DiagnosticCategory.Error);
   if (errors.length > 0) throw new Error(`${script} does not type-check:\n${formatDiagnostics(errors, api).trimEnd()}`);
 
-  const thrown = new ThrownErrors(
-    checker,
-    own.flatMap((file) => program.getSourceFile(file) ?? []),
-  );
+  const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
+  for (const file of files) checkStatements(checker, file);
+  const thrown = new ThrownErrors(checker, files);
   const module = checker.getSymbolOfSourceFile(path.resolve(script));
   const found = new Map<TsSymbol, string>();
   for (const exported of module ? checker.getExportsOfModule(module) : []) {
@@ -45,7 +47,8 @@ export function readSignatures(api: API, script: string): Signatures[] {
   if (found.size === 0) {
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
   }
-  return [...found].map(([symbol, exported]) => ({ exported, ...readClass(checker, thrown, symbol) }));
+  const grains = [...found].map(([symbol, exported]) => ({ exported, ...readClass(checker, thrown, symbol) }));
+  return { grains, classFields: readClassFields(checker, files) };
 }
 
 function isOwnFile(file: string): boolean {
@@ -59,7 +62,8 @@ function isDecorated(symbol: TsSymbol, name: string): boolean {
 }
 
 function readClass(checker: Checker, thrown: ThrownErrors, symbol: TsSymbol): Omit<Signatures, 'exported'> {
-  const members = checker.getDeclaredTypeOfSymbol(symbol).getProperties();
+  const instance = checker.getDeclaredTypeOfSymbol(symbol);
+  const members = instance.getProperties();
   const isCallable = (member: TsSymbol) =>
     member.flags & SymbolFlags.Method && isPublic(member) && !/^(_|activate$)/.test(member.name);
   const methods = members.filter(isCallable).map((method) => readMethod(checker, thrown, method));
@@ -67,9 +71,7 @@ function readClass(checker: Checker, thrown: ThrownErrors, symbol: TsSymbol): Om
   const topics = checker.getTypeOfSymbol(symbol).getProperties();
   return {
     doc: checker.getDocumentationCommentOfSymbol(symbol),
-    fields: members
-      .filter(({ flags, name }) => flags & SymbolFlags.Property && !name.includes('#'))
-      .map(({ name }) => name),
+    fields: fieldsOf(instance),
     methods,
     topics: topics.flatMap((member) => {
       const type = checker.getTypeOfSymbol(member);

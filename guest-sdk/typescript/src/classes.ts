@@ -25,6 +25,8 @@ export class Uncarried {
 
 export const classByName = new Map<string, Named>();
 export const classByPrototype = new Map<object, Named>();
+/** For the classes of which the build knows all fields. */
+export const fieldsByPrototype = new Map<object, string[]>();
 
 /**
  * Lets upgrades carry the instances of a class under a name: by their fields, or through a codec. The classes of the
@@ -37,7 +39,10 @@ export function serializable<T extends object, Saved>(type: Class<T>, name: stri
 }
 
 /** Names the classes of the project's files. Those that share a name are told apart by their files. */
-export function nameClasses(declared: [file: string, name: string, type: Class | false][]): void {
+export function nameClasses(
+  declared: [file: string, name: string, type: Class | false][],
+  fields: Record<string, string[]>,
+): void {
   for (const [file, name, type] of declared) {
     if (!type) continue;
     const isUnique = !classByName.has(name) && declared.filter((other) => other[1] === name && other[2]).length === 1;
@@ -45,6 +50,8 @@ export function nameClasses(declared: [file: string, name: string, type: Class |
     const named = { name: isUnique ? name : `${file}:${name}`, type };
     for (const alias of names) classByName.set(alias, named);
     if (!classByPrototype.has(type.prototype)) classByPrototype.set(type.prototype, named);
+    const known = fields[`${file}:${name}`];
+    if (known) fieldsByPrototype.set(type.prototype, known);
   }
 }
 

@@ -1,7 +1,7 @@
 // What the running turn can know and do.
 
-import type { Class } from './classes.ts';
-import { typeName } from './decorators.ts';
+import { type Class, className } from './classes.ts';
+import { running, typeName } from './decorators.ts';
 import { accepted } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { stringifyArguments } from './json.ts';
@@ -59,6 +59,21 @@ export function forwarding<T>(forward: (method: string, args: string) => unknown
   return new Proxy({}, { get }) as T;
 }
 
+/** Converting instead would let a missing key address a grain named "undefined". */
+export function requireString(value: string, what: string): string {
+  if (typeof value === 'string') return value;
+  throw new TypeError(`${what} must be a string, not ${value === null ? 'null' : typeof value}`);
+}
+
+/** The class only gives the methods their types: the host looks for the method in this grain. */
+function requireOwnClass(type: Class<unknown>, rule: string): void {
+  const own = running.type;
+  if (!own || typeof type !== 'function' || type === own || own.prototype instanceof type) return;
+  throw new TypeError(
+    `${rule}, and this is \`${className(own)}\`, not \`${className(type as Class)}\`: use \`ctx.send\` to reach another grain`,
+  );
+}
+
 function milliseconds(value: Date | number, what: string): number {
   const number = Number(value);
   if (!Number.isFinite(number)) throw new RangeError(`\`${what}\` must be a number of milliseconds, not ${value}`);
@@ -98,7 +113,7 @@ export const ctx = {
 
   /** A value that `granary config` has set for the type. */
   config(name: string): string | undefined {
-    return host.config(`${name}`);
+    return host.config(requireString(name, "a setting's name"));
   },
 
   /** A UUID that is the same when a request with an idempotency key is repeated. Not a secret. */
@@ -108,26 +123,28 @@ export const ctx = {
 
   /** Calls another grain. Calls that are pending together run in parallel. */
   grain<T>(type: Class<T> | string, key: string): Client<T> {
-    return forwarding((method, args) => call(typeName(type as Class), `${key}`, method, args));
+    requireString(key, "a grain's key");
+    return forwarding((method, args) => call(typeName(type as Class), key, method, args));
   },
 
   /** Sends a message, which commits with this turn and takes effect exactly once. `after` delays it. */
   send<T>(type: Class<T> | string, key: string, { after = 0 }: { after?: number } = {}): Sender<T> {
+    requireString(key, "a grain's key");
     const delay = milliseconds(after, 'after');
-    return forwarding(
-      (method, args) => void accepted(host.send(typeName(type as Class), `${key}`, method, args, delay)),
-    );
+    return forwarding((method, args) => void accepted(host.send(typeName(type as Class), key, method, args, delay)));
   },
 
   /** Schedules a method of this grain, given its class, replacing any schedule of that name. */
-  schedule<T>(_type: Class<T>, name: string, timing: Timing): Sender<T> {
+  schedule<T>(type: Class<T>, name: string, timing: Timing): Sender<T> {
+    requireOwnClass(type, 'a grain can only schedule its own methods');
+    requireString(name, "a schedule's name");
     const encoded = encodeTiming(timing);
-    return forwarding((method, args) => void accepted(host.schedule(`${name}`, ...encoded, method, args)));
+    return forwarding((method, args) => void accepted(host.schedule(name, ...encoded, method, args)));
   },
 
   /** Cancels a schedule and returns whether it existed. */
   cancelSchedule(name: string): boolean {
-    return accepted(host.cancelSchedule(`${name}`));
+    return accepted(host.cancelSchedule(requireString(name, "a schedule's name")));
   },
 
   /** This grain's schedules, sorted by name. */
@@ -137,7 +154,8 @@ export const ctx = {
   },
 
   /** Makes an HTTP request once this turn is durable. The `@callback` method gets the result in a later turn. */
-  fetch<T>(_type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
+  fetch<T>(type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
+    requireOwnClass(type, "a request's callback must be one of the grain's own methods");
     const request = encodeRequest(`${url}`, options);
     return forwarding((method, args) => accepted(host.fetch(...request, method, args)));
   },

@@ -50,6 +50,8 @@ type Decorator = (target: object, name: unknown, descriptor?: PropertyDescriptor
 
 export const grainOptions = new Map<unknown, GrainOptions<object>>();
 export const methodOptions = new Map<unknown, MethodOptions>();
+/** The grain type of this module, once top-level code has run. */
+export const running: { type?: Class } = {};
 
 /** Makes an exported class a grain type. */
 export function grain<T>(options: GrainOptions<T> & { prototype?: never }): (type: Class<T>, context?: unknown) => void;

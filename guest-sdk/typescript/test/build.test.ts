@@ -9,7 +9,7 @@ import { build } from './project.ts';
 const PLAIN = `export default class ShoppingCart {
   constructor() { this.items = []; }
   /** @param {string} item */
-  add(item, count = 1) { return this.items.push(...Array(count).fill(item + 'ü')); }
+  add(item, count = 1) { const ctx = { send() {} }; ctx.send(); return this.items.push(...Array(count).fill(item + 'ü')); }
 }`;
 
 test('plain JavaScript is checked by its JSDoc, and builds reproducibly from any encoding', async () => {
@@ -34,6 +34,18 @@ test('a script that cannot work is refused with the cause', () => {
     [
       'export default class A {\n a(f: { run: () => void }) {} }',
       /a.ts:2: in `a`, the parameter `f` uses .* a function/,
+    ],
+    [
+      "export default class A { a() { return { id: Promise.resolve('x') }; } }",
+      /the result uses the type `Promise<string>`.*`await` it/,
+    ],
+    [
+      "import { ctx } from 'granary-sdk';\nexport default class A { a() { ctx.schedule(A, 'x', { after: 10 }); } }",
+      /a.ts:2: `ctx.schedule\(...\)` does nothing by itself/,
+    ],
+    [
+      "import { ctx as c } from 'granary-sdk';\nexport default class A { async a() { await c.send(A, 'q'); } }",
+      /a.ts:2: `ctx.send\(...\)` does nothing by itself/,
     ],
     ['export class A { a() {} }', /exports no grain type/],
     ['crypto.randomUUID();\nexport default class A { a() {} }', /top-level code .* `crypto`[\s\S]*\(a.ts:1:\d+\)/],

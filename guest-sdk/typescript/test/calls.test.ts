@@ -94,6 +94,35 @@ test('calls are awaited, alone or together', async () => {
   await assert.rejects(forgotten, { code: 'trap', message: /nothing awaits\) CallError: Sold out/ });
 });
 
+test('a key or a name that is not a string throws', async () => {
+  for (const [code, message] of [
+    ['ctx.grain("http-probe", undefined)', /key must be a string, not undefined/],
+    ['ctx.send("http-probe", undefined)', /key must be a string, not undefined/],
+    ['ctx.send("http-probe", 5)', /key must be a string, not number/],
+    ['ctx.schedule(self.constructor, null, { after: 1 })', /name must be a string, not null/],
+    ['ctx.cancelSchedule()', /name must be a string/],
+    ['ctx.config()', /name must be a string/],
+  ] as const) {
+    await assert.rejects(probe().evaluate(code), { code: 'trap', message }, code);
+  }
+  const [host, missing] = [new TestHost(modules), undefined as unknown as string];
+  assert.throws(() => host.grain(HTTPProbe, missing), /key must be a string/);
+  assert.throws(() => host.takeEvents(HTTPProbe, missing, 'ticks'), /key must be a string/);
+  assert.throws(() => host.takeEvents(HTTPProbe, 'a', missing), /name must be a string/);
+  assert.throws(() => host.join(HTTPProbe, 'a', missing), /ID must be a string/);
+});
+
+test("schedules and callbacks are the grain's own methods", async () => {
+  await assert.rejects(probe().evaluate('ctx.schedule(class Show {}, "x", { after: 1 }).tick()'), {
+    message: /can only schedule its own methods, and this is `HTTPProbe`, not `Show`/,
+  });
+  await assert.rejects(probe().evaluate('ctx.fetch(class Show {}, "https://pay.example").paid("x")'), {
+    message: /callback must be one of the grain's own methods/,
+  });
+  const inherited = 'Object.setPrototypeOf(self.constructor.prototype, Base.prototype)';
+  await probe().evaluate(`class Base {} ${inherited}; ctx.schedule(Base, "x", { after: 1 }).tick()`);
+});
+
 test('a promise may outlive its turn, but a method cannot wait for one', async () => {
   const grain = probe();
   await grain.park();

@@ -122,7 +122,7 @@ test('what cannot be carried is refused by its path, unless it is dropped', asyn
     ['self.value = new Proxy([], {})', /a Proxy/],
     ['self.value = new (class Foreign {})()', /`value`, which is an instance of Foreign/],
     ['self.value = [new Gone()]', /`value\[0\]`, which is an instance of Gone/],
-    ['self.extra = 0', /no field `extra`/],
+    ['self.extra = 0', /no field `extra`.*`version`.*`migrate`.*`drops`/],
     ['self.count = -1', /negative/],
   ] as const) {
     await assert.rejects(across(before, ''), { message }, before);
@@ -138,6 +138,45 @@ test('what cannot be carried is refused by its path, unless it is dropped', asyn
   assert.throws(() => host.load('box', 'a', { value: line }), /`value.#draft`, which is a private field/);
   host.load('box', 'a', '{"count": 18446744073709551615}');
   assert.equal(await host.grain<Box>('box', 'a').run('return self.count'), 2n ** 64n - 1n);
+});
+
+test('a renamed field of a nested instance is refused, unless it is migrated or dropped', async () => {
+  const revision = (field: string, options = '') =>
+    build({
+      'show.ts': `import { grain } from 'granary-sdk';
+        class Entry<T> { private id?: T; declare tag: string; constructor(id: T) { this.id = id; this.tag = 't'; } }
+        export class Hold extends Entry<number> { constructor(public ${field}: string) { super(1); } }
+        class Bag { [name: string]: unknown }
+        class Failure extends Error {}
+        @grain({ ${options} })
+        export class Show {
+          holds = new Map<string, Hold>();
+          open = [new Bag(), new Failure()].map((object) => Object.assign(object, { extra: 1 }));
+          hold(seat: string) { this.holds.set(seat, new Hold('ada')); }
+          get(seat: string): unknown { return this.holds.get(seat); }
+        }`,
+    });
+  const host = new TestHost(revision('who'));
+  const show = host.grain<{ hold(seat: string): void; get(seat: string): unknown }>('show', 'a');
+  await show.hold('A1');
+  const state = host.save('show', 'a');
+  host.load('show', 'a', state);
+
+  const migrate = `version: 2, migrate(fields) {
+    for (const hold of fields.holds.values()) { hold.owner = hold.who; delete hold.who; }
+    return fields;
+  }`;
+  host.deploy(revision('owner', migrate));
+  assert.deepEqual(await show.get('A1'), { id: 1, tag: 't', owner: 'ada' });
+  // `migrate` does not run for a state of the same version.
+  assert.throws(
+    () => host.load('show', 'a', state, 2),
+    /`Hold` has no field `who`, so `holds.get\("A1"\).who` would be lost: increment `version`/,
+  );
+
+  host.deploy(revision('owner', "drops: ['holds.*.who']"));
+  host.load('show', 'a', state);
+  assert.deepEqual(await show.get('A1'), { id: 1, tag: 't' });
 });
 
 test('zod validates, and a Yjs document merges with a real peer across an upgrade', async () => {

@@ -1,7 +1,7 @@
 // The functions that engine/exports.c calls. Each returns JSON or a fault, and aborts the turn on anything unexpected.
 
 import { type Class, nameClasses } from '../classes.ts';
-import { type GrainOptions, grainOptions, typeName } from '../decorators.ts';
+import { type GrainOptions, grainOptions, running, typeName } from '../decorators.ts';
 import { CallError, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { decoder, Mismatch, type Signatures } from '../schema.ts';
@@ -18,6 +18,8 @@ export interface Setup {
   grains: Signatures[];
   selected: number;
   sources: string[];
+  /** The declared fields of the project's classes, by `FILE:NAME`. */
+  classFields: Record<string, string[]>;
 }
 
 type Grain = Record<string, (...args: unknown[]) => unknown>;
@@ -45,8 +47,8 @@ export function prepare(): void {
 
 /** Runs after it. */
 export function start(exported: Record<string, Class>): void {
-  const { grains, selected }: Setup = JSON.parse(host.setup);
-  nameClasses(host.classes.splice(0));
+  const { grains, selected, classFields }: Setup = JSON.parse(host.setup);
+  nameClasses(host.classes.splice(0), classFields);
   host.setup = '';
   let description = '';
   grains.forEach((signatures, index) => {
@@ -56,6 +58,7 @@ export function start(exported: Record<string, Class>): void {
     }
     if (index !== selected) return;
     type = found as typeof type;
+    running.type = found;
     options = grainOptions.get(type) ?? {};
     fields = signatures.fields;
     methods = prepareMethods(type, signatures);

@@ -1,6 +1,6 @@
 // Reads the JSON that save.ts or another language's SDK wrote, and refuses whatever would be lost.
 
-import { type Class, classByName, serializable, Uncarried } from '../classes.ts';
+import { type Class, classByName, className, fieldsByPrototype, serializable, Uncarried } from '../classes.ts';
 import type { GrainOptions } from '../decorators.ts';
 import { fromBase64, parseExactly } from '../json.ts';
 import { define, findPath, privateFields, TYPED_ARRAY } from './fields.ts';
@@ -29,7 +29,7 @@ export function loadState(
   const { migrate, from, version = 1, drops = [] } = options;
   const document = parseExactly(json) as Node;
   if (typeof document !== 'object' || Array.isArray(document)) throw new Refusal('the state is not a JSON object');
-  const reader = new Reader(document, instance, new Set());
+  const reader = new Reader(document, instance, new Set(), new Set());
   const paths = drops.map((path) => ({ path, steps: path.split('.') }));
   const saved = Object.fromEntries(reader.readFields(document, paths));
   reader.finish();
@@ -37,11 +37,29 @@ export function loadState(
   if (typeof fields !== 'object' || fields === null) throw new Refusal('`migrate` must return the new fields');
 
   const unknown = assign(instance, Object.entries(fields), document.$hidden, new Set(options.fields));
-  const remedy = 'add it to `drops`, or convert it in `migrate`';
+  const remedy = 'increment `version` and convert it in `migrate`, or add it to `drops` to discard it';
   if (unknown) throw new Refusal(`the class has no field \`${unknown}\`, whose value would be lost: ${remedy}`);
   const found = reader.hasUncarried && findPath(instance, (value) => value instanceof Uncarried);
   if (found) throw new Refusal(`cannot carry \`${found[0]}\`, which is ${found[1].reason}: ${remedy}`);
+  // Only now, so that `migrate` could read these fields, and then delete them or replace their instances.
+  const isOutdated = (value: unknown): value is object =>
+    reader.outdated.has(value) && undeclaredField(value as object) !== undefined;
+  const outdated = reader.outdated.size > 0 && findPath(instance, isOutdated);
+  if (outdated) {
+    const [path, object] = outdated;
+    const [type, field] = [className(object.constructor as Class), undeclaredField(object)];
+    throw new Refusal(
+      `the class \`${type}\` has no field \`${field}\`, so \`${path}.${field}\` would be lost: ${remedy}`,
+    );
+  }
   return [...reader.dropped];
+}
+
+/** The name of a property that holds a value and that the object's class is known to lack. */
+function undeclaredField(object: object): string | undefined {
+  const declared = fieldsByPrototype.get(Object.getPrototypeOf(object));
+  if (!declared) return undefined;
+  return Object.keys(object).find((name) => !declared.includes(name) && (Reflect.get(object, name) ?? null) !== null);
 }
 
 /**
@@ -94,6 +112,8 @@ class Reader {
     readonly document: Node,
     readonly root: object | undefined,
     readonly dropped: Set<string>,
+    /** The instances that were saved with a field that their class lacks. */
+    readonly outdated: Set<unknown>,
   ) {}
 
   finish(): void {
@@ -142,7 +162,7 @@ class Reader {
     const instance = `an instance of ${node.$class}`;
     if (!named) return this.uncarried(`${instance}, a name that no class or more than one has now`);
     if ('$saved' in node) {
-      const reader = new Reader(node, undefined, this.dropped);
+      const reader = new Reader(node, undefined, this.dropped, this.outdated);
       const saved = reader.read(node.$saved, NO_DROPS);
       reader.finish();
       if (reader.hasUncarried) return this.uncarried(`${instance}, whose codec saved a value that cannot be carried`);
@@ -204,6 +224,7 @@ class Reader {
     }
     const unknown = assign(object, fields, node.$hidden);
     if (unknown) define(object, unknown, this.uncarried(`a private field that ${node.$class} no longer has`));
+    if (undeclaredField(object) !== undefined) this.outdated.add(object);
   }
 
   readFields(node: Node, drops: Drops): [string, unknown][] {

@@ -3,7 +3,7 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import type { Class } from '../classes.ts';
-import { type Caller, type Client, forwarding, type User } from '../context.ts';
+import { type Caller, type Client, forwarding, requireString, type User } from '../context.ts';
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import { parseExactly, stringify, toBase64 } from '../json.ts';
@@ -48,6 +48,7 @@ export class TestHost {
    * resolves. A failed one rejects with a `CallError`, which also has the `status` of an application error.
    */
   grain<T>(type: GrainType<T>, key: string, { user }: { user?: string | User } = {}): Client<T> {
+    requireString(key, "a grain's key");
     const identity = typeof user === 'string' ? { subject: user, claims: {} } : user;
     const caller: Caller = identity
       ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
@@ -83,6 +84,7 @@ export class TestHost {
 
   /** The events that a topic has had since the last call. */
   takeEvents(type: GrainType, key: string, topic: string): unknown[] {
+    requireString(topic, "a topic's name");
     const { effects, revision } = this.#find(type, key);
     const taken = effects.events.filter((event) => event.topic === topic);
     effects.events = effects.events.filter((event) => event.topic !== topic);
@@ -160,7 +162,7 @@ export class TestHost {
   }
 
   #find(type: GrainType<unknown>, key: string): Grain {
-    return this.#world.grain(typeName(type as GrainType), key);
+    return this.#world.grain(typeName(type as GrainType), requireString(key, "a grain's key"));
   }
 
   #deliver(call: Call, caller: Caller): void {
@@ -169,6 +171,7 @@ export class TestHost {
   }
 
   #presence(type: GrainType, key: string, user: string, change: string): void {
+    requireString(user, "a user's ID");
     const grain = this.#find(type, key);
     const method = grain.revision.description.methods.find(({ presence }) => presence === change)?.name;
     if (method)
