@@ -50,8 +50,10 @@ struct Entry {
     /// When the grain is looked at. Its deadline may be later: most are put off again and again, and it would cost more
     /// to follow each time.
     due: Option<Time>,
-    /// The last group that the activation was named in, and the version of it that the proposer has heard.
+    /// The first number of the group that the activation belongs to, and the stamp with which it was named there.
     group: u64,
+    named: u64,
+    /// The version of the group that the proposer has heard.
     version: u64,
 }
 
@@ -87,7 +89,7 @@ impl Proposers {
         self.sets.insert(slot, set.clone());
         // The members read their group's last answers, and then watch their own leases.
         if let Some(group) = self.renewals.group(slot) {
-            group.lease_end = None;
+            group.lease_from = None;
         }
         for grain in self.grains_of(slot) {
             self.handle(now, grain, Input::Assigned(set.clone()), out);
@@ -110,6 +112,7 @@ impl Proposers {
                 proposer,
                 due: None,
                 group: NO_GROUP,
+                named: 0,
                 version: 0,
             };
             self.grains.insert((slot, grain), entry);
@@ -129,7 +132,11 @@ impl Proposers {
             entry.catch_up(now, renewal, &mut outputs);
         }
         let Entry {
-            proposer, due, group, ..
+            proposer,
+            due,
+            group,
+            named,
+            ..
         } = entry;
         if let Some(input) = input {
             proposer.handle(now, input, &mut outputs);
@@ -138,8 +145,8 @@ impl Proposers {
         let mut is_lease_watched = false;
         if let Some(renewal) = renewal {
             renewal.stamp = renewal.stamp.max(proposer.stamp());
-            let own = renewal.group.as_ref().filter(|it| it.number == *group);
-            is_lease_watched = own.is_some_and(|group| group.lease_end.is_some());
+            let own = renewal.group.as_ref().filter(|it| it.first_number == *group);
+            is_lease_watched = own.is_some_and(|group| group.lease_from >= Some(*named));
         }
         if proposer.is_active() != was_active {
             *group = NO_GROUP;
@@ -173,7 +180,7 @@ impl Proposers {
         answer: ReplicaResponse,
         out: &mut Vec<(GrainId, Output)>,
     ) {
-        match answer {
+        match self.as_renewal(answer) {
             // One answer for each grain, so that no proposer has to search the list.
             ReplicaResponse::Confirmed {
                 slot,
@@ -195,7 +202,7 @@ impl Proposers {
                     self.handle(now, grain, Input::Received { from, n, answer }, out);
                 }
             }
-            ReplicaResponse::Renewed { .. } => self.renewed(now, (from, n), &answer, out),
+            answer @ ReplicaResponse::Renewed { .. } => self.renewed(now, (from, n), &answer, out),
             answer => {
                 if let Some(grain) = answer.grain() {
                     self.handle(now, grain, Input::Received { from, n, answer }, out);

@@ -44,12 +44,16 @@ pub(super) struct Renewal {
     pub(super) group: Option<Group>,
 }
 
-/// Activations that replicas know by one number.
+/// Activations that replicas know by one number. When it is named again with its newcomers, it gets a new number and
+/// keeps its answers. An answer therefore counts for those members that had been named by its stamp.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) number: u64,
-    /// How many members were named.
-    size: usize,
+    /// Identifies the group through its changes of number.
+    pub(super) first_number: u64,
+    /// How many members were named under this number, and with which stamp.
+    pub(super) size: usize,
+    pub(super) named: u64,
     /// The slot's activations that are not members.
     pub(super) newcomers: BTreeSet<GrainId>,
     has_changed: bool,
@@ -57,8 +61,8 @@ pub(super) struct Group {
     pub(super) answers: BTreeMap<HostId, u64>,
     /// Rises with each answer.
     pub(super) version: u64,
-    /// The end of the members' lease, while the group watches it for them.
-    pub(super) lease_end: Option<Time>,
+    /// The stamp from which the members' lease runs, while the group watches it for them.
+    pub(super) lease_from: Option<u64>,
 }
 
 impl Group {
@@ -106,7 +110,9 @@ impl Renewals {
         }
         let Some(renewal) = self.get(slot) else { return };
         renewal.stamp = renewal.stamp.max(stamp);
-        let Some(group) = renewal.group.as_mut().filter(|group| group.is_large()) else {
+        // A group that has shrunk may still watch its members' lease.
+        let outlives = |group: &&mut Group| group.is_large() || group.lease_from.is_some();
+        let Some(group) = renewal.group.as_mut().filter(outlives) else {
             renewal.group = None;
             return;
         };
@@ -143,19 +149,18 @@ impl Renewals {
         self.group(slot).is_none_or(is_outdated)
     }
 
-    /// Gives `size` of the slot's activations a number.
-    pub(super) fn begin_group(&mut self, slot: Slot, size: usize, newcomers: BTreeSet<GrainId>) -> u64 {
+    /// Gives the slot's group a new number, under which its last question names `size` members. Returns its first number.
+    pub(super) fn name_group(&mut self, slot: Slot, size: usize, newcomers: BTreeSet<GrainId>) -> u64 {
         self.last += 1;
         let number = self.last;
-        if let Some(renewal) = self.get(slot) {
-            renewal.group = Some(Group {
-                number,
-                size,
-                newcomers,
-                ..Group::default()
-            });
-        }
-        number
+        let Some(renewal) = self.get(slot) else { return number };
+        let group = renewal.group.get_or_insert_with(|| Group {
+            first_number: number,
+            ..Group::default()
+        });
+        (group.number, group.size, group.named) = (number, size, renewal.asked);
+        (group.newcomers, group.has_changed) = (newcomers, false);
+        group.first_number
     }
 
     /// A stamp above all earlier ones of the slot's activations.

@@ -2,6 +2,8 @@
 //!
 //! **Not here:** when slots ask, and when their groups are named again ([`renewal`](crate::replication::renewal)).
 
+use std::collections::BTreeSet;
+
 use super::{Entry, Proposers, all_of};
 use crate::configuration::config::ConfigNumber;
 use crate::id::{GrainId, HostId};
@@ -19,12 +21,12 @@ impl Entry {
     /// that a read never takes the answer to an earlier question for its own.
     pub(super) fn catch_up(&mut self, now: Time, renewal: &Renewal, out: &mut Vec<Output>) {
         self.proposer.catch_up(renewal.asked);
-        let group = renewal.group.as_ref().filter(|group| group.number == self.group);
+        let group = renewal.group.as_ref().filter(|group| group.first_number == self.group);
         let Some(group) = group.filter(|group| group.version != self.version) else {
             return;
         };
         self.version = group.version;
-        for (&from, &stamp) in &group.answers {
+        for (&from, &stamp) in group.answers.iter().filter(|(_, stamp)| **stamp >= self.named) {
             let answer = ReplicaResponse::Renewed {
                 slot: Slot::of(self.proposer.grain()),
                 stamp,
@@ -51,27 +53,29 @@ impl Proposers {
             return self.renewals.remove(slot);
         }
         let next_turn = self.renewals.get(slot).map(|renewal| renewal.due);
-        if self
-            .renewals
-            .group(slot)
-            .is_some_and(|group| group.lease_end < next_turn)
-        {
-            self.return_lease(now, slot, out);
+        let lease_nanos = self.limits.lease_nanos;
+        let is_ending = |from: &mut u64| Some(Time(*from).plus_nanos(lease_nanos)) < next_turn;
+        let group = self.renewals.group(slot);
+        if group.is_some_and(|group| group.lease_from.take_if(is_ending).is_some()) {
+            // The lease may end before the next turn, so each member watches its own again.
+            self.update_members(now, slot, out);
         }
         let is_due = self.active(slot).any(|proposer| proposer.is_renewal_due(now));
         let Some(set) = self.sets.get(&slot).filter(|_| is_due).cloned() else {
             return;
         };
         let needs_group = self.renewals.needs_group(now, slot);
-        if needs_group {
-            self.return_lease(now, slot, out);
-            self.begin_group(slot);
-        }
         let stamp = self.renewals.next_stamp(now, slot);
+        if needs_group {
+            self.name_group(slot, stamp);
+        }
         let Some(group) = self.renewals.group(slot) else { return };
         let (group, newcomers) = (group.number, Vec::from_iter(group.newcomers.iter().copied()));
         let mut questions = vec![match needs_group {
-            true => self.confirm(slot, stamp, &self.members(slot, group), Some(group)),
+            true => {
+                let members = self.members(slot);
+                self.confirm(slot, stamp, &members, Some(group))
+            }
             false => ReplicaRequest::Renew { slot, stamp, group },
         }];
         let pages = newcomers.chunks(QUESTION_GRAINS);
@@ -107,7 +111,7 @@ impl Proposers {
             return;
         };
         if !is_good {
-            let (members, stamp) = (self.members(slot, number), self.renewals.next_stamp(now, slot));
+            let (members, stamp) = (self.members(slot), self.renewals.next_stamp(now, slot));
             let ask = self.confirm(slot, stamp, &members, Some(number));
             let message = Message::Ask { n, ask };
             return out.extend(
@@ -121,45 +125,65 @@ impl Proposers {
             return;
         };
         let confirmed = group.hear(from, stamp, set);
-        let lease_end = confirmed.map(|stamp| Time(stamp).plus_nanos(self.limits.lease_nanos));
-        let tells_members = if group.lease_end.is_some() {
-            group.lease_end = lease_end;
-            false
+        let tells_members = if group.lease_from.is_some() {
+            // A member's own lease may have ended before the first answer that counts for it.
+            std::mem::replace(&mut group.lease_from, confirmed) < confirmed && self.isolated > 0
         } else if group.is_large() {
-            group.lease_end = lease_end.filter(|end| end >= due);
+            group.lease_from = confirmed.filter(|from| Time(*from).plus_nanos(self.limits.lease_nanos) >= *due);
             confirmed >= Some(stamp)
         } else {
             // Once a quorum has said so, the other replicas tell nothing new.
             !self.active(slot).all(|proposer| proposer.is_confirmed_at(stamp))
         };
         if tells_members {
-            self.update_members(now, slot, number, out);
+            self.update_members(now, slot, out);
         }
     }
 
-    /// Has the members of the slot's group watch their own leases again.
-    fn return_lease(&mut self, now: Time, slot: Slot, out: &mut Vec<(GrainId, Output)>) {
-        if let Some(group) = self.renewals.group(slot)
-            && group.lease_end.take().is_some()
+    /// Turns the confirmation of all that a large group has just named into an answer about the group, which its members
+    /// need not hear one by one.
+    pub(super) fn as_renewal(&mut self, answer: ReplicaResponse) -> ReplicaResponse {
+        if let ReplicaResponse::Confirmed { slot, stamp, good, .. } = &answer
+            && let Some(group) = self.renewals.group(*slot).filter(|group| group.is_large())
+            && (group.named, group.size) == (*stamp, good.len())
+            // A full page of newcomers has the same stamp and length.
+            && self.grains.get(&(*slot, good[0].0)).is_some_and(|entry| entry.group == group.first_number)
         {
-            let number = group.number;
-            self.update_members(now, slot, number, out);
+            return ReplicaResponse::Renewed {
+                slot: *slot,
+                stamp: *stamp,
+                group: group.number,
+                is_good: true,
+            };
         }
+        answer
     }
 
-    fn update_members(&mut self, now: Time, slot: Slot, group: u64, out: &mut Vec<(GrainId, Output)>) {
-        for grain in self.members(slot, group) {
+    fn update_members(&mut self, now: Time, slot: Slot, out: &mut Vec<(GrainId, Output)>) {
+        for grain in self.members(slot) {
             self.step(now, grain, None, out);
         }
     }
 
-    fn begin_group(&mut self, slot: Slot) {
-        let newcomers = self.active(slot).skip(QUESTION_GRAINS).map(Proposer::grain).collect();
-        let size = self.active(slot).take(QUESTION_GRAINS).count();
-        let number = self.renewals.begin_group(slot, size, newcomers);
-        let entries = self.grains.range_mut(all_of(slot)).map(|(_, entry)| entry);
-        for entry in entries.filter(|entry| entry.proposer.is_active()).take(size) {
-            (entry.group, entry.version) = (number, 0);
+    /// Adds as many of the slot's activations to its group as one question can name.
+    fn name_group(&mut self, slot: Slot, stamp: u64) {
+        let mut size = self.members(slot).len();
+        let first = self.renewals.group(slot).map(|group| group.first_number);
+        let (mut joining, mut newcomers) = (Vec::new(), BTreeSet::new());
+        for ((_, grain), entry) in self.grains.range_mut(all_of(slot)) {
+            if !entry.proposer.is_active() || Some(entry.group) == first {
+                continue;
+            }
+            if size < QUESTION_GRAINS {
+                size += 1;
+                joining.push(entry);
+            } else {
+                newcomers.insert(*grain);
+            }
+        }
+        let first = self.renewals.name_group(slot, size, newcomers);
+        for entry in joining {
+            (entry.group, entry.named, entry.version) = (first, stamp, 0);
         }
     }
 
@@ -173,9 +197,10 @@ impl Proposers {
         }
     }
 
-    fn members(&self, slot: Slot, group: u64) -> Vec<GrainId> {
+    fn members(&mut self, slot: Slot) -> Vec<GrainId> {
+        let group = self.renewals.group(slot).map(|group| group.first_number);
         let entries = self.grains.range(all_of(slot));
-        let members = entries.filter(|(_, entry)| entry.group == group);
+        let members = entries.filter(|(_, entry)| Some(entry.group) == group);
         members.map(|((_, grain), _)| *grain).collect()
     }
 

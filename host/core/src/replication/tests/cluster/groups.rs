@@ -83,7 +83,10 @@ fn idle_activations_get_no_input_and_are_not_named() {
 #[test]
 fn a_changing_slot_is_not_named_every_second() {
     let mut cluster = Cluster::with_activations(2, GRAINS);
+    let stamp = |cluster: &Cluster| cluster.hosts[&host(1)].proposers.proposer(grain(100)).unwrap().stamp();
+    let before = stamp(&cluster);
     cluster.churn(30);
+    assert_eq!(stamp(&cluster), before, "a member gets no input");
     let every_second = 30 * 3 * usize::from(GRAINS);
     assert!(cluster.named < every_second / 5, "{}", cluster.named);
     assert!(!cluster.has_told(&Output::Isolated));
@@ -132,6 +135,34 @@ fn a_member_that_was_taken_over_confirms_no_read_and_stops_within_its_lease() {
         cluster.is_bad = false;
         cluster.run(3_000);
         assert!((8..40).all(|number| cluster.holds(1, number)), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_group_that_shrinks_to_one_member_still_ends_its_lease() {
+    for seconds in 0..14 {
+        let mut cluster = Cluster::with_activations(seconds, 40);
+        (2..40).for_each(|number| cluster.tell(1, number, Input::Release { to: None }));
+        cluster.run(seconds * 1000);
+        cluster.tell(1, 1, Input::Release { to: None });
+        cluster.cut.insert(host(1));
+        cluster.run(3_010);
+        assert_eq!(cluster.isolated(), 1, "{seconds}");
+    }
+}
+
+#[test]
+fn no_activation_stays_isolated_after_a_time_of_loss() {
+    for seed in 0..60 {
+        let mut cluster = Cluster::with_activations(seed, 12);
+        cluster.is_bad = true;
+        for number in 0..20 {
+            cluster.begin(1, GRAINS + number, false);
+            cluster.run(700);
+        }
+        cluster.is_bad = false;
+        cluster.run(4_000);
+        assert_eq!(cluster.isolated(), 0, "seed {seed}");
     }
 }
 
