@@ -177,7 +177,16 @@ mod tests {
 
     #[test]
     fn flags_select_scenarios() {
-        assert_eq!(selected("").unwrap().len(), FAULTS.len() * 4);
+        let (embedded, postgres) = (selected("").unwrap(), selected("--postgres").unwrap());
+        for fault in FAULTS {
+            let count = |names: &[String]| {
+                let of_fault = |name: &&String| name.starts_with(&format!("{}-3-", fault.name));
+                names.iter().filter(of_fault).count()
+            };
+            let expected = [false, true].map(|storage| 2 * usize::from(fault.needs_postgres != Some(!storage)));
+            assert_eq!([count(&embedded), count(&postgres)], expected, "{}", fault.name);
+        }
+        assert_eq!(embedded.len(), 2 * selected("--hosts 5").unwrap().len());
         assert_eq!(
             selected("--only kill,bridge --hosts 5 --busy yes").unwrap(),
             ["bridge-5-busy-1", "kill-5-busy-1"]
