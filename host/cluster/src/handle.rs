@@ -1,5 +1,6 @@
 //! The cluster as the rest of the host sees it: requests are commands to the cluster task, answers come back.
 
+mod durability;
 mod freeze;
 mod health;
 
@@ -13,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
-use granary_core::api::{CallFailure, Code};
 use granary_core::cluster::recovery::Recovery;
 use granary_core::cluster::{self as machine, ClusterRecord, Input, Settings};
 use granary_core::configuration::config::{ClusterId, Config, Member};
@@ -196,24 +196,6 @@ fn in_journal(data: &Path, error: StorageError) -> StorageError {
 }
 
 impl Handle {
-    /// The same handle for a cluster on a shared store. Call it before the handle is cloned.
-    pub fn with_link(self, link: Option<Arc<Link>>) -> Handle {
-        Handle { link, ..self }
-    }
-
-    /// The shared store, unless the hosts keep replicas.
-    pub fn link(&self) -> Option<&Arc<Link>> {
-        self.link.as_ref()
-    }
-
-    /// Why a request could not be made durable or confirmed: `of_replicas`, unless there is a shared store.
-    pub fn no_quorum(&self, of_replicas: &str) -> CallFailure {
-        match self.link() {
-            Some(_) => Link::unavailable(),
-            None => CallFailure::before(Code::NoQuorum, of_replicas),
-        }
-    }
-
     pub(crate) fn store_event(&self, event: StoreEvent) {
         self.send(ClusterCommand::Store(event));
     }

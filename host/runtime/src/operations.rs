@@ -161,7 +161,7 @@ impl Operations {
     /// Fails with `why` if the cluster's state is in a shared store.
     fn require_embedded(&self, why: &str) -> Result<(), CallFailure> {
         let refusal = |_| Err(CallFailure::before(Code::BadArguments, why));
-        self.parts().link().map_or(Ok(()), refusal)
+        self.parts().shared_store().map_or(Ok(()), refusal)
     }
 
     fn member(&self) -> Result<&Arc<ClusterMember>, CallFailure> {

@@ -109,9 +109,7 @@ impl Leaver {
             for output in out {
                 match output {
                     // The only host of a database is a cluster member too, and keeps its grains' memories as members do.
-                    Output::LetGo if self.keeps_memories() && self.catalog.parts.link().is_some() => {
-                        self.hand_over().await
-                    }
+                    Output::LetGo if self.keeps_memories() && self.has_shared_store() => self.hand_over().await,
                     Output::LetGo => drop(self.catalog.evict_all()),
                     Output::HandOver => self.hand_over().await,
                     Output::Part => self.member.iter().for_each(|member| member.announce_shutdown()),
@@ -123,6 +121,11 @@ impl Leaver {
                 }
             }
         }
+    }
+
+    fn has_shared_store(&self) -> bool {
+        let cluster = self.catalog.parts.cluster();
+        cluster.is_some_and(|cluster| cluster.shared_store().is_some())
     }
 
     fn keeps_memories(&self) -> bool {

@@ -178,6 +178,9 @@ pub enum StorageError {
     /// Commits come faster than the disk or the checkpoints can take. Try again later.
     #[error("the commit log is full until the next checkpoint completes; try again later")]
     Overloaded,
+    /// Too many commits are on their way to a shared store. Try again later.
+    #[error("the database cannot keep up with the commits; try again later")]
+    Backlogged,
     /// A revision names a module that isn't stored. Store it first.
     #[error("module {0} must be stored before a revision can refer to it")]
     NoModule(ModuleHash),

@@ -31,7 +31,7 @@ impl Handle {
     }
 
     /// Returns whether a quorum of the grain's replicas is on other hosts that have disk space.
-    pub fn peers_have_space(&self, now: Time, grain: GrainId) -> bool {
+    pub(super) fn peers_have_space(&self, now: Time, grain: GrainId) -> bool {
         let (Some(config), others) = (self.config(), self.others()) else {
             return false;
         };

@@ -54,7 +54,7 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
     });
     if let Some(operations) = api.backend.operations() {
         super::backup::add_status(operations, &mut shown);
-        if let Some(link) = operations.parts().link() {
+        if let Some(link) = operations.parts().cluster().and_then(|cluster| cluster.link()) {
             shown["database"] = json!({
                 "url": link.store().location(),
                 "available": link.is_available(),

@@ -22,7 +22,7 @@ use granary_core::api::CallFailure;
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
-use granary_storage::{Appended, Stored};
+use granary_storage::{Appended, StorageError, Stored};
 
 use self::replicated::Replicas;
 use super::Parts;
@@ -86,6 +86,14 @@ impl CommitPath {
         match self {
             CommitPath::Log => Ok(()),
             CommitPath::Replicated(replicas) => replicas.admit(),
+        }
+    }
+
+    /// Whether there is room for another commit.
+    pub(super) fn has_room(&self, parts: &Parts) -> Result<(), StorageError> {
+        match self {
+            CommitPath::Log => parts.storage.admit(),
+            CommitPath::Replicated(replicas) => replicas.has_room(parts),
         }
     }
 

@@ -98,14 +98,14 @@ impl Parts {
         .await
     }
 
-    /// The link to the cluster's shared store, if it has one.
-    pub fn link(&self) -> Option<&Arc<cluster::Link>> {
-        self.cluster()?.link()
-    }
-
     /// The store that holds the grains instead of `storage`.
     pub(crate) fn shared_store(&self) -> Option<&Arc<dyn SharedStore>> {
-        Some(self.link()?.store())
+        self.cluster()?.shared_store()
+    }
+
+    /// Fails while no grain can be served here; see [`cluster::Handle::check_available`].
+    pub(crate) fn check_available(&self) -> Result<(), CallFailure> {
+        self.cluster().map_or(Ok(()), cluster::Handle::check_available)
     }
 
     /// A grain's stored state. When it can't be read the log says why.
@@ -122,7 +122,7 @@ impl Parts {
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't
     /// charged for them before.
     pub(super) async fn stored_state(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
-        if self.link().is_none() && !self.storage.may_have(grain) {
+        if self.shared_store().is_none() && !self.storage.may_have(grain) {
             return Ok(None);
         }
         let _one_of_few = self.restores.acquire().await;

@@ -6,7 +6,7 @@
 //! **Not here:** finding a grain's host (`granary_core::routing`), carrying bytes (`cluster::transport`).
 
 use granary_base::timeout;
-use granary_cluster::{CallError, Handle, Link, Route, WireVersion, decode};
+use granary_cluster::{CallError, Handle, Route, WireVersion, decode};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::format_level::FormatLevel;
@@ -133,8 +133,10 @@ impl Calls {
     /// Brings a request to its grain here, or begins an activation for it.
     pub(crate) async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Reply {
         // In the mailbox, even a refusal would wait behind the grain's pending commits, with an unknown outcome.
-        if !envelope.stateless && cluster.link().is_some_and(|link| !link.is_available()) {
-            return Reply::refused(Link::unavailable());
+        if !envelope.stateless
+            && let Err(failure) = cluster.check_available()
+        {
+            return Reply::refused(failure);
         }
         let runnable = match timeout::lazy(|| self.time_left(envelope.deadline), self.runnable(envelope)).await {
             Ok(Ok(runnable)) => runnable,

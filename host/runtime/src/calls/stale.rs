@@ -10,7 +10,6 @@
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainName;
 use granary_core::message::Reply;
-use granary_core::slot::Slot;
 
 use super::Calls;
 use crate::activation::{CopyRead, read_copy};
@@ -37,13 +36,9 @@ impl Calls {
 
     /// Checks that this host keeps a copy of the grain.
     fn keeps(&self, grain: &GrainName) -> Result<(), CallFailure> {
-        // Every host can read a shared store.
-        let replicating = self.parts().cluster().filter(|cluster| cluster.link().is_none());
-        let Some(config) = replicating.and_then(|cluster| cluster.config()) else {
-            return Ok(());
-        };
-        let hosts = config.replicas(Slot::of(grain.id()));
-        if hosts.contains(&self.parts().storage.host()) {
+        let hosts = self.parts().cluster().map(|cluster| cluster.replica_hosts(grain.id()));
+        let hosts = hosts.unwrap_or_default();
+        if hosts.is_empty() || hosts.contains(&self.parts().storage.host()) {
             return Ok(());
         }
         let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();

@@ -156,7 +156,7 @@ impl Operations {
     }
 
     pub(super) async fn archive_reader(&self) -> Result<Archive, CallFailure> {
-        let detail = match self.parts().link() {
+        let detail = match self.parts().shared_store() {
             Some(_) => "a cluster with --storage keeps no history: use the database's point-in-time recovery",
             None => {
                 "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \

@@ -138,6 +138,8 @@ impl Operations {
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
         order.reduction.check()?;
+        // Otherwise the result would report hosts as missing that are not.
+        self.parts().check_available()?;
         combine::check(&revisions, &order.reduction.fold)?;
         let question = Question {
             kind: order.kind.clone(),

@@ -92,7 +92,7 @@ impl Operations {
 
     async fn begin_restart(&self, program: Option<PathBuf>) -> Result<Checked, String> {
         // The host could neither hand its grains over nor start again.
-        if self.parts().link().is_some_and(|link| !link.is_available()) {
+        if self.parts().check_available().is_err() {
             return Err("the database is unavailable: wait for it, or stop the host and start it again".to_owned());
         }
         self.program.restarter.restart(program).await

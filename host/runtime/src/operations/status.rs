@@ -1,10 +1,8 @@
 //! Status of a grain, known without running it, and how much memory the host takes.
 
-use granary_cluster::Handle;
 use granary_core::api::CallFailure;
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
-use granary_core::slot::Slot;
 use granary_storage::StoredHead;
 
 use super::peers::{ask, unknown};
@@ -46,8 +44,8 @@ impl Operations {
     /// Returns the hosts that keep a grain's copies, the slot's primary first; none when this host is alone or
     /// uses a shared store.
     pub fn replicas(&self, grain: &GrainName) -> Vec<HostId> {
-        let config = self.cluster().filter(|it| it.link().is_none()).and_then(Handle::config);
-        config.map_or_else(Vec::new, |config| config.replicas(Slot::of(grain.id())).to_vec())
+        let hosts = self.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
+        hosts.unwrap_or_default()
     }
 
     pub(super) async fn status_here(&self, grain: &GrainName) -> Result<GrainStatus, CallFailure> {

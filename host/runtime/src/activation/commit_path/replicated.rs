@@ -11,7 +11,7 @@ use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::replication::messages::{Payload, Proposal};
-use granary_storage::{Appended, Stored};
+use granary_storage::{Appended, StorageError, Stored};
 use tokio::sync::watch;
 
 use super::{LastCommit, Recovered};
@@ -68,15 +68,15 @@ impl Replicas {
     }
 
     pub(super) fn admit(&self) -> Result<(), CallFailure> {
-        if self.status().is_isolated || self.is_store_down() {
+        if self.status().is_isolated {
             let detail = "a quorum of the grain's replicas is not reachable from this host: check `granary status`";
             return Err(self.cluster.no_quorum(detail));
         }
-        Ok(())
+        self.cluster.check_available()
     }
 
-    fn is_store_down(&self) -> bool {
-        self.cluster.link().is_some_and(|link| !link.is_available())
+    pub(super) fn has_room(&self, parts: &Parts) -> Result<(), StorageError> {
+        (self.cluster).admit_commit(&*parts.storage, parts.clock.time(), self.grain)
     }
 
     /// Becomes the grain's activation, or goes on being it after a turn that failed.

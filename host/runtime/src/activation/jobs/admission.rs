@@ -14,7 +14,10 @@ pub(in crate::activation) fn admit(grain: &Grain, may_commit: bool) -> Result<()
     if !may_commit {
         return Ok(());
     }
-    storage_admits(grain).map_err(|error| not_admitted(grain, &error))
+    grain
+        .commits
+        .has_room(&grain.parts)
+        .map_err(|error| not_admitted(&error))
 }
 
 /// Whether a turn's commit will be accepted. Waits for room in the commit log when that is all that is missing.
@@ -26,38 +29,12 @@ pub(super) async fn admit_soon(grain: &Grain, request: &Request) -> Result<(), C
     }
     parts.metrics.log_stalls.inc();
     let left = Duration::from_nanos(request.deadline.nanos_since(parts.clock.time()));
-    let waited = parts.stall.wait(|| storage_admits(grain), left).await;
-    waited.map_err(|error| not_admitted(grain, &error))
-}
-
-/// In a cluster, one low disk does not stop a write that the other replicas can commit.
-fn storage_admits(grain: &Grain) -> Result<(), StorageError> {
-    let parts = &grain.parts;
-    if let Some(link) = parts.link() {
-        return if link.is_backlogged() {
-            Err(StorageError::Overloaded)
-        } else {
-            Ok(())
-        };
-    }
-    match (parts.storage.admit(), parts.cluster()) {
-        (Err(StorageError::DiskReserve { .. }), Some(cluster))
-            if cluster.peers_have_space(parts.clock.time(), grain.id) =>
-        {
-            Ok(())
-        }
-        (admitted, _) => admitted,
-    }
+    let waited = parts.stall.wait(|| grain.commits.has_room(parts), left).await;
+    waited.map_err(|error| not_admitted(&error))
 }
 
 /// The failure of a job that storage does not admit. Nothing ran.
-fn not_admitted(grain: &Grain, error: &StorageError) -> CallFailure {
-    if grain.parts.link().is_some() {
-        return CallFailure::before(
-            Code::Overloaded,
-            "the database cannot keep up with the commits; try again later",
-        );
-    }
+fn not_admitted(error: &StorageError) -> CallFailure {
     let code = match error {
         StorageError::DiskReserve { .. } => Code::DiskReserve,
         _ => Code::Overloaded,

@@ -37,7 +37,7 @@ impl WriteStall {
             let _first = self.first.lock().await;
             loop {
                 match admit() {
-                    Err(StorageError::Overloaded) => tokio::time::sleep(PAUSE).await,
+                    Err(StorageError::Overloaded | StorageError::Backlogged) => tokio::time::sleep(PAUSE).await,
                     answer => return answer,
                 }
             }
@@ -45,7 +45,7 @@ impl WriteStall {
         let longest = LONGEST.min(left / 4 * 3);
         tokio::time::timeout(longest, until_free)
             .await
-            .unwrap_or(Err(StorageError::Overloaded))
+            .unwrap_or_else(|_| admit())
     }
 }
 
