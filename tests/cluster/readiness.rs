@@ -1,4 +1,4 @@
-//! `/readyz` follows a host's quorum.
+//! `/readyz` follows a host's quorum, and waits for a new host's compiler.
 
 use granary_tests::{Cluster, Host, wait};
 
@@ -33,4 +33,17 @@ fn only_a_host_without_a_quorum_is_not_ready_and_it_recovers() {
     wait::until_equal("two of three hosts are ready", [200; 2], || {
         [1, 2].map(|at| status(&cluster.hosts[at]))
     });
+}
+
+#[test]
+fn a_new_host_is_ready_only_when_it_has_compiled_the_deployed_modules() {
+    let mut cluster = Cluster::start(2);
+    cluster.deploy("counter");
+    let mut host = Host::prepared(&["--cluster-listen", "127.0.0.1:0", "--join", &cluster.token()]).compiling();
+    host.start_again();
+    wait::until_equal("the new host is ready", 200, || status(&host));
+    let files = std::fs::read_dir(host.data().join("compiled")).unwrap();
+    let code = files.filter(|file| file.as_ref().unwrap().path().extension().is_some_and(|it| it == "code"));
+    assert_eq!(code.count(), 1);
+    cluster.hosts.push(host);
 }

@@ -6,7 +6,7 @@
 //! **Not here:** making a revision ready (`following`), converting arguments (`activation::jobs::translate`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use granary_core::api::CallFailure;
@@ -27,6 +27,8 @@ pub(super) struct Pending {
     contracts: tokio::sync::Mutex<BTreeMap<(GrainType, Revision), Fetched>>,
     /// Since when a type's current revision is being made ready. That happens for one type at a time.
     compiling_since: Mutex<Option<Instant>>,
+    /// The types that were deployed when this host started without any.
+    awaited: OnceLock<Vec<GrainType>>,
 }
 
 /// Marks the host as compiling until it is dropped.
@@ -46,6 +48,22 @@ impl Drop for Compiling<'_> {
 }
 
 impl Modules {
+    /// Asks the cluster for its types, so that a new host is not ready before it has compiled them. Later deploys do not
+    /// count, because they would make all hosts unready at once.
+    pub async fn await_deployed_types(&self) {
+        if let Some(peers) = self.shared.agreement.get()
+            && let Ok(agreed) = peers.read().await
+        {
+            self.shared.pending.awaited.get_or_init(|| agreed.table.kinds());
+        }
+    }
+
+    /// Whether an awaited type is still to be compiled. One that has failed does not hold up the others.
+    pub(crate) fn is_warming_up(&self) -> bool {
+        let mut awaited = self.shared.pending.awaited.get().into_iter().flatten();
+        awaited.any(|kind| self.shared.revisions(kind).is_none() && !self.shared.failed().contains_key(kind))
+    }
+
     /// For how long this host has been fetching or compiling a revision that is current in its cluster.
     pub(crate) fn compiling_for(&self) -> Option<Duration> {
         let since = self.shared.pending.compiling_since.lock();

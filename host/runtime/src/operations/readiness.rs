@@ -43,8 +43,11 @@ impl Operations {
         if !cluster.is_responsive(PATIENCE).await {
             return Err("the cluster task is not responding");
         }
-        if cluster.link().is_some_and(|link| !link.is_available()) {
+        if cluster.check_available().is_err() {
             return Err("the database is unavailable or too slow; see `granary status`");
+        }
+        if self.parts().modules.is_warming_up() {
+            return Err("this host is still compiling the deployed modules");
         }
         let me = self.parts().storage.host();
         readiness::check(me, cluster.config().as_deref(), &cluster.others()).map_err(NotReady::reason)

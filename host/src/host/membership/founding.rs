@@ -35,7 +35,8 @@ impl Membership {
     /// Answers other hosts from now on, and takes part unless no host has ever joined. Called before any request is
     /// handed to a grain.
     pub(in crate::host) async fn begin(self: &Arc<Self>) -> Result<(), MemberError> {
-        let takes_part = !self.member.is_unknown();
+        let (parts, takes_part) = (self.operations.parts(), !self.member.is_unknown());
+        let is_empty = parts.modules.all().is_empty();
         if takes_part {
             self.take_part().await?;
         }
@@ -43,7 +44,12 @@ impl Membership {
         if takes_part {
             self.member.ready().await;
             // From a quorum, because a restarted host is ready before it has seen any peer alive.
-            self.operations.parts().configs.refresh().await;
+            let types = async {
+                if is_empty {
+                    parts.modules.await_deployed_types().await;
+                }
+            };
+            tokio::join!(parts.configs.refresh(), types);
         }
         if let Some((link, follower)) = self.handle.link().zip(self.follower.get()) {
             self.follow_store(link, follower.clone()).await;
