@@ -218,6 +218,9 @@ fn calls_fail_truthfully_while_the_database_is_stuck_or_down_and_continue_on_its
 
     primary.kill();
     until_refused();
+    let query = host.client().send(&Request::new("POST", "/v1/query/counter/get"));
+    let query = query.problem(503, "no_quorum");
+    assert!(query["detail"].as_str().unwrap().contains("database"), "{query}");
     let restart = host.order_restart(None).problem(400, "bad_arguments");
     assert!(restart["detail"].as_str().unwrap().contains("database"), "{restart}");
     standby.promote();
@@ -226,6 +229,60 @@ fn calls_fail_truthfully_while_the_database_is_stuck_or_down_and_continue_on_its
         until_done(&host, &add("a").header("idempotency-key", "last")).integer(),
         3
     );
+}
+
+/// A trigger raises the error of a full disk. Unlike in an outage, heartbeats still succeed.
+#[test]
+fn a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room() {
+    if !postgres::is_there("a_full_database_refuses_calls_and_takes_the_pending_commit_once_it_has_room") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let host = start(&postgres.url(&database));
+    host.deploy("counter");
+    host.client().send(&add("a")).expect(200);
+    postgres.sql(
+        &database,
+        "CREATE FUNCTION full_disk() RETURNS trigger LANGUAGE plpgsql AS \
+         $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left on device'; END $$; \
+         CREATE TRIGGER full_disk BEFORE INSERT ON granary.chunks EXECUTE FUNCTION full_disk()",
+    );
+    let pending = host.client().send(&add("a").header("granary-timeout", "1s")).json();
+    assert_eq!(pending["committed"], "unknown", "{pending}");
+    wait::until_equal("the host is not ready", 503, || host.client().fetch("/readyz").status);
+    assert_eq!(
+        host.client().send(&add("a")).problem(503, "no_quorum")["committed"],
+        "no"
+    );
+    let error = host.view()["database"]["error"].take();
+    assert!(error.as_str().unwrap().contains("No space left"), "{error}");
+
+    postgres.sql(&database, "DROP TRIGGER full_disk ON granary.chunks");
+    assert_eq!(count(&host, "a"), 2);
+}
+
+#[test]
+fn a_deploy_deletes_old_modules_that_no_revision_names() {
+    if !postgres::is_there("a_deploy_deletes_old_modules_that_no_revision_names") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let database = postgres.create();
+    let host = start(&postgres.url(&database));
+    host.deploy("counter");
+    postgres.sql(
+        &database,
+        "INSERT INTO granary.modules VALUES ('unused', ''); \
+         UPDATE granary.modules SET stored_at = now() - interval '2 hours'; \
+         INSERT INTO granary.modules VALUES ('being deployed', '')",
+    );
+    redeploy(&mut host.client(), "counter");
+    let left = "SELECT count(*) FILTER (WHERE bytes <> ''), string_agg(hash, ',') FILTER (WHERE bytes = '') = 'being deployed' \
+                FROM granary.modules";
+    wait::until_equal("only the unused module is gone", "2|t".to_owned(), || {
+        postgres.sql(&database, left)
+    });
 }
 
 #[test]
@@ -269,6 +326,15 @@ fn a_database_that_cannot_be_used_is_a_clear_error_at_the_start() {
     host.has_logged("fsync = off");
     host.has_logged("replicates asynchronously");
     host.kill();
+
+    let rules = "host all,replication admin 127.0.0.1/32 trust\n";
+    let demanding = format!("{rules}hostssl all all 127.0.0.1/32 scram-sha-256 clientcert=verify-ca\n");
+    postgres.write("data/pg_hba.conf", &demanding);
+    postgres.set("ssl_ca_file", "server.crt");
+    refuses(&format!("{url}{verified}"), &[], "client certificate");
+    let (certificate, key) = (keys.path("cert.pem"), keys.path("key.pem"));
+    let url = format!("{url}{verified}&sslcert={certificate}&sslkey={key}");
+    start(&url).kill();
 
     postgres.sql(&database, "REVOKE DELETE ON granary.chunks FROM app");
     refuses(&url, &[], "DELETE on granary.chunks");

@@ -63,25 +63,11 @@ impl Session<'_> {
             prev_hashes.push(&append.commits[0].prev_hash[..]);
         }
         let statement = "SELECT * FROM granary.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
-        let accepted = self
-            .client
-            .query_typed(
-                statement,
-                &[
-                    (&slices(&heads.ids), Type::BYTEA_ARRAY),
-                    (&ballots, Type::INT8_ARRAY),
-                    (&prev_hashes, Type::BYTEA_ARRAY),
-                    (&slices(&heads.hashes), Type::BYTEA_ARRAY),
-                    (&heads.seqs, Type::INT8_ARRAY),
-                    (&heads.revisions, Type::INT8_ARRAY),
-                    (&heads.states, Type::INT2_ARRAY),
-                    (&heads.dues, Type::INT8_ARRAY),
-                    (&heads.dead_letters, Type::BOOL_ARRAY),
-                    (&heads.rests, Type::BYTEA_ARRAY),
-                    (&heads.chunks, Type::BYTEA_ARRAY),
-                ],
-            )
-            .await?;
+        let fence = [
+            (&ballots as _, Type::INT8_ARRAY),
+            (&prev_hashes as _, Type::BYTEA_ARRAY),
+        ];
+        let accepted = heads.query(self.client, statement, fence).await?;
         let (mut outcomes, mut commits) = (vec![false; appends.len()], 0);
         for row in &accepted {
             let grain = self.note_size(row)?;

@@ -7,7 +7,7 @@ use tokio_postgres::types::Type;
 
 use crate::chunk;
 use crate::error::Error;
-use crate::rows::{self, Heads, slices};
+use crate::rows::{self, Heads};
 use crate::store::{PUT_MODULE, Postgres};
 
 const BATCH_GRAINS: usize = 4096;
@@ -89,7 +89,7 @@ impl Restore {
 
     async fn flush(&mut self) -> Result<(), Error> {
         let statement = "WITH i AS (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11) \
-                AS i (id, kind, key, hash, seq, revision, state, due_ms, has_dead_letters, head, chunk) \
+                AS i (id, hash, seq, revision, state, due_ms, has_dead_letters, head, chunk, kind, key) \
             ), images AS (INSERT INTO granary.chunks (id, seq, bytes) SELECT id, seq, chunk FROM i) \
             INSERT INTO granary.grains \
                 (ballot, id, kind, key, hash, seq, revision, state, due_ms, has_dead_letters, head, image_seq, image_bytes) \
@@ -97,24 +97,8 @@ impl Restore {
         let heads = std::mem::take(&mut self.heads);
         let (kinds, keys) = (std::mem::take(&mut self.kinds), std::mem::take(&mut self.keys));
         self.bytes = 0;
-        self.client
-            .query_typed(
-                statement,
-                &[
-                    (&slices(&heads.ids), Type::BYTEA_ARRAY),
-                    (&kinds, Type::TEXT_ARRAY),
-                    (&keys, Type::BYTEA_ARRAY),
-                    (&slices(&heads.hashes), Type::BYTEA_ARRAY),
-                    (&heads.seqs, Type::INT8_ARRAY),
-                    (&heads.revisions, Type::INT8_ARRAY),
-                    (&heads.states, Type::INT2_ARRAY),
-                    (&heads.dues, Type::INT8_ARRAY),
-                    (&heads.dead_letters, Type::BOOL_ARRAY),
-                    (&heads.rests, Type::BYTEA_ARRAY),
-                    (&heads.chunks, Type::BYTEA_ARRAY),
-                ],
-            )
-            .await?;
+        let names = [(&kinds as _, Type::TEXT_ARRAY), (&keys as _, Type::BYTEA_ARRAY)];
+        heads.query(&self.client, statement, names).await?;
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use granary_core::commit::{Head, Summary};
 use granary_core::id::{Ballot, GrainId, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
 use granary_core::system::Agenda;
 use granary_storage::StoredHead;
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use crate::chunk::{self, Folded};
@@ -23,16 +23,16 @@ type Rest = (Ballot, ModuleHash, Option<(Option<u64>, bool, bool)>);
 /// The columns that describe grains' last commits, as arrays for one statement.
 #[derive(Default)]
 pub(crate) struct Heads {
-    pub(crate) ids: Vec<[u8; 16]>,
-    pub(crate) hashes: Vec<[u8; 16]>,
-    pub(crate) seqs: Vec<i64>,
-    pub(crate) revisions: Vec<i64>,
+    ids: Vec<[u8; 16]>,
+    hashes: Vec<[u8; 16]>,
+    seqs: Vec<i64>,
+    revisions: Vec<i64>,
     /// `None` leaves the state as it is.
-    pub(crate) states: Vec<Option<i16>>,
-    pub(crate) dues: Vec<Option<i64>>,
-    pub(crate) dead_letters: Vec<bool>,
-    pub(crate) rests: Vec<Vec<u8>>,
-    pub(crate) chunks: Vec<Vec<u8>>,
+    states: Vec<Option<i16>>,
+    dues: Vec<Option<i64>>,
+    dead_letters: Vec<bool>,
+    rests: Vec<Vec<u8>>,
+    chunks: Vec<Vec<u8>>,
 }
 
 impl Heads {
@@ -53,6 +53,30 @@ impl Heads {
         self.rests
             .push(postcard::to_allocvec(&rest).expect("numbers can be serialized"));
         self.chunks.push(chunk);
+    }
+
+    /// Runs a statement whose first nine parameters are these columns, in the order of the fields.
+    pub(crate) async fn query(
+        &self,
+        client: &Client,
+        statement: &str,
+        more: [(&(dyn ToSql + Sync), Type); 2],
+    ) -> Result<Vec<Row>, Error> {
+        let (ids, hashes, [tenth, eleventh]) = (slices(&self.ids), slices(&self.hashes), more);
+        let arguments: [(&(dyn ToSql + Sync), Type); 11] = [
+            (&ids, Type::BYTEA_ARRAY),
+            (&hashes, Type::BYTEA_ARRAY),
+            (&self.seqs, Type::INT8_ARRAY),
+            (&self.revisions, Type::INT8_ARRAY),
+            (&self.states, Type::INT2_ARRAY),
+            (&self.dues, Type::INT8_ARRAY),
+            (&self.dead_letters, Type::BOOL_ARRAY),
+            (&self.rests, Type::BYTEA_ARRAY),
+            (&self.chunks, Type::BYTEA_ARRAY),
+            tenth,
+            eleventh,
+        ];
+        Ok(client.query_typed(statement, &arguments).await?)
     }
 }
 

@@ -156,6 +156,18 @@ impl SharedStore for Postgres {
         })
     }
 
+    fn retain_modules(&self, table: GrainId, version: u64, named: Vec<ModuleHash>) -> StoreFuture<()> {
+        let statement = "DELETE FROM granary.modules WHERE hash <> ALL ($3) AND stored_at < now() - interval '1 hour' \
+            AND EXISTS (SELECT FROM granary.tables WHERE id = $1 AND version = $2)";
+        let named = Vec::from_iter(named.iter().map(|module| module.0.to_vec()));
+        let arguments = vec![
+            argument(table.0.to_vec(), Type::BYTEA),
+            argument(version as i64, Type::INT8),
+            argument(named, Type::BYTEA_ARRAY),
+        ];
+        self.request(statement, arguments, |_| Ok(()))
+    }
+
     fn revisions_in_use(&self, kind: GrainType) -> StoreFuture<Vec<Revision>> {
         let statement = "SELECT DISTINCT revision FROM granary.grains WHERE kind = $1 AND state > 0";
         self.request(statement, vec![argument(kind.to_string(), Type::TEXT)], |found| {
@@ -199,8 +211,8 @@ impl SharedStore for Postgres {
 }
 
 /// Deploying a module again repairs a damaged one.
-pub(crate) const PUT_MODULE: &str = "INSERT INTO granary.modules AS m VALUES ($1, $2) \
-    ON CONFLICT (hash) DO UPDATE SET bytes = $2 WHERE m.bytes <> $2";
+pub(crate) const PUT_MODULE: &str = "INSERT INTO granary.modules VALUES ($1, $2) \
+    ON CONFLICT (hash) DO UPDATE SET bytes = $2, stored_at = now()";
 
 fn roster(found: &[Row], me: HostId) -> Result<Roster, Error> {
     let mut roster = Roster::default();

@@ -11,11 +11,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_cluster::{AgreedTable, Handle, Link, Topic, decode, encode, encode_request};
+use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request, table_id};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_runtime::modules::{Agreed, Consensus, ConsensusFuture, Modules, Table, TableEdit};
+use granary_storage::SharedStore;
 use serde::{Deserialize, Serialize};
 
 /// How long an agreement may take.
@@ -116,13 +117,21 @@ impl Revisions {
     }
 
     /// The revisions to keep on a shared store, where hosts have only caches: the newest, and those that grains are on.
-    async fn kept_in(&self, link: &Link, kind: GrainType) -> Option<BTreeSet<Revision>> {
+    async fn kept_in(&self, store: &dyn SharedStore, kind: GrainType) -> Option<BTreeSet<Revision>> {
         let (records, _) = table(&self.newest().1)?.row(&kind);
         let mut kept: BTreeSet<_> = records.iter().rev().take(KEPT).map(|record| record.revision).collect();
         if records.len() > KEPT {
-            kept.extend(link.store().revisions_in_use(kind).await.ok()?);
+            kept.extend(store.revisions_in_use(kind).await.ok()?);
         }
         Some(kept)
+    }
+
+    /// Frees a shared store of the modules that no revision names. After a failure, the next deploy does it.
+    fn delete_unused_modules(&self, agreed: &Agreed) {
+        if let Some(store) = self.cluster.shared_store() {
+            let named = agreed.table.modules();
+            tokio::spawn(store.retain_modules(table_id(Table::NAME), agreed.version, named));
+        }
     }
 
     /// Tells others of a new table. Hosts that don't answer catch up later.
@@ -150,7 +159,7 @@ impl Consensus for Revisions {
             if self.hear(version, bytes.clone()) {
                 self.tell_all(version, &bytes).await;
             }
-            agreed(version, &bytes)
+            agreed(version, &bytes).inspect(|agreed| self.delete_unused_modules(agreed))
         })
     }
 
@@ -175,8 +184,10 @@ impl Consensus for Revisions {
     fn publish<'a>(&'a self, module: &'a [u8]) -> ConsensusFuture<'a, Result<(), CallFailure>> {
         Box::pin(async move {
             // Otherwise the other hosts fetch the module from this one.
-            let Some(link) = self.cluster.link() else { return Ok(()) };
-            link.store().put_module(module.to_vec()).await.map_err(|error| {
+            let Some(store) = self.cluster.shared_store() else {
+                return Ok(());
+            };
+            store.put_module(module.to_vec()).await.map_err(|error| {
                 tracing::warn!(%error, "cannot store a module");
                 CallFailure::before(
                     Code::NoQuorum,
@@ -188,8 +199,8 @@ impl Consensus for Revisions {
 
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         Box::pin(async move {
-            if let Some(link) = self.cluster.link() {
-                let stored = link.store().module(module).await;
+            if let Some(store) = self.cluster.shared_store() {
+                let stored = store.module(module).await;
                 return stored
                     .inspect_err(|error| tracing::warn!(%error, "cannot read a module"))
                     .ok()?;
@@ -223,8 +234,8 @@ impl Consensus for Revisions {
     }
 
     fn kept(&self, kind: &GrainType) -> ConsensusFuture<'_, Option<BTreeSet<Revision>>> {
-        if let Some(link) = self.cluster.link() {
-            return Box::pin(self.kept_in(link, kind.clone()));
+        if let Some(store) = self.cluster.shared_store() {
+            return Box::pin(self.kept_in(&**store, kind.clone()));
         }
         let asked = encode_request(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
         Box::pin(async move {

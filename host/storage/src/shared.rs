@@ -83,6 +83,10 @@ pub trait SharedStore: StoredGrains {
     /// A module's bytes.
     fn module(&self, module: ModuleHash) -> StoreFuture<Option<Vec<u8>>>;
 
+    /// Deletes all modules but `named`, provided that `table` still has this version. Modules that were stored lately
+    /// stay, because a deploy stores its module before it changes the table.
+    fn retain_modules(&self, table: GrainId, version: u64, named: Vec<ModuleHash>) -> StoreFuture<()>;
+
     /// The revisions that grains of a type are on.
     fn revisions_in_use(&self, kind: GrainType) -> StoreFuture<Vec<Revision>>;
 

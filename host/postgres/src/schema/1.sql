@@ -19,7 +19,7 @@ CREATE TABLE granary.hosts (
 -- The revisions, the types' configuration and the certificate authority.
 CREATE TABLE granary.tables (id bytea PRIMARY KEY, version bigint NOT NULL, bytes bytea NOT NULL);
 
-CREATE TABLE granary.modules (hash bytea PRIMARY KEY, bytes bytea NOT NULL);
+CREATE TABLE granary.modules (hash bytea PRIMARY KEY, bytes bytea NOT NULL, stored_at timestamptz NOT NULL DEFAULT now());
 
 -- Each grain's owner and last commit. Most commits change no indexed column, and the free space keeps them HOT updates.
 CREATE TABLE granary.grains (
@@ -72,8 +72,8 @@ AS 'SELECT stored_ballot = ballot AND (stored_hash = prev_hash OR stored_hash = 
 -- Returns the accepted grains. The UPDATE is what fences: a plain SELECT of the ballot would take no lock, and so let
 -- the old owner commit what the new one never sees. A repeat writes too, so that its commit waits for the standbys.
 CREATE FUNCTION granary.append(
-    p_ids bytea[], p_ballots bigint[], p_prev_hashes bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[],
-    p_states smallint[], p_dues bigint[], p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[]
+    p_ids bytea[], p_hashes bytea[], p_seqs bigint[], p_revisions bigint[], p_states smallint[], p_dues bigint[],
+    p_dead_letters boolean[], p_heads bytea[], p_chunks bytea[], p_ballots bigint[], p_prev_hashes bytea[]
 ) RETURNS TABLE (o_id bytea, o_compact_bytes bigint) LANGUAGE plpgsql {index_plans} AS $$
 BEGIN
     RETURN QUERY

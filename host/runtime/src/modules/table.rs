@@ -112,6 +112,12 @@ impl Table {
         self.rows.keys().filter_map(|kind| GrainType::new(kind).ok()).collect()
     }
 
+    /// The modules of all revisions.
+    pub fn modules(&self) -> Vec<ModuleHash> {
+        let entries = self.rows.values().flat_map(|row| &row.entries);
+        entries.map(|entry| ModuleHash(entry.module)).collect()
+    }
+
     /// A type's revisions, oldest first, and which is current.
     pub fn row(&self, kind: &GrainType) -> (Vec<ModuleRecord>, Revision) {
         let Some(row) = self.rows.get(kind.as_str()) else {
