@@ -81,10 +81,31 @@ function build(engine) {
     });
     const output = path.join(scratch, 'quickjs.wasm');
     step('linking', [...zig, 'cc', ...LINK, ...objects, '-o', output]);
+    fs.writeFileSync(output, withoutDwarf(fs.readFileSync(output)));
     fs.writeFileSync(path.join(cache, 'LICENSE'), licences(quickjs, zig));
     fs.renameSync(output, engine);
     return engine;
   });
+}
+
+/**
+ * Removes libc's debug sections, which hold this machine's paths. zig's linker would remove the names with them.
+ * @param {Buffer} module
+ */
+function withoutDwarf(module) {
+  const kept = [module.subarray(0, 8)];
+  for (let start = 8; start < module.length; ) {
+    // A section is its ID, its size in LEB128, and its content. A custom section's content begins with its name.
+    let [at, size] = [start + 1, 0];
+    for (let shift = 0, byte = 0x80; byte & 0x80; shift += 7) {
+      byte = module.readUInt8(at++);
+      size |= (byte & 0x7f) << shift;
+    }
+    const isDwarf = module[start] === 0 && module.toString('latin1', at + 1, at + 8) === '.debug_';
+    if (!isDwarf) kept.push(module.subarray(start, at + size));
+    start = at + size;
+  }
+  return Buffer.concat(kept);
 }
 
 /**
