@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use granary_tests::{Cluster, Host, Request, wait};
+use granary_tests::{Cluster, Host, Request, postgres, wait};
 
 /// The host's own threads; [`TASKS`] are tasks that stand for one.
-const THREADS: [&str; 11] = [
+const THREADS: [&str; 12] = [
     "checkpointer",
     "cluster-codec",
     "cluster-journal",
@@ -17,9 +17,12 @@ const THREADS: [&str; 11] = [
     "members",
     "memory-budget",
     "net",
+    "postgres",
 ];
-const TASKS: [&str; 8] = [
+const TASKS: [&str; 11] = [
     "cluster",
+    "compaction",
+    "heartbeat",
     "idle",
     "keys",
     "net-accept",
@@ -27,7 +30,11 @@ const TASKS: [&str; 8] = [
     "net-renewal",
     "replies",
     "revisions",
+    "tables",
 ];
+/// Those that only one kind of storage has.
+const OF_POSTGRES: [&str; 4] = ["compaction", "heartbeat", "postgres", "tables"];
+const OF_EMBEDDED: [&str; 1] = ["cluster-journal"];
 /// Threads of libraries, and the first thread: their death costs one request's work at most. Threads that write logs
 /// and output may stall or end without any harm to the service.
 const OTHERS: [&str; 6] = ["background", "granary", "log", "sabotaged", "stdout", "tokio-rt-worker"];
@@ -43,7 +50,12 @@ fn a_host_of_which_a_thread_has_died_ends() {
     let mut cluster = Cluster::start(2);
     let host = &mut cluster.hosts[1];
     assert_eq!(unknown(host), BTreeSet::new(), "threads that this test doesn't kill");
-    for name in THREADS.iter().chain(&TASKS) {
+    let absent: &[&str] = if postgres::is_selected() {
+        &OF_EMBEDDED
+    } else {
+        &OF_POSTGRES
+    };
+    for name in THREADS.iter().chain(&TASKS).filter(|name| !absent.contains(name)) {
         host.kill();
         host.sabotage(Some(format!("dead-thread:{name}").leak()));
         let status = match host.try_start() {

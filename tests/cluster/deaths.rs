@@ -166,7 +166,13 @@ fn keyed_calls_and_reads_outlast_a_dead_host_and_never_deny_a_commit() {
 
     cluster.hosts[2].kill();
     for path in ["x/add", "y/add"] {
-        let problem = client.send(&keyed(path, "first", "300ms", json!([5]))).json();
+        let reply = client.send(&keyed(path, "first", "300ms", json!([5])));
+        // With a database, the last host needs no quorum.
+        if granary_tests::postgres::is_selected() && reply.status == 200 {
+            assert_eq!(reply.integer(), 5);
+            continue;
+        }
+        let problem = reply.json();
         assert_eq!(problem["committed"], "unknown", "{problem}");
     }
 }

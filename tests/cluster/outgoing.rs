@@ -35,7 +35,10 @@ fn a_migration_neither_repeats_nor_loses_a_request() {
     request(&cluster, &server, "/again");
     request(&cluster, &server, "/once");
     cluster.migrate(0, "fetcher/a", (cluster.holder("fetcher/a") + 1) % 3);
-    for host in &cluster.hosts {
+    // With a database there are no replicas, and only the new owner watches.
+    let owner = &cluster.hosts[cluster.holder("fetcher/a")];
+    let watches = |host: &&Host| !granary_tests::postgres::is_selected() || std::ptr::eq(*host, owner);
+    for host in cluster.hosts.iter().filter(watches) {
         wait::until_equal("every replica watches", Some(2.0), || {
             host.metric("granary_outgoing_pending")
         });

@@ -139,9 +139,11 @@ impl World {
                 "{shown}; calls: {model:?}"
             );
         }
-        // A host that doesn't answer may have volatile grains that nobody else knows.
+        // A host that doesn't answer may have volatile grains that nobody else knows. With a database, a stopped
+        // host is no longer a member.
         let (shown, rows, completeness) = &answers[1];
-        let may_lack_grains = kind == "probe-volatile" && self.away.is_some();
+        let may_lack_grains =
+            kind == "probe-volatile" && self.away.is_some() && !granary_tests::postgres::is_selected();
         assert_eq!(
             completeness["per_cent"],
             json!((!may_lack_grains).then_some(100.0)),

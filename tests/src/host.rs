@@ -236,6 +236,10 @@ impl Host {
             }
             flags.retain(|flag| *flag != "--alone");
             flags.extend(["--storage", url]);
+            // The route to a local database does not tell a host its address.
+            if flags.contains(&"0.0.0.0:0") && !self.has_flag("--cluster-listen") {
+                flags.extend(["--cluster-listen", "127.0.0.1:0"]);
+            }
         }
         flags
     }

@@ -1,15 +1,15 @@
 //! A host that breaks a promise on purpose, to prove that the tests of durability can fail.
 //!
 //! `sabotaged up --data DIR --listen ADDR [--dirty-tracking HOW] [--cluster-listen ADDR] [--cluster-advertise ADDR]
-//! [--cluster-join-after MS] [--join TOKEN]` serves as `granary up` does, with the fault that `GRANARY_SABOTAGE` names. A
-//! program of its own, so that the product has no such switch.
+//! [--cluster-join-after MS] [--join TOKEN] [--storage URL]` serves as `granary up` does, with the fault that
+//! `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
 #![allow(clippy::print_stdout, reason = "whoever started it waits for the line on stdout")]
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use granary_host::clock;
-use granary_host::config::{ClusterConfig, HostConfig, WireVersion};
+use granary_host::config::{ClusterConfig, DatabaseConfig, HostConfig, WireVersion};
 use granary_host::host::{Ended, Host};
 use granary_host::snapshot::Choice;
 use granary_host::threads::{self, Doom};
@@ -61,6 +61,7 @@ fn settings() -> Result<HostConfig, String> {
                 None => return Err("--cluster-listen comes first".to_owned()),
             },
             "--cluster-join-after" => {}
+            "--storage" => config.database = Some(DatabaseConfig::parse(&value, |_| None)?),
             "--idle-timeout" => {
                 let ms = value.strip_suffix("ms").and_then(|ms| ms.parse().ok());
                 config.idle_timeout = std::time::Duration::from_millis(ms.ok_or("--idle-timeout must be in ms")?);
