@@ -187,14 +187,10 @@ impl Soak {
                 .push(format!("  cargo xtask soak --faults {}: {error}", faults.join(" ")));
         }
         println!("\nThe next scenario has no fence, and must fail.");
-        if fault_suite::run(
-            workspace,
-            &[&faults[..], &["--no-fence", "--only", "majority"]].concat(),
-        )
-        .is_ok()
-        {
+        let unfenced = [&faults[..], &["--no-fence", "--only", "majority"]].concat();
+        if let Err(error) = fault_suite::run(workspace, &unfenced) {
             self.found
-                .push("  the fault suite passes without PostgreSQL's fence".to_owned());
+                .push(format!("  no illegal history without PostgreSQL's fence: {error}"));
         }
         self.covered
             .push("the tests and the fault suite on PostgreSQL".to_owned());

@@ -44,7 +44,7 @@ struct Options {
     /// Keep the state in PostgreSQL with a synchronous standby, and include the faults of the database
     #[arg(long)]
     postgres: bool,
-    /// Remove the database's fence, to see that `majority` then fails
+    /// Remove the database's fence, and succeed only if a history is then illegal, as that of `majority` must be
     #[arg(long, requires = "postgres")]
     no_fence: bool,
     /// Cluster sizes
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs the selected scenarios, prints the table, and returns whether all passed.
+/// Runs the selected scenarios, prints the table, and returns whether the result is the expected one.
 fn run(namespace: &Namespace, options: &Options) -> bool {
     let from_clock = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let seed = options.seed.unwrap_or_else(from_clock);
@@ -109,7 +109,7 @@ fn run(namespace: &Namespace, options: &Options) -> bool {
     compiled.stop();
     println!("\n{}", report::HEADER);
     let limit = options.seconds.map_or(Duration::MAX, Duration::from_secs);
-    let (mut ran, mut failures) = (0, Vec::new());
+    let (mut ran, mut failures, mut is_illegal) = (0, Vec::new(), false);
     for scenario in &scenarios {
         if ran > 0 && began.elapsed() >= limit {
             break;
@@ -118,6 +118,7 @@ fn run(namespace: &Namespace, options: &Options) -> bool {
         let report = scenario.run(namespace, &compiled, &logs);
         println!("{}", report.row(scenario));
         ran += 1;
+        is_illegal |= report.is_illegal();
         if !report.problems.is_empty() {
             failures.push(report.failure(scenario, &logs));
         }
@@ -126,7 +127,11 @@ fn run(namespace: &Namespace, options: &Options) -> bool {
     let (failed, left, seconds) = (failures.len(), scenarios.len() - ran, began.elapsed().as_secs());
     let passed = ran - failed;
     println!("\n{passed} scenarios passed, {failed} failed and {left} were not started, in {seconds} s");
-    failures.is_empty()
+    if options.no_fence {
+        is_illegal
+    } else {
+        failures.is_empty()
+    }
 }
 
 impl Options {

@@ -46,6 +46,10 @@ impl Report {
         self.problems.extend(findings.problems);
     }
 
+    pub(crate) fn is_illegal(&self) -> bool {
+        self.verdict == Some(Verdict::Illegal)
+    }
+
     /// Records the longest outage of each probe.
     pub(crate) fn add_outages(&mut self, mut outages: Vec<(&Probe, Range<Duration>)>) {
         let length = |outage: &Range<Duration>| outage.end - outage.start;
