@@ -26,6 +26,9 @@ pub(crate) trait Backend: Send {
     /// Answers with [`Output::Confirmed`] whether loading the grain will give the state after the commit `last`.
     fn reload(&mut self, token: Token, grain: GrainId, last: CommitHash, out: &mut Vec<Output>);
 
+    /// Takes the inputs that do not come as commands.
+    fn begin_round(&mut self, _now: Time, _out: &mut Vec<Output>) {}
+
     /// Does the work that is batched over a round of inputs. Returns whether more is left.
     fn end_round(&mut self, now: Time, counts: &Counts) -> bool;
 

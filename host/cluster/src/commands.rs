@@ -130,6 +130,8 @@ pub(super) enum ClusterCommand {
 
 /// News from a shared store.
 pub(crate) enum StoreEvent {
+    /// Commits wait in the link's queue.
+    Proposed,
     Answered(Arc<Request>, Response),
     Configured(Arc<Config>),
     /// Other hosts may have taken over some of this one's grains.

@@ -22,7 +22,7 @@ use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
 use granary_core::membership::MemberChange;
 use granary_core::message::Token;
 use granary_core::placement::{HealthReports, LoadReport, Policy};
-use granary_core::replication::messages::{CommitHash, Proposal};
+use granary_core::replication::messages::CommitHash;
 use granary_core::routing::{self, ForwardState, RouteRequest};
 use granary_core::shared::SharedCluster;
 use granary_core::time::Time;
@@ -123,6 +123,8 @@ pub(crate) fn open(start: Start<'_>, handle: &Handle, inbox: Inbox) -> Result<Jo
                 local: start.storage.clone(),
                 commands: handle.commands.clone(),
                 net: start.net.clone(),
+                proposals: Vec::new(),
+                gathers_until: None,
             };
             (Box::new(shared), None)
         }
@@ -258,11 +260,6 @@ impl Handle {
             return Err(OpenError::Unreadable);
         };
         Ok(Opened { ballot, head, state })
-    }
-
-    /// Proposes a commit of an activation here.
-    pub fn propose(&self, grain: GrainId, proposal: Proposal) {
-        self.tell(Input::Propose { grain, proposal });
     }
 
     /// Returns whether loading `grain` gives the state after the commit `last`, which may still have been in flight.

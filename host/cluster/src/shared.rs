@@ -7,3 +7,4 @@ pub(crate) mod backend;
 pub(crate) mod entry;
 pub(crate) mod heartbeat;
 pub(crate) mod link;
+mod proposals;

@@ -173,6 +173,7 @@ impl ClusterTask {
     /// Takes some commands and does what is due. Returns how long nothing more is; `None` when told to stop.
     fn round(&mut self, commands: &mut VecDeque<ClusterCommand>) -> Option<Duration> {
         let began = self.clock.time();
+        self.drive(began, |backend, out| backend.begin_round(began, out));
         let is_stop = |command: &ClusterCommand| matches!(command, ClusterCommand::Stop);
         let storage = self.storage.clone();
         storage.batch(&mut || {

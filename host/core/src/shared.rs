@@ -22,6 +22,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use self::ownership::FULL_BATCH;
 use self::ownership::{Effects, Note, Ownership};
 pub use self::request::{Acquire, Acquired, Append, Owner, Request, Response};
 use crate::assignment;
@@ -163,6 +164,11 @@ impl SharedCluster {
     pub fn deadline(&self) -> Option<Time> {
         let deadlines = [self.routing.deadline(), self.ownership.deadline()];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// Until when fewer than [`FULL_BATCH`] proposals would only wait, unless the store answers before.
+    pub fn gathers_until(&self, now: Time) -> Option<Time> {
+        self.ownership.gathers_until().filter(|until| now < *until)
     }
 
     /// Whether an append has taken so long that no more turns should start.

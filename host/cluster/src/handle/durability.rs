@@ -4,12 +4,15 @@
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
+use granary_core::cluster::Input;
 use granary_core::id::{GrainId, HostId};
+use granary_core::replication::messages::Proposal;
 use granary_core::slot::Slot;
 use granary_core::time::Time;
 use granary_storage::{SharedStore, Storage, StorageError};
 
 use super::Handle;
+use crate::commands::StoreEvent;
 use crate::shared::link::Link;
 
 impl Handle {
@@ -46,6 +49,17 @@ impl Handle {
                 Err(StorageError::DiskReserve { .. }) if self.peers_have_space(now, grain) => Ok(()),
                 admitted => admitted,
             },
+        }
+    }
+
+    /// Proposes a commit of an activation here.
+    pub fn propose(&self, grain: GrainId, proposal: Proposal) {
+        let proposal = Input::Propose { grain, proposal };
+        let Some(link) = self.link() else {
+            return self.tell(proposal);
+        };
+        if link.proposals.push(proposal) {
+            self.store_event(StoreEvent::Proposed);
         }
     }
 

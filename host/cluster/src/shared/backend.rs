@@ -30,6 +30,10 @@ pub(crate) struct Shared {
     pub(crate) commands: UnboundedSender<ClusterCommand>,
     /// The network thread's runtime, so that guests cannot delay a response.
     pub(crate) net: tokio::runtime::Handle,
+    /// Empty between rounds; kept to save allocations.
+    pub(crate) proposals: Vec<Input>,
+    /// When to take the proposals that have gathered without waking the task.
+    pub(crate) gathers_until: Option<Time>,
 }
 
 impl Shared {
@@ -92,6 +96,7 @@ impl Backend for Shared {
                 self.machine.answered(now, &request, response, out);
             }
             StoreEvent::Configured(config) => self.machine.configure(now, config, out),
+            StoreEvent::Proposed => {}
             StoreEvent::Displaced => self.machine.doubt(),
         }
     }
@@ -100,16 +105,28 @@ impl Backend for Shared {
         self.machine.flush(token, grain, last, out);
     }
 
+    fn begin_round(&mut self, now: Time, out: &mut Vec<Output>) {
+        let mut proposals = std::mem::take(&mut self.proposals);
+        self.link.proposals.take(&mut proposals);
+        proposals.drain(..).for_each(|proposal| self.handle(now, proposal, out));
+        self.proposals = proposals;
+    }
+
     fn end_round(&mut self, now: Time, _: &Counts) -> bool {
         while let Some(request) = self.machine.next_request(now) {
             self.send(request);
         }
         (self.link).set_load(self.machine.pending_bytes(), self.machine.is_stalled(now));
+        self.gathers_until = self.machine.gathers_until(now);
+        if self.link.proposals.end_round(self.gathers_until.is_some()) {
+            // A command, because the task's timer would take up to a millisecond.
+            let _ = self.commands.send(ClusterCommand::Store(StoreEvent::Proposed));
+        }
         false
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.machine.deadline()
+        self.machine.deadline().into_iter().chain(self.gathers_until).min()
     }
 
     fn forward_cached(&mut self, now: Time, grain: GrainId) -> Option<(HostId, ForwardState)> {

@@ -11,6 +11,7 @@ use granary_core::time::Time;
 use granary_storage::{SharedStore, StorageError};
 use tokio::sync::{Notify, watch};
 
+use super::proposals::Proposals;
 use crate::commands::{Edit, Edited};
 
 /// How long turns may start after the last heartbeat that the store answered. Shorter than the time after which other
@@ -31,6 +32,7 @@ pub struct Link {
     /// The last error, its time, and when one was last logged.
     failure: Mutex<Option<(String, Time, Time)>>,
     pub(crate) is_member: AtomicBool,
+    pub(crate) proposals: Proposals,
     /// Asks for a heartbeat now.
     pub(crate) hurry: Notify,
     pub(crate) tables: watch::Sender<u64>,
@@ -48,6 +50,7 @@ impl Link {
             pending_bytes: AtomicU64::new(0),
             failure: Mutex::default(),
             is_member: AtomicBool::new(true),
+            proposals: Proposals::default(),
             hurry: Notify::new(),
             tables: watch::Sender::default(),
         }

@@ -21,8 +21,9 @@ use crate::time::Time;
 
 /// Appends in flight. One at a time makes the largest batches, so others start only for the two reasons below.
 const APPENDS: usize = 4;
-/// So many waiting grains are worth a transaction of their own.
-const FULL_BATCH: usize = 128;
+/// So many waiting grains are worth a transaction of their own: they cost the database about as much as the transaction
+/// does, and its wait for the disk and the standbys overlaps with that of the others.
+pub const FULL_BATCH: usize = 16;
 /// An append that takes longer than this is large, blocked or far away, and others do not wait for it.
 const SLOW_NANOS: u64 = 5_000_000;
 /// Grains in a request, which bounds how long it holds its locks.
@@ -180,8 +181,12 @@ impl Ownership {
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        let may_start = !self.to_append.is_empty() && self.appending.len() < APPENDS;
-        let (_, sent, _) = self.appending.last().filter(|_| may_start)?;
+        self.gathers_until().filter(|_| !self.to_append.is_empty())
+    }
+
+    /// When the next append may start beside those in flight, if there are any and one more is allowed.
+    pub(super) fn gathers_until(&self) -> Option<Time> {
+        let (_, sent, _) = self.appending.last().filter(|_| self.appending.len() < APPENDS)?;
         Some(sent.plus_nanos(SLOW_NANOS))
     }
 
