@@ -212,9 +212,17 @@ impl Calls {
         // `moved` would make the first host run the call again. Its failed turn may have called other grains, and
         // without a key those calls would take effect twice.
         let may_run_again = envelope.is_repeatable() || !matches!(envelope.work, Work::Call { .. });
+        let own_deadline = reply
+            .result
+            .as_ref()
+            .err()
+            .filter(|it| it.code == Code::Deadline)
+            .cloned();
         match tokio::time::timeout(self.time_left(envelope.deadline), fresh).await {
             Ok(true) => reply,
             Ok(false) if may_run_again => Reply::refused(CallFailure::moved()),
+            // The turn itself has used up the time, which says nothing about the quorum.
+            Err(_) if let Some(failure) = own_deadline => Reply::refused(failure),
             Ok(false) | Err(_) => {
                 let detail = "too few of the grain's replicas confirmed its state: check `granary status`";
                 Reply::refused(cluster.no_quorum(detail))
