@@ -64,3 +64,14 @@ fn streams_on_every_host_survive_eviction_migration_a_deploy_and_a_crash() {
         assert!(received.as_array().unwrap().ends_with(&expected), "{received}");
     }
 }
+
+#[test]
+fn the_polls_of_another_hosts_streams_do_not_hold_up_a_restart() {
+    let cluster = Cluster::start(2);
+    cluster.deploy("courier");
+    let mut followers = [Follower::open(&cluster.hosts[1])];
+    announce(&cluster.hosts[0], 1, &mut followers);
+    cluster.hosts[0].restart();
+    assert!(!cluster.hosts[0].log().contains("has stopped waiting"));
+    announce(&cluster.hosts[0], 2, &mut followers);
+}

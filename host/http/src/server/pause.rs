@@ -54,6 +54,7 @@ pub(super) async fn pause<H: Backend, L: Listener, W: Future<Output = ()>>(
         };
         let ended = connections.accept_until(listener, timeout_at(deadline, slow)).await;
         if ended.is_err() || Instant::now() >= deadline {
+            tracing::warn!("the restart has stopped waiting for slow requests or turns");
             break;
         }
         grace = LAST_GRACE.min(2 * grace);

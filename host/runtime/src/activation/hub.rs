@@ -26,6 +26,8 @@ pub struct Hub {
     /// Lets commits skip the lock while nobody follows anything.
     has_interests: AtomicBool,
     state: Mutex<State>,
+    /// Each request of another host holds a clone while it is served.
+    peer_requests: Arc<()>,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +66,17 @@ impl Hub {
         };
         let _ = tokio::time::timeout(wait, poll.notified()).await;
         self.lock().sessions.handle(clock.time(), request)
+    }
+
+    /// [`Hub::serve`] for another host.
+    pub(crate) async fn serve_peer(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
+        let _counted = self.peer_requests.clone();
+        self.serve(clock, request).await
+    }
+
+    /// The requests of other hosts that are being served. A follower always has a poll open.
+    pub(crate) fn peer_requests(&self) -> usize {
+        Arc::strong_count(&self.peer_requests) - 1
     }
 
     /// Ends the sessions whose leases have run out.

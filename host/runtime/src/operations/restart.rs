@@ -106,13 +106,14 @@ impl Operations {
     }
 
     /// Notes the work that is in progress now and needs no HTTP connection: turns, whose callers may have left, and
-    /// peers' RPCs. The future completes when that work has ended.
+    /// peers' RPCs, except the polls of their streams. The future completes when that work has ended.
     pub fn running_work(&self) -> impl Future<Output = ()> + Send + use<> {
         let (mut grains, mut member) = (self.running_grains(), self.member.clone());
+        let parts = self.parts().clone();
         async move {
             loop {
                 grains.retain(|driver| driver.is_running());
-                member = member.filter(|member| member.requests_in_flight() > 0);
+                member = member.filter(|member| member.requests_in_flight() > parts.hub.peer_requests());
                 if grains.is_empty() && member.is_none() {
                     return;
                 }

@@ -58,7 +58,7 @@ impl Streams {
     /// Answers another host's session request; `None` if it cannot be decoded.
     pub async fn handle_rpc(&self, request: &[u8]) -> Option<Bytes> {
         let (request, parts) = (SessionRequest::from_bytes(request).ok()?, self.parts());
-        Some(parts.hub.serve(parts.clock, &request).await.to_bytes().into())
+        Some(parts.hub.serve_peer(parts.clock, &request).await.to_bytes().into())
     }
 
     /// Registers a feed with this host and the grain's replicas. An activation may outlast its host's replica, so the
