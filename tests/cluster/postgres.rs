@@ -1,6 +1,7 @@
 //! Hosts that keep their state in PostgreSQL. `cargo xtask soak --postgres` also runs the other tests that way.
 
 use std::process::Command;
+use std::time::Duration;
 
 use granary_tests::courier::{self, call, check_numbered, read, until_received};
 use granary_tests::openssl::Keys;
@@ -134,6 +135,61 @@ fn the_last_of_three_hosts_carries_on_their_grains_messages_schedules_and_stream
         (&rows[0], &completeness["per_cent"]),
         (&json!({ "value": 30, "count": 30 }), &json!(100.0))
     );
+}
+
+#[test]
+fn a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left() {
+    if !postgres::is_there("a_host_can_be_drained_as_soon_as_another_has_come_and_until_it_has_left") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let url = postgres.url(&postgres.create());
+    let drain = |host: &Host| host.owner().send(&Request::new("POST", "/v1/cluster/drain"));
+    let sees = |host: &Host, state: &str, count: usize| {
+        wait::until_equal(state, count, || {
+            let members = host.view()["members"].take();
+            let members = members.as_array().unwrap().iter();
+            members.filter(|it| it["state"] == state).count()
+        });
+    };
+    let old = start(&url);
+    old.deploy("counter");
+    old.client().send(&add("a")).expect(200);
+    drain(&old).problem(503, "no_quorum");
+    let new = start(&url);
+    sees(&old, "alive", 2);
+    drain(&old).expect(202);
+    sees(&new, "left", 1);
+    drain(&new).problem(503, "no_quorum");
+    drain(&old).expect(202);
+    assert_eq!(count(&new, "a"), 1);
+}
+
+/// Freezing the host makes the turns' timers and the callers' expire together, so that either may be first.
+#[test]
+fn a_turn_that_runs_into_its_deadline_does_not_blame_the_database() {
+    if !postgres::is_there("a_turn_that_runs_into_its_deadline_does_not_blame_the_database") {
+        return;
+    }
+    let postgres = Postgres::start();
+    let cluster = cluster(&postgres.url(&postgres.create()), 1);
+    cluster.deploy("probe");
+    for round in 0..5 {
+        let mut clients = Vec::from_iter((0..40).map(|_| cluster.hosts[0].client()));
+        for (key, client) in clients.iter_mut().enumerate() {
+            let request = Request::new("POST", format!("/v1/grains/probe/{round}-{key}/sleep_ms")).body("[60000]");
+            client.write(&request.header("granary-timeout", "300ms")).unwrap();
+        }
+        for (is_frozen, millis) in [(true, 150), (false, 300)] {
+            std::thread::sleep(Duration::from_millis(millis));
+            cluster.freeze(0, is_frozen);
+        }
+        for client in &mut clients {
+            let code = client.read().unwrap().json()["code"].take();
+            // A busy machine may shed a call before it starts.
+            assert!(code == "deadline" || code == "overloaded", "{code}");
+        }
+    }
 }
 
 /// The takeover is done in SQL, so that nothing but the fence can tell the old owner.

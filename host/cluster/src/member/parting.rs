@@ -30,6 +30,13 @@ impl ClusterMember {
         }
     }
 
+    /// Whether gossip knows another host that is alive. The configuration lags behind one that has just joined or left.
+    pub fn has_live_peer(&self) -> bool {
+        let seen = self.seen();
+        seen.members()
+            .any(|member| member.host != self.me && seen.is_active(member.host))
+    }
+
     /// Sends this host's load report to the other hosts at once.
     pub fn report_load(&self) {
         self.members.get().inspect(|members| members.report_load());

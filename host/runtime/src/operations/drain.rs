@@ -10,6 +10,7 @@ use granary_cluster::{ClusterMember, Handle};
 use granary_core::api::{CallFailure, Code};
 use granary_core::configuration::config::Config;
 use granary_core::slot::Slot;
+use granary_core::stopping::Company;
 use tokio::task::JoinSet;
 
 use super::{Operations, alone};
@@ -23,7 +24,7 @@ impl Operations {
     /// Begins to migrate everything off this host, in the background; doesn't begin twice.
     pub fn drain(self: &Arc<Self>) -> Result<(), CallFailure> {
         let member = self.member()?;
-        if member.config().is_none_or(|config| config.members.len() < 2) {
+        if !member.has_live_peer() && !self.parts().draining.load(Ordering::Acquire) {
             let detail = "cannot drain the cluster's only host: add another host for its grains to migrate to";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
@@ -39,7 +40,7 @@ impl Operations {
 async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<ClusterMember>) {
     let catalog = operations.catalog();
     member.report_load();
-    while !catalog.is_empty() {
+    while !catalog.is_empty() || member.peer_presence() != Company::Others {
         let draining = member.draining().await;
         let mut leaving = JoinSet::new();
         for shard in 0..catalog.shard_count() {
