@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use granary_core::archive::Rank;
 use granary_core::id::{GrainType, ModuleHash, Revision};
-use granary_core::replication::body::Body;
+use granary_protocol::archive::Rank;
+use granary_protocol::replication::body::Body;
 use granary_storage::ModuleRecord;
 use serde::{Deserialize, Serialize};
 

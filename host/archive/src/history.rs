@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use granary_core::archive::Rank;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainName, ModuleHash, Revision, Seq};
+use granary_protocol::archive::Rank;
 
 use crate::replay::Replay;
 use crate::run::{Cursor, Summarized};

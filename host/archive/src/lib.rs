@@ -14,7 +14,7 @@
 //! # }
 //! ```
 //!
-//! **Not here:** which commits make a recovery point (`granary_core::archive`), and how hosts collect them (`runtime`).
+//! **Not here:** which commits make a recovery point (`granary_protocol::archive`), and how hosts collect them (`runtime`).
 
 mod batch;
 mod bucket;

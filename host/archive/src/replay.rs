@@ -1,8 +1,8 @@
 //! Rebuilds grains from their entries.
 
-use granary_core::archive::Rank;
 use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{GrainName, GrainType};
+use granary_protocol::archive::Rank;
 use granary_storage::Stored;
 
 use crate::run::{Cursor, Record, next_grain};

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use granary_core::archive::Rank;
 use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{Ballot, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
 use granary_core::page::{PAGE_SIZE, Page, Patches};
 use granary_core::rng::Rng;
+use granary_protocol::archive::Rank;
 use granary_storage::{SledStorage, Storage, StorageConfig};
 use serde_json::Value;
 use tempfile::TempDir;

@@ -4,13 +4,13 @@
 
 use std::sync::atomic::Ordering;
 
-use granary_core::cluster::{Cluster, Input, Output};
 use granary_core::id::{GrainId, HostId};
 use granary_core::message::Token;
-use granary_core::replication::messages::{Accepted, CommitHash};
-use granary_core::routing::{ForwardState, Routing};
-use granary_core::slot::Slot;
 use granary_core::time::Time;
+use granary_protocol::cluster::{Cluster, Input, Output};
+use granary_protocol::replication::messages::{Accepted, CommitHash};
+use granary_protocol::routing::{ForwardState, Routing};
+use granary_protocol::slot::Slot;
 
 use super::commands::{Counts, StoreEvent, TaskStatus};
 use super::persistence::files::Files;

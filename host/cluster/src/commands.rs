@@ -5,16 +5,16 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use granary_core::cluster::{self as machine, Input};
-pub use granary_core::cluster::{ActivationEvent, Edited};
-use granary_core::configuration::config::Config;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
 use granary_core::message::Token;
-use granary_core::placement::LoadReport;
-use granary_core::replication::messages::{Accepted, CommitHash, GrainState};
-use granary_core::routing::{self, ForwardState, RouteRequest};
-use granary_core::shared::{Request, Response};
-use granary_core::slot::SlotSet;
+use granary_protocol::cluster::{self as machine, Input};
+pub use granary_protocol::cluster::{ActivationEvent, Edited};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::placement::LoadReport;
+use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
+use granary_protocol::routing::{self, ForwardState, RouteRequest};
+use granary_protocol::shared::{Request, Response};
+use granary_protocol::slot::SlotSet;
 use granary_storage::Stored;
 use tokio::sync::oneshot;
 

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use granary_core::cluster::protocols::WEIGHT;
-use granary_core::configuration::config::{WEIGHT_LIMIT, ZONE_LIMIT};
-use granary_core::configuration::event::Share;
-use granary_core::founding::HOSTS_LIMIT;
+use granary_protocol::cluster::protocols::WEIGHT;
+use granary_protocol::configuration::config::{WEIGHT_LIMIT, ZONE_LIMIT};
+use granary_protocol::configuration::event::Share;
+use granary_protocol::founding::HOSTS_LIMIT;
 
 use super::secret::Secret;
 use super::startup::Startup;

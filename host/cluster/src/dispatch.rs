@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::Life;
+use granary_protocol::membership::Life;
 
 use super::error::disowned;
 use super::handle::Handle;

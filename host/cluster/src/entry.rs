@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
+use granary_protocol::configuration::config::ClusterId;
 use granary_storage::{Storage, StorageError, type_config};
 
 use super::config::ClusterConfig;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_core::configuration::config::ClusterId;
-use granary_core::format_level::{self, FormatLevel};
 use granary_core::id::HostId;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::format_level::{self, FormatLevel};
 use granary_storage::StorageError;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_core::configuration::config::Config;
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::Life;
+use granary_protocol::configuration::config::Config;
+use granary_protocol::membership::Life;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

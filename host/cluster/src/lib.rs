@@ -1,4 +1,4 @@
-//! This host's part in its cluster: carries out what `granary_core::cluster` decides.
+//! This host's part in its cluster: carries out what `granary_protocol::cluster` decides.
 //!
 //! ```text
 //!   transport  --frames-->  cluster task (one, the machine)    --accepted commits-->  storage's log

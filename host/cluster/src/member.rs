@@ -18,14 +18,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
-use granary_core::configuration::config::{ClusterId, Config, Member, SlotReplicas};
-use granary_core::configuration::event::Share;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::HostId;
-use granary_core::membership::{self, MemberStatus};
-use granary_core::placement::LoadReport;
-use granary_core::readiness::slots_without_quorum;
-use granary_core::slot::{SLOTS, Slot, SlotSet};
+use granary_protocol::configuration::config::{ClusterId, Config, Member, SlotReplicas};
+use granary_protocol::configuration::event::Share;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::membership::{self, MemberStatus};
+use granary_protocol::placement::LoadReport;
+use granary_protocol::readiness::slots_without_quorum;
+use granary_protocol::slot::{SLOTS, Slot, SlotSet};
 use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -160,7 +160,7 @@ pub struct ClusterView {
     /// Activations on this host without a quorum.
     pub isolated: usize,
     /// Routing's counters of requests.
-    pub requests: granary_core::routing::Counts,
+    pub requests: granary_protocol::routing::Counts,
     /// Grains whose host routing remembers.
     pub remembered: usize,
     /// Links between live hosts that do not work directly.

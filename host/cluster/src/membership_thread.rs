@@ -3,7 +3,7 @@
 //! Membership has a thread of its own. On a host whose processors are all busy, a prober that waits for its turn would
 //! call healthy hosts dead. For the same reason the thread never waits for a disk.
 //!
-//! **Not here:** which host is called dead, and when (`granary_core::membership`).
+//! **Not here:** which host is called dead, and when (`granary_protocol::membership`).
 
 mod book;
 mod seeds;
@@ -17,11 +17,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_core::configuration::config::{ClusterId, ConfigNumber};
 use granary_core::id::HostId;
-use granary_core::membership::{Identity, Input, Membership, MembershipView, Output, Settings};
-use granary_core::placement::LoadReport;
 use granary_core::time::Time;
+use granary_protocol::configuration::config::{ClusterId, ConfigNumber};
+use granary_protocol::membership::{Identity, Input, Membership, MembershipView, Output, Settings};
+use granary_protocol::placement::LoadReport;
 
 use self::book::Book;
 pub(super) use self::book::{keep_book, read_book};

@@ -1,4 +1,4 @@
-//! The disk under the cluster's machine: `granary_core::cluster::persistence` decides what is written and what waits
+//! The disk under the cluster's machine: `granary_protocol::cluster::persistence` decides what is written and what waits
 //! for it.
 //!
 //! Accepted commits go into storage's own log, all other records into the [`journal`]; [`files`] writes to both. Whole

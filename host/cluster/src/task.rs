@@ -1,6 +1,6 @@
 //! The task that runs the cluster's machine for this host.
 //!
-//! The task takes commands in rounds, gives them to the machine (`granary_core::cluster`) and does what that says. It
+//! The task takes commands in rounds, gives them to the machine (`granary_protocol::cluster`) and does what that says. It
 //! shares the network's thread: a frame gets in and out without waking anybody, and guests that compute don't keep the
 //! host from renewing its ballots. So nothing here may wait. Commits go to the log's thread, records to the journal's,
 //! reads to the [reader](super::persistence::reader).
@@ -18,12 +18,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
-use granary_core::cluster::{self as machine, ActivationEvent, Edited, Input, Output, PeerMessage};
-use granary_core::configuration::config::Config;
 use granary_core::id::{GrainId, GrainName, HostId};
 use granary_core::message::Token;
-use granary_core::placement::LoadReport;
-use granary_core::routing;
+use granary_protocol::cluster::{self as machine, ActivationEvent, Edited, Input, Output, PeerMessage};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::placement::LoadReport;
+use granary_protocol::routing;
 
 use granary_core::time::Time;
 use granary_storage::Storage;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_core::commit::{Commit, CommitChange, Delta};
-use granary_core::configuration::config::{ClusterId, Member};
 use granary_core::id::{Ballot, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision, Seq};
-use granary_core::membership::{MemberChange as Sight, MemberStatus, Seen};
-use granary_core::replication::messages::{Payload, Proposal};
+use granary_protocol::configuration::config::{ClusterId, Member};
+use granary_protocol::membership::{MemberChange as Sight, MemberStatus, Seen};
+use granary_protocol::replication::messages::{Payload, Proposal};
 use granary_storage::{SledStorage, Storage, StorageConfig};
 use tokio::sync::Notify;
 

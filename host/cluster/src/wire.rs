@@ -8,7 +8,7 @@ mod older;
 mod version;
 
 use bytes::Bytes;
-use granary_core::cluster::PeerMessage;
+use granary_protocol::cluster::PeerMessage;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -88,15 +88,15 @@ pub(super) fn unframe(frame: &[u8]) -> Option<Vec<PeerMessage>> {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::configuration::config::{
+    use granary_core::id::{Ballot, GrainId, HostId};
+    use granary_protocol::configuration::config::{
         ClusterId, Config, ConfigNumber, Member, Replicas, SlotReplicas, Source,
     };
-    use granary_core::configuration::event::{Message, Share};
-    use granary_core::directory::DirectoryMessage;
-    use granary_core::id::{Ballot, GrainId, HostId};
-    use granary_core::placement::{LoadReport, Policy};
-    use granary_core::release::ReleaseNumber;
-    use granary_core::replication::{anti_entropy, messages as replication};
+    use granary_protocol::configuration::event::{Message, Share};
+    use granary_protocol::directory::DirectoryMessage;
+    use granary_protocol::placement::{LoadReport, Policy};
+    use granary_protocol::release::ReleaseNumber;
+    use granary_protocol::replication::{anti_entropy, messages as replication};
 
     use super::*;
     use granary_wire_schema::WireSchema;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use granary_core::cluster::Opened;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainId, HostId, Seq};
-use granary_core::replication::messages::{Accepted, GrainState};
-use granary_core::shared::{Acquire, Acquired, Append, Owner, Request, Response};
+use granary_protocol::cluster::Opened;
+use granary_protocol::replication::messages::{Accepted, GrainState};
+use granary_protocol::shared::{Acquire, Acquired, Append, Owner, Request, Response};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 

@@ -4,7 +4,7 @@
 //! session, so PgBouncer works in transaction mode: statements are unnamed, and the frequent ones call functions,
 //! whose plans the server caches. The tables and the fence are in `schema/1.sql`.
 //!
-//! **Not here:** batching and retries (`granary_core::shared`, `granary_cluster`).
+//! **Not here:** batching and retries (`granary_protocol::shared`, `granary_cluster`).
 
 mod chunk;
 mod compaction;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_core::replication::messages::CommitHash;
+use granary_protocol::replication::messages::CommitHash;
 use granary_storage::{Before, Listing, StorageError, Stored, StoredGrains, StoredHead};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use granary_core::configuration::config::Member;
 use granary_core::id::{GrainId, GrainType, HostId, ModuleHash, Revision};
-use granary_core::shared::{Request, Response};
+use granary_protocol::configuration::config::Member;
+use granary_protocol::shared::{Request, Response};
 use granary_storage::{DueGrain, Enrolled, Heartbeat, Roster, SharedStore, Snapshot, StoreFuture};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};

@@ -14,7 +14,7 @@
 //! than the host can do. `effects` carries messages and wake-ups. `call_times` and `waits` are for those who look on.
 //! `images` carries snapshots and replacements of whole memories.
 //!
-//! **Not here:** finding a grain's host (`granary_core::routing`), a grain's mailbox (`activation`).
+//! **Not here:** finding a grain's host (`granary_protocol::routing`), a grain's mailbox (`activation`).
 
 mod admission;
 mod authorize;
@@ -43,10 +43,10 @@ use std::time::Duration;
 use granary_core::admission::Settings;
 use granary_core::api::CallFailure;
 use granary_core::api::attempts::{Attempt, Attempts, Next};
-use granary_core::balance::CallGraph;
 use granary_core::id::{GrainId, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
 use granary_core::time::Time;
+use granary_protocol::balance::CallGraph;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::task::JoinSet;
 

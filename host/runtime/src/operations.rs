@@ -48,7 +48,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::query::Pace;
+use granary_protocol::query::Pace;
 
 use self::archive::Archiving;
 pub use self::archive::{ArchiveConfig, ArchiveStatus, Archiver, BackupCursor};

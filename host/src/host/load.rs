@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use granary_core::placement::LoadReport;
-use granary_core::release::ReleaseNumber;
+use granary_protocol::placement::LoadReport;
+use granary_protocol::release::ReleaseNumber;
 use granary_runtime::activation::Parts;
 use granary_runtime::operations::report_health;
 use rustix::time::{ClockId, clock_gettime};

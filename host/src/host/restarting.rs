@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use granary_core::id::{GrainId, HostId, ModuleHash};
-use granary_core::stopping::RESTART_TURN_NANOS;
 use granary_core::time::Time;
 use granary_http::{OwnerSocket, Sockets};
+use granary_protocol::stopping::RESTART_TURN_NANOS;
 use granary_runtime::activation::{Catalog, Driver, GrainRecord, HandedOver, Recorded};
 use granary_runtime::restart::{Handover, Manifest, ParkedRecords, Successor};
 use granary_storage::read_module;

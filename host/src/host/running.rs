@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use granary_cluster::ClusterMember;
-use granary_core::stopping::ShutdownStatus;
+use granary_protocol::stopping::ShutdownStatus;
 use granary_runtime::activation::{GrainRecord, MemoryMonitor};
 use granary_runtime::operations::{Archiver, Operations};
 use granary_storage::Storage;

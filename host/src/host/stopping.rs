@@ -1,4 +1,4 @@
-//! Stops a host: counts what is left, asks the machine (`granary_core::stopping`) and does what the machine says.
+//! Stops a host: counts what is left, asks the machine (`granary_protocol::stopping`) and does what the machine says.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use granary_cluster::ClusterMember;
 use granary_core::id::{GrainId, HostId};
-use granary_core::slot::Slot;
-use granary_core::stopping::{self, Company, Output, Report, ShutdownStatus, Stopping};
+use granary_protocol::slot::Slot;
+use granary_protocol::stopping::{self, Company, Output, Report, ShutdownStatus, Stopping};
 use granary_runtime::activation::{Catalog, Driver};
 use granary_runtime::operations::Operations;
 use tokio::task::JoinSet;

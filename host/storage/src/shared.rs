@@ -3,7 +3,7 @@
 //! With a shared store, a host's own [`Storage`] holds no grains. It keeps the host's identity, a cache of modules and
 //! the due index.
 //!
-//! **Not here:** the rules that a shared store must keep (`granary_core::shared`).
+//! **Not here:** the rules that a shared store must keep (`granary_protocol::shared`).
 
 use std::net::SocketAddr;
 use std::ops::Bound;
@@ -11,11 +11,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::configuration::config::Member;
 use granary_core::id::{GrainId, GrainKey, GrainName, GrainType, HostId, ModuleHash, Revision};
-use granary_core::replication::messages::CommitHash;
-use granary_core::shared::{Request, Response};
 use granary_core::system::Agenda;
+use granary_protocol::configuration::config::Member;
+use granary_protocol::replication::messages::CommitHash;
+use granary_protocol::shared::{Request, Response};
 
 use crate::{Before, Listing, Storage, StorageError, Stored, StoredHead};
 

@@ -12,9 +12,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use granary_base::clock::wall_millis;
-use granary_core::archive::Mark;
 use granary_core::codec::Reader;
 use granary_core::commit::Commit;
+use granary_protocol::archive::Mark;
 
 /// The tape grows and shrinks in chunks, so that no append copies what is there.
 const CHUNK: usize = 256 << 10;

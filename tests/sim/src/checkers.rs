@@ -1,4 +1,4 @@
-//! Checks of a run, by the names that `granary_core::replication` gives its invariants.
+//! Checks of a run, by the names that `granary_protocol::replication` gives its invariants.
 //!
 //! *One history*, *exactly once*, *fresh reads* and *values* compare clients' answers with the record of which turn
 //! made which state. A commit's name covers all before it, so all acknowledged commits of a grain must lie on one
@@ -21,7 +21,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::slot::Slot;
+use granary_protocol::slot::Slot;
 
 use self::history::History;
 use crate::subject::{Action, Call, Effect, Fact, Head, Said, StepId, Stored};

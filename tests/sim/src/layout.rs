@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use granary_core::configuration::config::{ConfigNumber, Replicas, SOURCE_LIMIT, SlotReplicas, Source};
 use granary_core::id::{GrainId, HostId};
-use granary_core::replication::replica_set::{Assignment, ReplicaSet};
-use granary_core::slot::Slot;
+use granary_protocol::configuration::config::{ConfigNumber, Replicas, SOURCE_LIMIT, SlotReplicas, Source};
+use granary_protocol::replication::replica_set::{Assignment, ReplicaSet};
+use granary_protocol::slot::Slot;
 
 use crate::dice::Dice;
 use crate::subject::{Authority, Hosts};

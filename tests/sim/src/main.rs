@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use granary_core::replication::mutation::Mutation;
+use granary_protocol::replication::mutation::Mutation;
 use granary_sim::coverage::Coverage;
 use granary_sim::floors;
 use granary_sim::queue::SECONDS;

@@ -12,16 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use granary_core::id::{GrainId, HostId, Seq};
-use granary_core::replication::body::Body;
-use granary_core::replication::messages::{Accepted, GrainState, Message, Payload};
-use granary_core::replication::mutation::{Mutation, Rules};
-use granary_core::replication::proposer::{self, Proposer};
-use granary_core::replication::proposers::Proposers;
-use granary_core::replication::record::ReplicaRecord;
-use granary_core::replication::replica;
-use granary_core::replication::replicas::Replicas;
-use granary_core::slot::Slot;
 use granary_core::time::Time;
+use granary_protocol::replication::body::Body;
+use granary_protocol::replication::messages::{Accepted, GrainState, Message, Payload};
+use granary_protocol::replication::mutation::{Mutation, Rules};
+use granary_protocol::replication::proposer::{self, Proposer};
+use granary_protocol::replication::proposers::Proposers;
+use granary_protocol::replication::record::ReplicaRecord;
+use granary_protocol::replication::replica;
+use granary_protocol::replication::replicas::Replicas;
+use granary_protocol::slot::Slot;
 
 use self::activations::Activation;
 pub(crate) use self::names::kind;

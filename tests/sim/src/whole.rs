@@ -1,7 +1,7 @@
 //! Clusters of whole machines: hosts agree on configurations, keep slots and find grains all by themselves.
 //!
 //! [`crate::world`] has replication alone under an authority that knows all, and runs thousands of seeds a minute. Here
-//! each host is the machine that a real host drives (`granary_core::cluster`). The machine has the chain of
+//! each host is the machine that a real host drives (`granary_protocol::cluster`). The machine has the chain of
 //! configurations with its 4,096 slots, their hand-over, replication, directory and routing. Only joining and leaving
 //! are decided from outside. A seed costs a hundred times as much.
 //!
@@ -29,14 +29,14 @@ mod traps;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use granary_core::cluster::{Input, Output, PeerMessage};
-use granary_core::configuration::config::Member;
 use granary_core::id::{GrainName, HostId};
-use granary_core::membership::{MemberChange, MemberStatus, Seen};
-use granary_core::placement::LoadReport;
-use granary_core::replication::messages::GrainState;
-use granary_core::routing::ForwardState;
 use granary_core::time::Time;
+use granary_protocol::cluster::{Input, Output, PeerMessage};
+use granary_protocol::configuration::config::Member;
+use granary_protocol::membership::{MemberChange, MemberStatus, Seen};
+use granary_protocol::placement::LoadReport;
+use granary_protocol::replication::messages::GrainState;
+use granary_protocol::routing::ForwardState;
 
 use self::disk::File;
 use self::grains::Grains;

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use granary_core::replication::mutation::Mutation;
+use granary_protocol::replication::mutation::Mutation;
 use granary_sim::coverage::Coverage;
 use granary_sim::replicated::{Replicated, Setup};
 use granary_sim::world::{Plan, Report, World};

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::cluster::Input;
 use granary_core::id::{GrainId, HostId};
-use granary_core::replication::messages::Proposal;
-use granary_core::slot::Slot;
 use granary_core::time::Time;
+use granary_protocol::cluster::Input;
+use granary_protocol::replication::messages::Proposal;
+use granary_protocol::slot::Slot;
 use granary_storage::{SharedStore, Storage, StorageError};
 
 use super::Handle;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use granary_core::id::GrainId;
-use granary_core::replication::messages::Accepted;
+use granary_protocol::replication::messages::Accepted;
 use tokio::sync::oneshot;
 
 use super::Handle;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
-use granary_core::cluster::Input;
 use granary_core::id::{GrainId, HostId};
-use granary_core::placement::{Health, HealthReports};
-use granary_core::slot::Slot;
 use granary_core::time::Time;
-use granary_core::{directory, routing};
+use granary_protocol::cluster::Input;
+use granary_protocol::placement::{Health, HealthReports};
+use granary_protocol::slot::Slot;
+use granary_protocol::{directory, routing};
 
 use super::Handle;
 

@@ -4,9 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use granary_core::configuration::config::Config;
+use granary_protocol::configuration::config::Config;
 
-use granary_core::slot::SlotSet;
+use granary_protocol::slot::SlotSet;
 
 use super::{ClusterMember, READY_PATIENCE, degraded};
 

@@ -1,13 +1,13 @@
 //! How this host leaves: which others stay, and what they hear.
 //!
-//! **Not here:** what is done when (`granary_core::stopping`).
+//! **Not here:** what is done when (`granary_protocol::stopping`).
 
 use std::collections::BTreeSet;
 
 use granary_core::id::HostId;
-use granary_core::placement;
-use granary_core::slot::Slot;
-use granary_core::stopping::Company;
+use granary_protocol::placement;
+use granary_protocol::slot::Slot;
+use granary_protocol::stopping::Company;
 
 use super::{ClusterMember, MembershipHandle, VIEW_PATIENCE};
 

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use granary_base::threads;
-use granary_core::configuration::config::Member;
+use granary_protocol::configuration::config::Member;
 use granary_storage::Enrolled;
 
 use super::ClusterMember;

@@ -1,12 +1,12 @@
 //! Dials every address of a seed, so that a name that lists the whole cluster finds all of its missing hosts.
 //!
-//! **Not here:** when seeds are dialled (`granary_core::membership`).
+//! **Not here:** when seeds are dialled (`granary_protocol::membership`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use granary_core::founding::HOSTS_LIMIT;
+use granary_protocol::founding::HOSTS_LIMIT;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 

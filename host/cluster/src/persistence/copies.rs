@@ -6,9 +6,9 @@
 use granary_core::codec::DecodeError;
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainName, Lsn, Seq};
-use granary_core::replication::body::Body;
-use granary_core::replication::messages::GrainState;
 use granary_core::system::SystemState;
+use granary_protocol::replication::body::Body;
+use granary_protocol::replication::messages::GrainState;
 use granary_storage::Stored;
 
 /// Turns a stored grain into a state to send.

@@ -1,13 +1,13 @@
 //! The two files of a host's part in its cluster: the commit log of its storage, and the journal.
 //!
-//! **Not here:** what goes into which, and what may be durable before what (`granary_core::cluster::persistence`).
+//! **Not here:** what goes into which, and what may be durable before what (`granary_protocol::cluster::persistence`).
 
 use std::sync::Arc;
 
-use granary_core::cluster::{ClusterRecord, persistence};
 use granary_core::commit::Commit;
 use granary_core::id::Lsn;
-use granary_core::replication::messages::{Accepted, CommitHash};
+use granary_protocol::cluster::{ClusterRecord, persistence};
+use granary_protocol::replication::messages::{Accepted, CommitHash};
 use granary_storage::{Storage, StoredHead};
 
 use super::journal::Journal;

@@ -17,7 +17,7 @@
 //! A group has one sum because a disk that loses power keeps any part of the unsynced bytes. With sums of their own,
 //! the second of two records could be sound without the first.
 //!
-//! **Not here:** what the records say (`granary_core::cluster`).
+//! **Not here:** what the records say (`granary_protocol::cluster`).
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -28,7 +28,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use granary_base::threads;
-use granary_core::cluster::ClusterRecord;
+use granary_protocol::cluster::ClusterRecord;
 use granary_storage::{NewerFormat, StorageError};
 
 use crate::wire;

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Sender, channel, sync_channel};
 
 use granary_base::threads;
 use granary_core::id::GrainName;
-use granary_core::replication::messages::GrainState;
+use granary_protocol::replication::messages::GrainState;
 use granary_storage::Storage;
 use tokio::sync::mpsc::UnboundedSender;
 

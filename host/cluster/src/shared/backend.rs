@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::cluster::{Input, Output};
 use granary_core::id::{GrainId, HostId};
 use granary_core::message::Token;
-use granary_core::replication::messages::{CommitHash, Payload};
-use granary_core::routing::{ForwardState, Routing};
-use granary_core::shared::{Acquired, Request, Response, SharedCluster};
 use granary_core::time::Time;
+use granary_protocol::cluster::{Input, Output};
+use granary_protocol::replication::messages::{CommitHash, Payload};
+use granary_protocol::routing::{ForwardState, Routing};
+use granary_protocol::shared::{Acquired, Request, Response, SharedCluster};
 use granary_storage::Storage;
 use tokio::sync::mpsc::UnboundedSender;
 

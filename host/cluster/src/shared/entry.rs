@@ -15,7 +15,7 @@ use crate::error::MemberError;
 use crate::handle::FOLDER;
 use crate::transport::quic::{Authority, AuthorityError, Identity, Origin, keep_bytes};
 use crate::wire::{decode, encode};
-use granary_core::configuration::config::ClusterId;
+use granary_protocol::configuration::config::ClusterId;
 
 const MARKER: &str = "database";
 const TABLE: &str = "granary: the certificate authority";

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use granary_core::configuration::config::{ClusterId, ConfigNumber, MEMBER_LIMIT};
-use granary_core::shared::configuration;
 use granary_core::time::Time;
+use granary_protocol::configuration::config::{ClusterId, ConfigNumber, MEMBER_LIMIT};
+use granary_protocol::shared::configuration;
 use granary_storage::{Enrolled, Heartbeat, Roster};
 
 use super::link::{LEASE, Link};

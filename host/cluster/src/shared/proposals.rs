@@ -6,8 +6,8 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use granary_core::cluster::Input;
-use granary_core::shared::FULL_BATCH;
+use granary_protocol::cluster::Input;
+use granary_protocol::shared::FULL_BATCH;
 
 #[derive(Default)]
 pub(crate) struct Proposals(Mutex<State>);

@@ -9,8 +9,8 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use bytes::Bytes;
 use granary_base::threads;
-use granary_core::cluster::{Checked, Input, PeerMessage};
 use granary_core::id::HostId;
+use granary_protocol::cluster::{Checked, Input, PeerMessage};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::frames;

@@ -1,9 +1,9 @@
 //! Packs the messages for one peer into frames of bounded size.
 
 use bytes::Bytes;
-use granary_core::cluster::PeerMessage;
 use granary_core::id::HostId;
-use granary_core::replication::messages::{Handover, Message};
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::replication::messages::{Handover, Message};
 
 use crate::wire;
 
@@ -64,11 +64,11 @@ fn encoded_len(message: &PeerMessage) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::configuration::config::ConfigNumber;
-    use granary_core::configuration::event as chain;
     use granary_core::id::{Ballot, GrainId, Seq};
-    use granary_core::replication::messages::Accepted;
-    use granary_core::slot::Slot;
+    use granary_protocol::configuration::config::ConfigNumber;
+    use granary_protocol::configuration::event as chain;
+    use granary_protocol::replication::messages::Accepted;
+    use granary_protocol::slot::Slot;
 
     use super::*;
 

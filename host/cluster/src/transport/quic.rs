@@ -59,8 +59,8 @@ use std::sync::atomic::AtomicU8;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
+use granary_protocol::configuration::config::ClusterId;
 use quinn::Endpoint;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;

@@ -4,12 +4,12 @@
 //! protocols must tolerate that like any other loss.
 
 use bytes::Bytes;
-use granary_core::cluster::PeerMessage;
-use granary_core::configuration::event::{self as chain, Share};
-use granary_core::directory::DirectoryMessage;
-use granary_core::placement::LoadReport;
-use granary_core::release::ReleaseNumber;
-use granary_core::replication::{anti_entropy, messages as replication};
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::configuration::event::{self as chain, Share};
+use granary_protocol::directory::DirectoryMessage;
+use granary_protocol::placement::LoadReport;
+use granary_protocol::release::ReleaseNumber;
+use granary_protocol::replication::{anti_entropy, messages as replication};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 //! The program itself knows the newest version only. Frames are translated at the end of the connection (`older`).
 //! Questions aren't: they change by new kinds at the end of an enum, which an older host refuses (`NotTaken`).
 
-use granary_core::format_level::FormatLevel;
+use granary_protocol::format_level::FormatLevel;
 
 /// A version of the messages between hosts, and the protocol's name in the handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

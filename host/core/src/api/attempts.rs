@@ -9,7 +9,7 @@
 //!
 //! Only the callee's own answer, a value or a committed failure, ends the doubt.
 //!
-//! **Not here:** where an attempt goes ([`routing`](crate::routing)), and timers.
+//! **Not here:** where an attempt goes (`granary_protocol::routing`), and timers.
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
-use granary_core::query::{Completeness, Cut};
+use granary_protocol::query::{Completeness, Cut};
 use granary_runtime::description::MethodKind;
 use granary_runtime::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row, Warning};
 use serde_json::{Value, json};

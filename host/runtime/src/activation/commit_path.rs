@@ -10,7 +10,7 @@
 //! An activation keeps the path that it began with: a host that gets into a cluster has no grain in memory at that
 //! moment.
 //!
-//! **Not here:** which reply waits for which commit (the machine), how replicas agree (`granary_core::replication`).
+//! **Not here:** which reply waits for which commit (the machine), how replicas agree (`granary_protocol::replication`).
 
 pub(super) mod replicated;
 

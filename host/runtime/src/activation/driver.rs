@@ -19,12 +19,12 @@ use std::time::Duration;
 
 use granary_core::activation::{Input, Now, Output, UpgradeEnd, Upgraded};
 use granary_core::api::{Code, Durability};
-use granary_core::balance::GrainWork;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision, Seq};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
 use granary_core::system::Shipment;
 use granary_core::time::Time;
+use granary_protocol::balance::GrainWork;
 use serde::{Deserialize, Serialize};
 
 pub use self::record::Recorded;

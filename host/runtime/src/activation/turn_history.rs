@@ -1,6 +1,6 @@
 //! The last turns of a grain in memory that changed it, failed, or took long: for those who ask what became of calls.
 //!
-//! **Not here:** what grains take of their host (`granary_core::balance`), what guests log ([`records`](super::records)).
+//! **Not here:** what grains take of their host (`granary_protocol::balance`), what guests log ([`records`](super::records)).
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -12,9 +12,9 @@ use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, 
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
-use granary_core::routing::ForwardState;
 use granary_core::system::{Encoding, SystemWork};
 use granary_core::time::Time;
+use granary_protocol::routing::ForwardState;
 use serde::{Deserialize, Serialize};
 
 /// A question of another host about calls.

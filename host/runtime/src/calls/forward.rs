@@ -3,18 +3,18 @@
 //!
 //! Only the host where a call began retries it, as [`Attempts`] decides. Other hosts make one attempt.
 //!
-//! **Not here:** finding a grain's host (`granary_core::routing`), carrying bytes (`cluster::transport`).
+//! **Not here:** finding a grain's host (`granary_protocol::routing`), carrying bytes (`cluster::transport`).
 
 use granary_base::timeout;
 use granary_cluster::{CallError, Handle, Route, WireVersion, decode};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{Ballot, GrainType, HostId};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
-use granary_core::placement::Policy;
-use granary_core::routing::{ForwardState, RouteError};
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::placement::Policy;
+use granary_protocol::routing::{ForwardState, RouteError};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Calls;

@@ -1,8 +1,8 @@
 //! Counts which grains call each other, so that balancing can bring them together.
 
-use granary_core::balance::Edges;
 use granary_core::id::{GrainId, HostId};
 use granary_core::message::Envelope;
+use granary_protocol::balance::Edges;
 
 use super::Calls;
 use super::forward::Sender;

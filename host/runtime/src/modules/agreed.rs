@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_protocol::format_level::FormatLevel;
 use granary_storage::{ModuleRecord, StorageError};
 use tokio::sync::MutexGuard;
 

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainId, GrainKey, GrainType, ModuleHash, Revision};
 use granary_core::message::Work;
 use granary_core::rng::Rng;
+use granary_protocol::format_level::FormatLevel;
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::{Engine, WasmConfig};
 

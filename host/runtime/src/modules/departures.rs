@@ -9,8 +9,8 @@ use std::sync::{Mutex, MutexGuard};
 
 use granary_core::api::Durability;
 use granary_core::id::GrainKey;
-use granary_core::query::plan::Head;
 use granary_core::time::Time;
+use granary_protocol::query::plan::Head;
 
 /// How long a departure is remembered: twice the longest query.
 const RETENTION_NANOS: u64 = 120_000_000_000;

@@ -8,8 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use granary_core::api::CallFailure;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_protocol::format_level::FormatLevel;
 use granary_storage::ModuleRecord;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 //! `round` collects a point from the hosts' `tapes`, and `gathered` orders it. `archiver` writes points to the archive;
 //! for a backup, the client does.
 //!
-//! **Not here:** the rules (`granary_core::archive`), the format and its reader (`granary_archive`).
+//! **Not here:** the rules (`granary_protocol::archive`), the format and its reader (`granary_archive`).
 
 mod archiver;
 mod gathered;
@@ -21,8 +21,8 @@ use futures_util::StreamExt;
 use granary_archive::{Archive, ArchiveError, Options};
 use granary_base::threads;
 use granary_core::api::{CallFailure, Code};
-use granary_core::archive::{Floors, Progress};
 use granary_core::id::{HostId, ModuleHash};
+use granary_protocol::archive::{Floors, Progress};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 

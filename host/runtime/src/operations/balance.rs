@@ -1,15 +1,15 @@
 //! Balances load between hosts: measures, asks others for room, migrates grains. Brings grains together that call each
 //! other.
 //!
-//! **Not here:** who gives what to whom (`granary_core::balance`).
+//! **Not here:** who gives what to whom (`granary_protocol::balance`).
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_cluster::Handle;
-use granary_core::balance::{Amount, Balancer, GrainWork, Input, Offer, Output, Reason, Resource, Settings};
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
+use granary_protocol::balance::{Amount, Balancer, GrainWork, Input, Offer, Output, Reason, Resource, Settings};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use granary_cluster::{ClusterMember, Handle};
 use granary_core::api::{CallFailure, Code};
-use granary_core::configuration::config::Config;
-use granary_core::slot::Slot;
-use granary_core::stopping::Company;
+use granary_protocol::configuration::config::Config;
+use granary_protocol::slot::Slot;
+use granary_protocol::stopping::Company;
 use tokio::task::JoinSet;
 
 use super::{Operations, alone};

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::configuration::config::Config;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::{DeadLetter, Listing, SystemWork};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::format_level::FormatLevel;
 
 use super::peers::{PATIENCE, ask_all, silent};
 use super::wire::{ViewRequest, ViewResponse};

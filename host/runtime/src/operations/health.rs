@@ -1,11 +1,11 @@
 //! Measures this host's [`Health`] and reports it to the other hosts.
 //!
-//! **Not here:** what follows from it (`granary_core::placement`).
+//! **Not here:** what follows from it (`granary_protocol::placement`).
 
 use std::time::Duration;
 
 use granary_core::id::HostId;
-use granary_core::placement::Health;
+use granary_protocol::placement::Health;
 use granary_storage::StorageError;
 
 use super::Operations;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Durability};
-use granary_core::configuration::config::Config;
 use granary_core::id::{GrainKey, GrainType};
+use granary_protocol::configuration::config::Config;
 use granary_storage::StoredGrains;
 
 use super::peers::{PATIENCE, ask_all, silent};

@@ -1,15 +1,15 @@
 //! Which grains have left their hosts for balance lately, and why; and which would now.
 //!
-//! **Not here:** how they are chosen (`granary_core::balance`).
+//! **Not here:** how they are chosen (`granary_protocol::balance`).
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use granary_cluster::Handle;
-use granary_core::balance::Output;
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
+use granary_protocol::balance::Output;
 
 use super::Operations;
 use super::peers::ask_all;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use granary_cluster::{Handle, Route, Topic, decode, encode_request};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
-use granary_core::routing::{ForwardState, HOPS_MOST};
+use granary_protocol::routing::{ForwardState, HOPS_MOST};
 use tokio::task::JoinSet;
 
 use super::Operations;

@@ -1,6 +1,6 @@
 //! Queries: one read of all grains of a type, on all hosts, folded into a result that says how complete it is.
 //!
-//! Core's [`query`](granary_core::query) decides who lists and who reads; this file carries that out. A query goes on
+//! Core's [`query`](granary_protocol::query) decides who lists and who reads; this file carries that out. A query goes on
 //! only while somebody waits for its next part, and ends when it's dropped.
 //!
 //! **Not here:** how one grain is read (`batch`, `call`), and what becomes of its value (`folder`).
@@ -26,9 +26,9 @@ use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
-use granary_core::query::plan::{Presence, Way};
-use granary_core::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Listed, Output, Question};
 use granary_core::time::Time;
+use granary_protocol::query::plan::{Presence, Way};
+use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Listed, Output, Question};
 use tokio::task::JoinSet;
 
 pub use self::batch::GrainFailure;

@@ -1,9 +1,9 @@
 //! Whether this host takes calls. Every call depends on the log that makes commits durable, on room in memory, and, in
-//! a cluster, on the cluster task and on a quorum (`granary_core::readiness`).
+//! a cluster, on the cluster task and on a quorum (`granary_protocol::readiness`).
 
 use std::time::Duration;
 
-use granary_core::readiness::{self, NotReady};
+use granary_protocol::readiness::{self, NotReady};
 
 use super::Operations;
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use granary_cluster::{CallError, Topic, decode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::HostId;
-use granary_core::release::ReleaseNumber;
+use granary_protocol::release::ReleaseNumber;
 
 use super::peers::{ask_within, silent};
 use super::views::ProgramStatus;

@@ -1,8 +1,8 @@
 //! Status of a grain, known without running it, and how much memory the host takes.
 
 use granary_core::api::CallFailure;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
+use granary_protocol::format_level::FormatLevel;
 use granary_storage::StoredHead;
 
 use super::peers::{ask, unknown};

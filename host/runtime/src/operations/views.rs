@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use granary_core::api::Durability;
 use granary_core::id::{GrainKey, GrainType, HostId, Revision, Seq};
-use granary_core::release::ReleaseNumber;
+use granary_protocol::release::ReleaseNumber;
 use serde::{Deserialize, Serialize};
 
 use crate::activation::GrainActivity;

@@ -13,8 +13,8 @@ use std::time::Duration;
 use granary_base::clock::wall_millis;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
-use granary_core::slot::Slot;
 use granary_core::system::{Agenda, Awake, Listing, Sender, SystemWork};
+use granary_protocol::slot::Slot;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

@@ -1,10 +1,10 @@
 //! Questions and answers of hosts about grains and types, in their form between hosts.
 
 use granary_core::api::{Code, Durability};
-use granary_core::balance::{Amount, Offer, Resource};
 use granary_core::id::{Ballot, GrainId, GrainKey, GrainType, HostId, Revision, Seq};
-use granary_core::placement::Health;
-use granary_core::query::plan::Way;
+use granary_protocol::balance::{Amount, Offer, Resource};
+use granary_protocol::placement::Health;
+use granary_protocol::query::plan::Way;
 use serde::{Deserialize, Serialize};
 
 use super::bulk_upgrade::Division;

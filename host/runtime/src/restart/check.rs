@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use granary_base::child::{OwnedChild, read};
-use granary_core::format_level::FormatLevel;
+use granary_protocol::format_level::FormatLevel;
 
 use super::manifest::NEWEST_LINE;
 use super::{CHECK, VARIABLE};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use granary_core::format_level::FormatLevel;
+use granary_protocol::format_level::FormatLevel;
 use tokio::sync::{mpsc, oneshot};
 
 use super::check::{Checked, Successor, check};

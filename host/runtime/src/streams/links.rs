@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_cluster::Topic;
-use granary_core::configuration::config::Config;
 use granary_core::id::{GrainId, HostId};
-use granary_core::slot::Slot;
 use granary_core::stream::{Notice, SessionId, SessionRequest};
 use granary_core::system::Encoding;
+use granary_protocol::configuration::config::Config;
+use granary_protocol::slot::Slot;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainType, HostId};
+use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use granary_core::id::{Ballot, GrainId, HostId, Seq};
-use granary_core::replication::messages::{Accepted, Payload, Proposal};
-use granary_core::replication::proposer::{Input, Output as ProposerOutput};
 use granary_core::time::Time;
+use granary_protocol::replication::messages::{Accepted, Payload, Proposal};
+use granary_protocol::replication::proposer::{Input, Output as ProposerOutput};
 
 use super::{Kept, Out, Replicated};
 use crate::guest::{Counter, Turn, TurnEffect};

@@ -1,8 +1,8 @@
 //! Names of messages and records for counts, and their meanings for the checkers.
 
-use granary_core::replication::messages::{Handover, Message, NackReason, ReplicaRequest, ReplicaResponse};
-use granary_core::replication::record::ReplicaRecord;
-use granary_core::slot::Slot;
+use granary_protocol::replication::messages::{Handover, Message, NackReason, ReplicaRequest, ReplicaResponse};
+use granary_protocol::replication::record::ReplicaRecord;
+use granary_protocol::slot::Slot;
 
 use crate::subject::{Said, Stored};
 

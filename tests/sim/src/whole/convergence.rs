@@ -1,11 +1,11 @@
 //! **Replicas catch up:** a host that was away gets every commit that it missed, without any further commit, and the
 //! cluster reports lagging slots until it has.
 
-use granary_core::cluster::PeerMessage;
 use granary_core::commit::NOTHING;
 use granary_core::id::{GrainId, HostId};
-use granary_core::replication::messages::Accepted;
-use granary_core::slot::Slot;
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::replication::messages::Accepted;
+use granary_protocol::slot::Slot;
 
 use super::grains::Kind;
 use super::requests::Op;

@@ -8,12 +8,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use granary_core::cluster::ClusterRecord;
-use granary_core::cluster::persistence::Files;
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainId, GrainName, Lsn, Seq};
-use granary_core::replication::messages::{Accepted, CommitHash, GrainState};
-use granary_core::replication::record;
+use granary_protocol::cluster::ClusterRecord;
+use granary_protocol::cluster::persistence::Files;
+use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
+use granary_protocol::replication::record;
 
 use crate::dice::Dice;
 

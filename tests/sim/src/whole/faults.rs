@@ -1,7 +1,7 @@
 //! Faults of whole hosts, and how they are mended.
 
 use granary_core::id::GrainId;
-use granary_core::membership::MemberStatus;
+use granary_protocol::membership::MemberStatus;
 
 use super::disk::File;
 use super::host::Host;
@@ -160,7 +160,7 @@ impl Whole {
         let (Some(grain), Some(config)) = (self.dice.pick(&mine), self.history.config().cloned()) else {
             return;
         };
-        let replicas = config.replicas(granary_core::slot::Slot::of(grain));
+        let replicas = config.replicas(granary_protocol::slot::Slot::of(grain));
         if let Some(to) = self.dice.pick(replicas).filter(|to| *to != self.hosts[at].id) {
             self.coverage.count("fault", "move");
             self.close(at, grain, Some(to));
@@ -191,7 +191,7 @@ impl Whole {
         let Some(config) = self.history.config() else {
             return false;
         };
-        let is_up = |member: &granary_core::configuration::config::Member| {
+        let is_up = |member: &granary_protocol::configuration::config::Member| {
             let host = &self.hosts[self.index(member.host)];
             !host.is_over && host.is_up()
         };

@@ -1,8 +1,8 @@
 //! The files of a simulated host: synced, read, checkpointed, tidied.
 
-use granary_core::cluster::Input;
 use granary_core::id::GrainName;
-use granary_core::replication::messages::GrainState;
+use granary_protocol::cluster::Input;
+use granary_protocol::replication::messages::GrainState;
 
 use super::disk::{File, Noted};
 use super::{Event, MILLI, SECOND, Whole};

@@ -1,7 +1,7 @@
 //! The grains and tables of a run.
 
 use granary_core::id::{GrainId, GrainKey, GrainName, GrainType};
-use granary_core::placement::Policy;
+use granary_protocol::placement::Policy;
 
 /// Grains with a state.
 const STORED: u64 = 12;

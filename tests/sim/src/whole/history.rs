@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use granary_core::commit::NOTHING;
-use granary_core::configuration::config::{Config, ConfigNumber};
 use granary_core::id::{Ballot, GrainId};
-use granary_core::replication::messages::CommitHash;
+use granary_protocol::configuration::config::{Config, ConfigNumber};
+use granary_protocol::replication::messages::CommitHash;
 
 /// A broken rule, as a sentence that begins with the invariant's name.
 pub type Broken = String;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use granary_core::cluster::recovery::Recovery;
-use granary_core::cluster::{Cluster, Settings};
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::{GrainId, HostId};
-use granary_core::membership::Seen;
 use granary_core::message::Token;
 use granary_core::time::Time;
+use granary_protocol::cluster::recovery::Recovery;
+use granary_protocol::cluster::{Cluster, Settings};
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::membership::Seen;
 
 use super::disk::{Disk, File};
 use super::lives::{Life, Read};

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use granary_core::cluster::{ActivationEvent, Input, OpenError, Opened};
 use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
 use granary_core::message::Token;
-use granary_core::replication::messages::{CommitHash, Payload, Proposal};
+use granary_protocol::cluster::{ActivationEvent, Input, OpenError, Opened};
+use granary_protocol::replication::messages::{CommitHash, Payload, Proposal};
 
 use super::Whole;
 use super::disk;

@@ -1,8 +1,8 @@
 //! After the faults: all hosts that can come back, and within a bound every promise has to hold.
 
 use granary_core::id::{GrainId, HostId};
-use granary_core::slot::Slot;
 use granary_core::time::Time;
+use granary_protocol::slot::Slot;
 
 use super::faults::Mend;
 use super::requests::Op;

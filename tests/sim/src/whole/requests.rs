@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use granary_core::cluster::{Edited, Input};
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::message::Token;
-use granary_core::routing::{self, ForwardState, HOPS_MOST};
+use granary_protocol::cluster::{Edited, Input};
+use granary_protocol::routing::{self, ForwardState, HOPS_MOST};
 
 use super::grains::{Kind, policy};
 use super::history::Moment;

@@ -1,6 +1,6 @@
 //! Rules of a host's memory that a run breaks on purpose: the checks have to find each.
 
-use granary_core::replication::mutation::{Mutation, Rules};
+use granary_protocol::replication::mutation::{Mutation, Rules};
 
 /// A rule that a run breaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use granary_core::cluster::PeerMessage;
-use granary_core::configuration::event as chain;
-use granary_core::replication::anti_entropy;
-use granary_core::replication::messages::{Handover, Message};
-use granary_core::slot::SLOTS;
 use granary_core::time::Time;
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::configuration::event as chain;
+use granary_protocol::replication::anti_entropy;
+use granary_protocol::replication::messages::{Handover, Message};
+use granary_protocol::slot::SLOTS;
 
 use super::SECOND;
 use super::history::Broken;
@@ -118,8 +118,8 @@ fn size(message: &PeerMessage) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::configuration::config::ConfigNumber;
-    use granary_core::slot::Slot;
+    use granary_protocol::configuration::config::ConfigNumber;
+    use granary_protocol::slot::Slot;
 
     use super::*;
 

@@ -2,12 +2,12 @@
 //!
 //! Each script creates the situation that its rule exists for, and leaves the verdict to the usual checkers.
 
-use granary_core::cluster::PeerMessage;
-use granary_core::configuration::event as chain;
 use granary_core::id::GrainId;
-use granary_core::membership::MemberStatus;
-use granary_core::slot::Slot;
 use granary_core::time::Time;
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::configuration::event as chain;
+use granary_protocol::membership::MemberStatus;
+use granary_protocol::slot::Slot;
 
 use super::disk::File;
 use super::grains::Kind;

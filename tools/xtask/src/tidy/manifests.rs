@@ -5,25 +5,27 @@ use crate::workspace::Workspace;
 
 /// A package and all that it may depend on.
 const ONLY: &[(&str, &[&str])] = &[
+    // rand_core has the trait through which foca takes our seeded generator. croner and jiff compute schedules from a
+    // given time and bundled time zones.
     (
         "granary-core",
-        // foca decides without I/O as core does; bytes and rand_core are the traits that it asks for. stateright is for
-        // tests: it walks through small models of the protocols. croner and jiff compute schedules from a given time and
-        // bundled time zones.
+        &["blake3", "bytes", "croner", "jiff", "rand_core", "serde", "thiserror"],
+    ),
+    // foca is a state machine without I/O too. stateright is for tests: it explores small models.
+    (
+        "granary-protocol",
         &[
             "blake3",
             "bytes",
-            "croner",
             "foca",
-            "jiff",
-            "rand_core",
+            "granary-core",
             "serde",
             "stateright",
             "thiserror",
             "tracing",
         ],
     ),
-    ("granary-sim", &["blake3", "granary-core"]),
+    ("granary-sim", &["blake3", "granary-core", "granary-protocol"]),
 ];
 /// A package and what it must not depend on.
 const NEVER: &[(&str, &[&str])] = &[
@@ -38,7 +40,10 @@ const HOST: &[&str] = &[
     "granary-host",
     "granary-http",
     "granary-outgoing",
+    "granary-protocol",
     "granary-runtime",
+    "granary-schema",
+    "granary-services",
     "granary-storage",
     "granary-wasm",
 ];

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_core::id::HostId;
-use granary_core::membership::{LinkState, StallDetector};
+use granary_protocol::membership::{LinkState, StallDetector};
 use quinn::{Connection, SendStream};
 use tokio::time::{sleep, timeout};
 

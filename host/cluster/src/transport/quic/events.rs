@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::Life;
+use granary_protocol::membership::Life;
 
 use super::allowance::Held;
 

@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use granary_base::clock::wall;
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::Life;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::membership::Life;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};

@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_core::format_level::FormatLevel;
-use granary_core::founding::{Answer, HOSTS_LIMIT};
 use granary_core::id::HostId;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::founding::{Answer, HOSTS_LIMIT};
 use quinn::{Connection, ConnectionError, Endpoint, TransportErrorCode};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 //! Both sides of a connection look at the other's certificate. A side that doubts the other closes the connection and
 //! says why. So a process on a copied folder ends instead of trying for ever.
 //!
-//! **Not here:** the rules (`granary_core::membership::Lives`).
+//! **Not here:** the rules (`granary_protocol::membership::Lives`).
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::{Doubt, Life, Lives};
+use granary_protocol::membership::{Doubt, Life, Lives};
 use quinn::{Connection, ConnectionError, VarInt};
 
 use super::Quic;

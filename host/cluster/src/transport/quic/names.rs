@@ -1,8 +1,8 @@
 //! The names of hosts in certificates.
 
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
-use granary_core::membership::Life;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::membership::Life;
 
 /// Returns a host's name in certificates.
 pub(super) fn host_name(host: HostId, cluster: ClusterId) -> String {

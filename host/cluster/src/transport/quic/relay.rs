@@ -11,7 +11,7 @@
 //! The relay never interprets an RPC. If it fails, the connection inside ends like any other, and the RPCs in flight
 //! have an unknown outcome.
 //!
-//! **Not here:** when to use a relay (`dial`), and which one (`granary_core::membership::Links`).
+//! **Not here:** when to use a relay (`dial`), and which one (`granary_protocol::membership::Links`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_core::id::HostId;
-use granary_core::membership::{BrokenLink, LinkMessage, Links, RelayCounts};
+use granary_protocol::membership::{BrokenLink, LinkMessage, Links, RelayCounts};
 use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Semaphore, broadcast};
 use tokio::time::timeout;
@@ -237,7 +237,7 @@ fn text(error: impl ToString) -> String {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::membership::Settings;
+    use granary_protocol::membership::Settings;
     use granary_wire_schema::WireSchema;
 
     use super::*;
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn the_longest_report_fits_into_a_datagram() {
         let mut links = Links::new(HostId([0; 16]));
-        let state = granary_core::membership::LinkState {
+        let state = granary_protocol::membership::LinkState {
             via: Some(HostId([1; 16])),
             supports_relay: true,
             is_stalled: false,

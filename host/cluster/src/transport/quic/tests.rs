@@ -15,10 +15,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use granary_core::configuration::config::ClusterId;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{HostId, Lsn};
-use granary_core::membership::Life;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::membership::Life;
 use tempfile::TempDir;
 use tokio::sync::Notify;
 

@@ -11,10 +11,10 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::configuration::config::ClusterId;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::HostId;
-use granary_core::membership::Life;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::membership::Life;
 use quinn::crypto::rustls::{HandshakeData, NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
 use quinn::{AckFrequencyConfig, ClientConfig, Connection, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::client::Resumption;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use granary_core::configuration::config::ClusterId;
+use granary_protocol::configuration::config::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use crate::wire;

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use granary_base::clock::unix_time;
-use granary_core::configuration::config::ClusterId;
 use granary_core::id::HostId;
+use granary_protocol::configuration::config::ClusterId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};

@@ -1,7 +1,7 @@
 //! Commits of an activation in a cluster. Replicas promise before the grain is loaded, and a quorum of them accepts
 //! each commit before its reply leaves. On a shared store, that store takes the part of the quorum.
 //!
-//! **Not here:** which activation may commit (`granary_core::replication`), where a grain is (`calls`).
+//! **Not here:** which activation may commit (`granary_protocol::replication`), where a grain is (`calls`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use granary_cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
 use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainId, GrainName, HostId, Lsn, Seq};
-use granary_core::replication::messages::{Payload, Proposal};
+use granary_protocol::replication::messages::{Payload, Proposal};
 use granary_storage::{Appended, StorageError, Stored};
 use tokio::sync::watch;
 

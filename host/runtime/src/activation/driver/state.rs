@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use granary_core::activation::{Activation, CommitOrder, Input, Limits, Makes};
 use granary_core::api::Durability;
-use granary_core::balance::WorkWindow;
 use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{Ballot, Lsn, Seq};
-use granary_core::query::plan::Head;
 use granary_core::stream::Notice;
 use granary_core::time::Time;
+use granary_protocol::balance::WorkWindow;
+use granary_protocol::query::plan::Head;
 
 use super::{Job, effects};
 use crate::activation::commit_path::LastCommit;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use granary_archive::{ArchiveError, Owner, Writer};
 use granary_base::clock::wall_millis;
-use granary_core::format_level::FormatLevel;
+use granary_protocol::format_level::FormatLevel;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 

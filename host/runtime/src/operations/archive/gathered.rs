@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use granary_archive::Entry;
-use granary_core::archive::{Cut, Floors, Rank, Report, Reported};
 use granary_core::commit::{Commit, NOTHING};
-use granary_core::configuration::config::Config;
 use granary_core::id::{GrainName, HostId, ModuleHash};
-use granary_core::slot::Slot;
+use granary_protocol::archive::{Cut, Floors, Rank, Report, Reported};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::slot::Slot;
 use granary_storage::TapeRecord;
 
 /// The records that have been read for one point.

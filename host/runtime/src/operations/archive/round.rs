@@ -1,4 +1,4 @@
-//! Collects one recovery point from all hosts. The rules are in `granary_core::archive`.
+//! Collects one recovery point from all hosts. The rules are in `granary_protocol::archive`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use granary_archive::{Batch, Catalog};
 use granary_base::clock::wall_millis;
-use granary_core::archive::{Floors, Freeze, Mark, Progress, Start};
-use granary_core::configuration::config::Config;
-use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainName, HostId, ModuleHash};
-use granary_core::replication::body::Body;
 use granary_core::system::{Listing, SystemWork};
+use granary_protocol::archive::{Floors, Freeze, Mark, Progress, Start};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::replication::body::Body;
 use granary_storage::TapeRecord;
 use tokio::time::{Instant, timeout_at};
 

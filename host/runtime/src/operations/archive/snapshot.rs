@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use granary_archive::{Batch, Catalog, Entry};
 use granary_base::clock::wall_millis;
-use granary_core::archive::{Base, Progress};
+use granary_protocol::archive::{Base, Progress};
 use granary_storage::{SharedStore, Snapshot};
 use tokio::time::Instant;
 

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use granary_cluster::{Frozen, Topic, decode, encode_request};
-use granary_core::archive::Mark;
 use granary_core::commit::Commit;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
-use granary_core::replication::body::Body;
+use granary_protocol::archive::Mark;
+use granary_protocol::replication::body::Body;
 use granary_storage::{Storage, StorageError};
 use serde::{Deserialize, Serialize};
 

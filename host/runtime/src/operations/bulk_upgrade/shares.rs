@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use granary_cluster::Handle;
-use granary_core::configuration::config::{Config, ConfigNumber};
 use granary_core::id::{GrainName, HostId};
-use granary_core::slot::Slot;
+use granary_protocol::configuration::config::{Config, ConfigNumber};
+use granary_protocol::slot::Slot;
 use serde::{Deserialize, Serialize};
 
 /// The view in which hosts have to agree to divide grains alike.
@@ -79,8 +79,8 @@ impl Share {
 
 #[cfg(test)]
 mod tests {
-    use granary_core::configuration::config::{ClusterId, Member, Replicas, SlotReplicas};
     use granary_core::id::{GrainKey, GrainType};
+    use granary_protocol::configuration::config::{ClusterId, Member, Replicas, SlotReplicas};
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
-use granary_core::query::plan::Way;
-use granary_core::query::{BATCH_TIME, Pace, Tally};
+use granary_protocol::query::plan::Way;
+use granary_protocol::query::{BATCH_TIME, Pace, Tally};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

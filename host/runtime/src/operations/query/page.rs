@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_core::query::plan::{Head, Presence};
-use granary_core::query::{Lister, PAGE};
+use granary_protocol::query::plan::{Head, Presence};
+use granary_protocol::query::{Lister, PAGE};
 use granary_storage::{StoredGrains, StoredHead};
 use serde::{Deserialize, Serialize};
 

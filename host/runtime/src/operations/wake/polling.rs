@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
-use granary_core::replication::messages::CommitHash;
-use granary_core::slot::Slot;
+use granary_protocol::replication::messages::CommitHash;
+use granary_protocol::slot::Slot;
 use granary_storage::{SharedStore, StorageError};
 
 use crate::operations::Operations;

@@ -1,12 +1,12 @@
-//! Drives `granary_core::founding` for a host that has the cluster secret and no cluster, until it has one.
+//! Drives `granary_protocol::founding` for a host that has the cluster secret and no cluster, until it has one.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use granary_core::founding::{Candidacy, Founding, Obstacle, Output};
 use granary_core::id::HostId;
+use granary_protocol::founding::{Candidacy, Founding, Obstacle, Output};
 
 use super::super::authority::{self, AuthorityError};
 use super::super::endpoint::BindError;

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use granary_core::configuration::config::ClusterId;
-use granary_core::founding::Answer;
 use granary_core::id::HostId;
+use granary_protocol::configuration::config::ClusterId;
+use granary_protocol::founding::Answer;
 use quinn::{Connection, ConnectionError, Endpoint, VarInt};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

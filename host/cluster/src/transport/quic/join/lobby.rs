@@ -3,7 +3,7 @@
 //! Besides the seeds, a survey asks every address that has connected to this host or that a peer has reported. So one
 //! seed address is enough for all hosts to meet, and a wiped host that is its own seed finds the members that look for it.
 //!
-//! **Not here:** what follows from a survey (`granary_core::founding`).
+//! **Not here:** what follows from a survey (`granary_protocol::founding`).
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,7 +11,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use granary_core::founding::{Answer, HOSTS_LIMIT, Report, Survey};
+use granary_protocol::founding::{Answer, HOSTS_LIMIT, Report, Survey};
 use quinn::{AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, Incoming, Runtime, ServerConfig, TokioRuntime};
 use tokio::task::JoinSet;
 

@@ -1,6 +1,6 @@
 //! The secret exchange and the lobby on loopback. `tests/cluster` runs whole hosts.
 
-use granary_core::founding::{Founding, Report};
+use granary_protocol::founding::{Founding, Report};
 
 use super::lobby::Lobby;
 use super::*;

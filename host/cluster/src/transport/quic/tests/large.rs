@@ -1,6 +1,6 @@
 //! Messages at the size limits.
 
-use granary_core::membership::Settings;
+use granary_protocol::membership::Settings;
 
 use super::proxy::Proxy;
 use super::*;

@@ -1,6 +1,6 @@
 //! Host a cannot reach host c directly, and both reach b.
 
-use granary_core::membership::BrokenLink;
+use granary_protocol::membership::BrokenLink;
 
 use super::proxy::Proxy;
 use super::*;

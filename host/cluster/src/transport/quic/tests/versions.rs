@@ -1,8 +1,8 @@
 //! Hosts of two releases: they speak the older one's form, in both directions.
 
-use granary_core::cluster::PeerMessage;
-use granary_core::placement::LoadReport;
-use granary_core::release::ReleaseNumber;
+use granary_protocol::cluster::PeerMessage;
+use granary_protocol::placement::LoadReport;
+use granary_protocol::release::ReleaseNumber;
 
 use super::*;
 use crate::wire::{frame, unframe};

@@ -1,0 +1,121 @@
+//! Inputs and outputs of the protocols.
+
+use std::sync::Arc;
+
+use crate::cluster::event::{ClusterRecord, PeerMessage};
+use crate::cluster::garbage::Turn;
+use crate::configuration::config::{Config, ConfigNumber, Member};
+use crate::membership::MemberChange;
+use crate::placement::LoadReport;
+use crate::replication::messages::{CommitHash, GrainState};
+use crate::replication::proposer;
+use crate::routing;
+use crate::slot::SlotSet;
+use granary_core::id::{Ballot, GrainId, HostId};
+
+/// An event for the protocols.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Input {
+    /// All records are replayed. `founds`: the host is a new cluster's first.
+    Start {
+        /// This host as a member, when it founds a cluster.
+        founds: Option<Member>,
+    },
+    /// A peer's message.
+    Received {
+        /// The peer, as its certificate says.
+        from: HostId,
+        /// The peer's message.
+        message: PeerMessage,
+    },
+    /// The record with this mark is durable. Marks may come in any order.
+    Persisted(u64),
+    /// A grain's state; answers [`Output::Load`].
+    Loaded {
+        /// The grain that was read.
+        grain: GrainId,
+        /// The state after all records given out before; `None` when it can't be read.
+        state: Option<GrainState>,
+    },
+    /// Membership sees a member change.
+    Seen(MemberChange),
+    /// This host's load figures, for all members.
+    Load(LoadReport),
+    /// Activate a grain on this host.
+    Activate {
+        /// The grain to activate.
+        grain: GrainId,
+        /// Hash of the state that is stored here already.
+        have: Option<CommitHash>,
+    },
+    /// Something for an activation's proposer: a commit, an image, a read, its end.
+    Grain {
+        /// The activation's grain.
+        grain: GrainId,
+        /// The proposer's input.
+        input: proposer::Input,
+    },
+    /// An input for routing.
+    Route(routing::Input),
+    /// Look through these slots for leftovers of grains that are gone.
+    Collect(Turn),
+    /// [`Protocols::deadline`](super::Protocols::deadline) has passed.
+    Wake,
+}
+
+/// An action for the protocols' driver.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Output {
+    /// Send a message; never to this host itself.
+    Send {
+        /// The receiver.
+        to: HostId,
+        /// The message.
+        message: PeerMessage,
+    },
+    /// Write a record; answer with [`Input::Persisted`].
+    Persist {
+        /// The record's mark: rises by one each time.
+        mark: u64,
+        /// The record.
+        record: ClusterRecord,
+    },
+    /// Read a grain's state; answer with [`Input::Loaded`].
+    Load {
+        /// The grain to read.
+        grain: GrainId,
+    },
+    /// An output of an activation's proposer, except those that this machine handles itself (`Send`, `Behind`).
+    Grain {
+        /// The activation's grain.
+        grain: GrainId,
+        /// The proposer's output.
+        output: proposer::Output,
+    },
+    /// Routing's decision about a request; never `Directory`.
+    Route(routing::Output),
+    /// Deletions that this host's replicas still know and nobody else ends: have all replicas forget them.
+    Tombstones(Vec<GrainId>),
+    /// Inactive grains whose states this host's replica has missed and can accept only under a new ballot.
+    Missed(Vec<GrainId>),
+    /// These are now the slots in which some replica may lack committed states.
+    Lagging(SlotSet),
+    /// This configuration is in force, durably.
+    Configured(Arc<Config>),
+    /// A higher ballot seems to have outdated an activation here.
+    Outdated {
+        /// The activation's grain.
+        grain: GrainId,
+        /// The higher ballot.
+        by: Ballot,
+    },
+    /// Agreement is broken, and a person has to look: see the configurations' own event.
+    Forked {
+        /// The configuration's number.
+        n: ConfigNumber,
+        /// The host with another configuration.
+        host: HostId,
+        /// Whether this host is the odd one, which stops serving.
+        is_odd: bool,
+    },
+}

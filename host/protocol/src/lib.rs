@@ -1,0 +1,35 @@
+//! The cluster protocols, as state machines without I/O.
+//!
+//! - Whether a new host joins a cluster or founds one ([`founding`]), when it is ready ([`readiness`]), and how it
+//!   shuts down ([`stopping`]).
+//! - When hosts may write a newer format ([`format_level`]).
+//! - Which hosts appear alive ([`membership`]), and which hold replicas ([`configuration`], [`assignment`]).
+//! - Which activation may commit ([`replication`]), where it is ([`directory`], [`routing`]), where it is placed
+//!   ([`placement`]), and which grains migrate off a busy host ([`balance`]).
+//! - Which host reads which grain in a [`query`].
+//! - Which commits form a consistent recovery point ([`archive`]).
+//! - The machine that combines them ([`cluster`]), and the one for hosts whose state is in a database ([`shared`]).
+//!
+//! The rules of `granary_core` apply: time and randomness are arguments, and decisions are data. The host drives these
+//! machines from tokio tasks, and the simulator from a virtual clock.
+//!
+//! **Not here:** a single grain's activation (`granary_core`), sockets and files (`granary_cluster`).
+
+pub mod archive;
+pub mod assignment;
+pub mod balance;
+pub mod cluster;
+pub mod configuration;
+pub mod directory;
+pub mod format_level;
+pub mod founding;
+pub mod membership;
+pub mod placement;
+pub mod query;
+pub mod readiness;
+pub mod release;
+pub mod replication;
+pub mod routing;
+pub mod shared;
+pub mod slot;
+pub mod stopping;

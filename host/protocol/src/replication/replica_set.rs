@@ -1,0 +1,77 @@
+//! Which hosts hold a slot, and how many of them decide.
+
+use std::collections::BTreeMap;
+
+use crate::configuration::config::ConfigNumber;
+use granary_core::id::HostId;
+
+/// A slot's replicas since configuration `n`. Later configurations that leave them as they are don't change it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ReplicaSet {
+    /// The configuration that gave the slot these replicas.
+    pub n: ConfigNumber,
+    /// The hosts, the first preferred.
+    pub hosts: Vec<HostId>,
+}
+
+impl ReplicaSet {
+    /// The highest stamp that a quorum has answered, given each host's latest.
+    pub(super) fn quorum_stamp(&self, answered: &BTreeMap<HostId, u64>) -> Option<u64> {
+        let stamps = || self.hosts.iter().filter_map(|host| answered.get(host));
+        let by_a_quorum = |stamp: &&u64| stamps().filter(|other| other >= stamp).count() >= self.quorum();
+        stamps().filter(by_a_quorum).max().copied()
+    }
+
+    /// **Invariant 3**: how many replicas have to promise, accept or confirm, `q` with `2q > R`. Any two such groups
+    /// share a replica; R = 2 needs both.
+    pub fn quorum(&self) -> usize {
+        self.hosts.len() / 2 + 1
+    }
+
+    /// How many replicas to seal so that every quorum includes one: `R - q + 1`.
+    pub fn sealing(&self) -> usize {
+        self.hosts.len() - self.quorum() + 1
+    }
+
+    /// Whether `host` is one of the replicas.
+    pub fn holds(&self, host: HostId) -> bool {
+        self.hosts.contains(&host)
+    }
+}
+
+/// The replicas of a slot, and the earlier ones from which they take over.
+///
+/// `sources` are the replica sets that may hold commits which a new replica has to know. The first is the last set that
+/// a quorum is known to have served; all later ones below `set.n` follow. Leaving one out because nobody had heard of
+/// its serving would lose what was acknowledged there. A cluster's first configuration has none, and nothing to take
+/// over.
+///
+/// A replica may come late, when a quorum is known to serve `set.n` itself. Then `set` is its one source, as the old
+/// ones may be gone. The late replica has promised and accepted nothing at `n`. Every quorum without it knows all, so
+/// one answer from there is enough.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Assignment {
+    /// The slot's replicas.
+    pub set: ReplicaSet,
+    /// Earlier replicas to seal and ask.
+    pub sources: Vec<ReplicaSet>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quorums_meet_each_other_and_every_sealing_group() {
+        for r in 1..=7 {
+            let set = ReplicaSet {
+                n: ConfigNumber(1),
+                hosts: (0..r).map(|i| HostId([i; 16])).collect(),
+            };
+            let r = usize::from(r);
+            assert!(2 * set.quorum() > r);
+            assert!(set.quorum() + set.sealing() > r, "a sealing group meets every quorum");
+            assert!(set.sealing() <= set.quorum(), "and asks for no more than a quorum");
+        }
+    }
+}
