@@ -14,7 +14,7 @@ pub(super) mod query;
 use std::fmt;
 
 use granary_core::api::{CallFailure, Code};
-use granary_runtime::description::{Method, Param};
+use granary_schema::description::{Method, Param};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
@@ -250,7 +250,7 @@ impl Visitor<'_> for Name<'_> {
 
 #[cfg(test)]
 mod tests {
-    use granary_runtime::description::MethodKind;
+    use granary_schema::description::MethodKind;
 
     use super::*;
 

@@ -11,7 +11,6 @@ use granary_core::message::Reply;
 use granary_core::system::Listing;
 use granary_protocol::placement::Health;
 use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation, Queued};
-use granary_runtime::description::Contract;
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
 use granary_runtime::operations::{
     Activity, ActivityFilter, ClusterView, DeadLetterFilter, DeadLetterPage, GrainStatus, KeyPage, LogCursor,
@@ -22,6 +21,7 @@ use granary_runtime::operations::{DryRun, DryRunOptions, Footprint, HttpAddress}
 use granary_runtime::restart::Checked;
 use granary_runtime::streams::Streams;
 use granary_runtime::type_config::TypeConfigs;
+use granary_schema::description::Contract;
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
 #[derive(Clone, Debug)]

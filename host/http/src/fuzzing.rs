@@ -5,7 +5,7 @@
 use axum::http::{HeaderValue, header};
 use granary_core::id::GrainId;
 use granary_core::idempotency;
-use granary_runtime::description::{Contract, Method, MethodKind, Param};
+use granary_schema::description::{Contract, Method, MethodKind, Param};
 use serde_json::value::RawValue;
 
 use super::access::allowed::{HostPattern, OriginPattern};

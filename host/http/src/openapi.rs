@@ -8,7 +8,7 @@ mod query;
 mod schema;
 mod streams;
 
-use granary_runtime::description::{Method, MethodKind};
+use granary_schema::description::{Method, MethodKind};
 use serde_json::{Map, Value, json};
 
 use self::schema::Schemas;

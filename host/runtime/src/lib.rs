@@ -9,7 +9,6 @@
 pub mod activation;
 pub mod calls;
 mod claims;
-pub mod description;
 pub mod modules;
 pub mod operations;
 pub mod restart;

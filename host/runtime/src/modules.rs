@@ -6,7 +6,6 @@
 mod agreed;
 #[cfg(test)]
 mod agreed_tests;
-mod compat;
 mod departures;
 mod failed_upgrades;
 mod following;
@@ -23,11 +22,12 @@ use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_schema::compat;
 use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
-use crate::description::Contract;
+use granary_schema::description::Contract;
 
 pub use self::failed_upgrades::{UpgradeFailure, UpgradeStatus};
 use self::following::Following;

@@ -4,7 +4,7 @@
 use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_runtime::calls::Authorization;
-use granary_runtime::description::Action;
+use granary_schema::description::Action;
 
 use super::rights::Act;
 use super::security::Principal;

@@ -6,7 +6,7 @@
 //! **Not here:** whether it is JSON at all.
 
 use granary_core::api::CallFailure;
-use granary_runtime::description::Method;
+use granary_schema::description::Method;
 
 use super::bad;
 

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 
 use axum::http::Uri;
 use granary_core::api::{CallFailure, Code};
-use granary_runtime::description::Method;
-use granary_runtime::description::spelling::{Form, Reading, reading};
+use granary_schema::description::Method;
+use granary_schema::description::spelling::{Form, Reading, reading};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -127,7 +127,7 @@ fn value(method: &Method, name: &str, text: &str, form: Form, depth_limit: usize
 
 #[cfg(test)]
 mod tests {
-    use granary_runtime::description::{MethodKind, Param};
+    use granary_schema::description::{MethodKind, Param};
     use serde_json::json;
 
     use super::*;

@@ -3,8 +3,8 @@
 //! Scalars and lists of scalars use the form style, which every generator knows. Anything else is a string that holds
 //! JSON. OpenAPI's `content` would say the same, but generators drop or garble such parameters.
 
-use granary_runtime::description::Param;
-use granary_runtime::description::spelling::{Form, Reading, reading};
+use granary_schema::description::Param;
+use granary_schema::description::spelling::{Form, Reading, reading};
 use serde_json::{Value, json};
 
 use crate::arguments::query::AS_JSON;

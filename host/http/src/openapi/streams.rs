@@ -2,7 +2,7 @@
 //!
 //! OpenAPI 3.1 cannot describe the items of a stream, so the schema of an event's data is in an extension.
 
-use granary_runtime::description::{Method, Topic, UserRule};
+use granary_schema::description::{Method, Topic, UserRule};
 use serde_json::{Value, json};
 
 use super::components;

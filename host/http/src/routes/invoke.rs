@@ -11,7 +11,7 @@ use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType};
 use granary_core::message::{Principal, Reply, RestsOn};
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
-use granary_runtime::description::{self, Action, MethodKind};
+use granary_schema::description::{self, Action, MethodKind};
 use hyper::body::Body;
 use tokio::time::Instant;
 

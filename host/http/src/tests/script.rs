@@ -15,7 +15,6 @@ use granary_core::system::Listing;
 use granary_protocol::query::Completeness;
 use granary_protocol::release::ReleaseNumber;
 use granary_runtime::calls::{AdmissionControl, Authorization, CallTimes, Deletion, Invocation};
-use granary_runtime::description::Contract;
 use granary_runtime::modules::RevisionSummary;
 use granary_runtime::operations::{
     Activity, ActivityFilter, ClusterView, GrainFailure, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage,
@@ -26,6 +25,7 @@ use granary_runtime::operations::{DeadLetterFilter, DeadLetterPage};
 use granary_runtime::operations::{DryRun, DryRunOptions};
 use granary_runtime::restart::Checked;
 use granary_runtime::type_config::TypeConfigs;
+use granary_schema::description::Contract;
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -13,8 +13,8 @@ use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Principal};
 
 use super::Calls;
-use crate::description::Action;
 use crate::modules::Deployment;
+use granary_schema::description::Action;
 
 /// A user's wish to do something with a grain.
 #[derive(Clone, Copy, Debug)]

@@ -11,8 +11,8 @@ use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work
 
 use super::{Authorization, Calls, Queued};
 use crate::activation::{CopyRead, cohort};
-use crate::description::{Action, MethodKind};
 use crate::modules::Deployment;
+use granary_schema::description::{Action, MethodKind};
 
 /// A call from outside, checked as far as HTTP can check it.
 #[derive(Clone, Debug)]

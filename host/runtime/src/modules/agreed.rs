@@ -14,7 +14,7 @@ use tokio::sync::MutexGuard;
 
 use super::table::{Consensus, Table};
 use super::{Deployment, Modules, Shared, TypeRevisions, agree, tombstone};
-use crate::description::Contract;
+use granary_schema::description::Contract;
 
 /// How often a deploy is compared anew because another one came first.
 const TRIES: usize = 5;

@@ -24,7 +24,7 @@ use granary_storage::{ModuleRecord, StorageError};
 
 use super::table::{Agreed, Consensus};
 use super::{Deployment, Modules, Shared, TypeRevisions, deployment};
-use crate::description::Contract;
+use granary_schema::description::Contract;
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.

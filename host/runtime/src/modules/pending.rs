@@ -13,7 +13,7 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, Revision};
 
 use super::{Modules, TypeRevisions};
-use crate::description::Contract;
+use granary_schema::description::Contract;
 
 /// How long to remember that no peer supplied a description, so that a stream of calls does not become one of RPCs.
 const ASK_AGAIN: Duration = Duration::from_millis(500);

@@ -19,7 +19,7 @@ use granary_storage::ModuleRecord;
 use super::departures::Departures;
 use super::failed_upgrades::FailedUpgrades;
 use super::{Deployment, RevisionSummary, tombstone};
-use crate::description::{Method, MethodKind};
+use granary_schema::description::{Method, MethodKind};
 
 /// How many older revisions keep their code although no grain in memory has it. The next grain of a bulk upgrade will
 /// want it again.

@@ -13,8 +13,8 @@ use serde_json::Value;
 
 use super::{Feed, LONGEST_RETRY, REQUEST_TIMEOUT, Streams};
 use crate::claims::Held;
-use crate::description::Presence;
 use crate::modules::Deployment;
+use granary_schema::description::Presence;
 
 /// How long a user outlasts their last stream, so that reloading a page or reconnecting is not a leave and a join.
 const LINGER: Duration = Duration::from_secs(2);

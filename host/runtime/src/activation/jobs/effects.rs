@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 
 use super::translate::by_name;
 use crate::activation::grain::Grain;
-use crate::description::MethodKind;
 use crate::modules::Deployment;
+use granary_schema::description::MethodKind;
 
 /// The effects of one running turn.
 pub(super) struct Recorder {

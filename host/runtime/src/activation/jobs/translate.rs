@@ -14,8 +14,8 @@ use granary_core::message::{Caller, Principal, Request, Work};
 use serde_json::value::RawValue;
 
 use crate::activation::grain::Grain;
-use crate::description::{Contract, Method, MethodKind};
 use crate::modules::{Deployment, Modules, TypeRevisions};
+use granary_schema::description::{Contract, Method, MethodKind};
 
 /// The request in the form of the revision that runs, or the failure when that revision has no way to run it. Nothing
 /// ran.

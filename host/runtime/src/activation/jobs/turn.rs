@@ -21,7 +21,7 @@ use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
-use crate::description::Contract;
+use granary_schema::description::Contract;
 
 /// A turn that is over.
 pub(in crate::activation) struct Turn {

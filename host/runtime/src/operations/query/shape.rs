@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use crate::description::is_decimal;
+use granary_schema::description::is_decimal;
 
 /// Subschemas that are followed for one part. Ends cycles of `$ref`.
 const MAX_NODES: usize = 1_000;

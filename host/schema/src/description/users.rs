@@ -66,7 +66,7 @@ impl Action<'_> {
 
 impl UserRule {
     /// Whether every user who has passed `checked` also passes this rule.
-    pub(crate) fn follows_from(&self, checked: &UserRule) -> bool {
+    pub fn follows_from(&self, checked: &UserRule) -> bool {
         (self.key.is_none() || self.key == checked.key) && (self.hook.is_none() || self.hook == checked.hook)
     }
 
@@ -124,7 +124,7 @@ impl super::Contract {
 
 impl Description {
     /// Whether the type has topics or rules for users, which hosts of format level 1 would ignore.
-    pub(crate) fn has_topics_or_users(&self) -> bool {
+    pub fn has_topics_or_users(&self) -> bool {
         !self.topics.is_empty() || self.methods.iter().any(|method| method.users.is_some())
     }
 }

@@ -20,7 +20,7 @@ use granary_protocol::placement::Policy;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use self::meaning::is_decimal;
+pub use self::meaning::is_decimal;
 pub use self::presence::Presence;
 pub use self::users::{Action, Topic, UserRule};
 
@@ -192,7 +192,7 @@ impl Contract {
     }
 
     /// A contract from a document whose bounds were checked.
-    pub(crate) fn of(description: Description) -> Result<Contract, String> {
+    pub fn of(description: Description) -> Result<Contract, String> {
         let durability = Durability::from_word(&description.durability).ok_or_else(|| {
             format!(
                 "invalid durability `{}`: expected committed, relaxed or volatile",
@@ -254,7 +254,7 @@ impl Contract {
     }
 
     /// The arguments as the guest must get them, if that is not as they came.
-    pub(crate) fn exact_args(&self, method: &str, args: &[u8]) -> Option<Vec<u8>> {
+    pub fn exact_args(&self, method: &str, args: &[u8]) -> Option<Vec<u8>> {
         let (_, described) = self.method(self.decimals.get(method)?)?;
         meaning::quote_decimals(&described.params, args)
     }

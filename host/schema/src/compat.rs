@@ -24,7 +24,7 @@ use crate::description::{Contract, Method, MethodKind};
 const DIFFERENCE_LIMIT: usize = 100;
 
 /// The losses of `old`'s callers under `new`, a sentence each.
-pub(crate) fn differences(old: &Contract, new: &Contract) -> Vec<String> {
+pub fn differences(old: &Contract, new: &Contract) -> Vec<String> {
     let mut found = Vec::new();
     if strength(new.durability) < strength(old.durability) {
         found.push(format!(

@@ -42,7 +42,7 @@ pub(super) fn is_float(schema: &Value) -> bool {
     matches!(schema["format"].as_str(), Some("double" | "float"))
 }
 
-pub(crate) fn is_decimal(schema: &Value) -> bool {
+pub fn is_decimal(schema: &Value) -> bool {
     schema["format"] == "decimal" || DECIMAL_PATTERNS.iter().any(|pattern| schema["pattern"] == *pattern)
 }
 
