@@ -1,11 +1,13 @@
-//! Edits a table that the hosts agree on, retrying while other hosts edit it too.
+//! A table that the hosts agree on. The host that edits it pushes the new version to its peers, and every host polls
+//! them in turn for versions that it has missed.
 //!
 //! Replicas store a table as opaque bytes, so a host keeps tables that its release does not know.
 //!
-//! **Not here:** a table's contents, and how other hosts learn of a new version.
+//! **Not here:** a table's contents, and its messages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use granary_core::id::{GrainId, HostId};
@@ -14,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::commands::Edited;
 use super::handle::Handle;
+use super::rpc::Rpc;
 
 /// Upper limit of the random pause between tries when others edit, too; doubles each time. Hosts that paused alike
 /// would take the table from each other for as long as they try.
@@ -24,7 +27,9 @@ const PAUSE_MOST: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct AgreedTable {
     cluster: Handle,
+    me: HostId,
     id: GrainId,
+    polls: AtomicUsize,
     /// Seed of the pauses between tries: another one on each host.
     seed: AtomicU64,
     /// Held during an edit. A second one of this host would only fail, and pause as if another host were at it.
@@ -36,7 +41,9 @@ impl AgreedTable {
     pub fn new(cluster: Handle, me: HostId, name: &str) -> AgreedTable {
         AgreedTable {
             cluster,
+            me,
             id: table_id(name),
+            polls: AtomicUsize::new(0),
             seed: AtomicU64::new(me.0[..8].try_into().map(u64::from_le_bytes).unwrap_or_default()),
             editing: tokio::sync::Mutex::default(),
         }
@@ -68,6 +75,28 @@ impl AgreedTable {
         };
         let agreed = timeout_at(limit, agree).await;
         agreed.inspect_err(|_| self.cluster.close(self.id, None)).ok()
+    }
+
+    /// Sends `request` to all of `hosts` but this one, and returns the responses. A host that misses it polls later.
+    pub async fn push<R: Rpc + Clone>(
+        &self,
+        hosts: &BTreeSet<HostId>,
+        request: &R,
+        timeout: Duration,
+    ) -> Vec<(HostId, R::Response)> {
+        let peers = hosts.iter().copied().filter(|host| *host != self.me);
+        let responses = self.cluster.request_all(peers, request, timeout).join_all().await;
+        responses
+            .into_iter()
+            .filter_map(|(host, response)| Some((host, response.ok()?)))
+            .collect()
+    }
+
+    /// Sends `request` to the next of `hosts` in rotation, leaving out this one.
+    pub async fn poll<R: Rpc>(&self, hosts: &BTreeSet<HostId>, request: &R, timeout: Duration) -> Option<R::Response> {
+        let peers: Vec<_> = hosts.iter().filter(|host| **host != self.me).collect();
+        let peer = peers[self.polls.fetch_add(1, Ordering::Relaxed).checked_rem(peers.len())?];
+        self.cluster.request(*peer, request, timeout).await.ok()
     }
 }
 

@@ -15,7 +15,7 @@ use super::keys::Keys;
 use super::membership_thread::MembershipHandle;
 use super::transport::RpcHandler;
 use super::transport::quic::{Events, HandlerFuture, Held, JoinFuture, Quic, RpcOutcome, Telling};
-use super::wire::{Topic, topic_of};
+use super::wire::{Topic, WireVersion};
 
 /// Bytes of a call that the network's thread decodes itself. A longer one would hold up frames and probes.
 const SHORT_CALL: usize = 16 << 10;
@@ -58,9 +58,10 @@ impl Events for Dispatch {
         })
     }
 
-    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
-        let is_call = matches!(topic_of(&question), Some((Topic::Grains, asked)) if asked.len() <= SHORT_CALL);
-        let (mut answer, runtime) = (self.answerer.answer(from, question), self.runtime.clone());
+    fn ask(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture {
+        let is_call =
+            matches!(&question[..], [topic, call @ ..] if *topic == Topic::Grains as u8 && call.len() <= SHORT_CALL);
+        let (mut answer, runtime) = (self.answerer.answer(from, version, question), self.runtime.clone());
         if is_call {
             // A call's way to its mailbox and its reply's way back are short, and cheaper than waking a worker twice. The
             // turn is a task of its own, and so starts on a worker.

@@ -10,19 +10,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
 use granary_protocol::format_level::{self, FormatLevel};
 use granary_storage::StorageError;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 use super::agreed::AgreedTable;
 use super::error::MemberError;
 use super::handle::{FOLDER, Handle};
 use super::transport::quic::{Quic, keep_bytes};
-use super::wire::{Topic, decode, encode, encode_request};
+use super::wire::{decode, encode};
+use crate::{Handler, Router, RpcResult, rpc};
 
 /// The file in the cluster's directory: the cluster's id and its level, on one line.
 const FILE: &str = "format-level";
@@ -38,11 +37,13 @@ struct FormatStatus {
     level: FormatLevel,
     supported: FormatLevel,
 }
+rpc!(FormatStatus => FormatStatus, Format, since V6);
 
 /// This host's view of the format level.
 pub(super) struct Format {
     quic: Arc<Quic>,
     handle: Handle,
+    table: AgreedTable,
     folder: PathBuf,
     supported: FormatLevel,
     /// Held while the file is written.
@@ -66,6 +67,7 @@ impl Format {
             write(&folder, cluster, level).map_err(|error| MemberError::File(folder.join(FILE), error))?;
         }
         let format = Format {
+            table: AgreedTable::new(handle.clone(), quic.me(), "granary: the format level"),
             quic,
             handle,
             folder,
@@ -76,66 +78,53 @@ impl Format {
         Ok(Arc::new(format))
     }
 
-    /// Answers another host, unless the request cannot be decoded.
-    pub(super) async fn answer(&self, request: &[u8]) -> Option<Bytes> {
-        self.adopt(decode::<FormatStatus>(request)?.level).await;
-        Some(encode(&self.status()))
+    pub(super) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<FormatStatus>(self);
     }
 
     /// Runs until the level is the highest that this host supports.
     pub(super) async fn run(self: Arc<Self>) {
-        let me = self.quic.me();
-        let table = AgreedTable::new(self.handle.clone(), me, "granary: the format level");
-        for round in 0_usize.. {
-            let members = self.members();
-            if self.is_settled() {
-                return;
-            } else if format_level::coordinator(&members) == Some(me) {
-                self.raise(&table).await;
-            } else if let Some(host) = members.iter().nth(round % members.len().max(1)) {
-                self.exchange([*host]).await;
+        while !self.is_settled() {
+            let members = self.handle.members();
+            if format_level::coordinator(&members) == Some(self.quic.me()) {
+                self.raise().await;
+            } else if let Some(status) = self.table.poll(&members, &self.status(), RPC_TIMEOUT).await {
+                self.adopt(status.level).await;
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
     /// Asks a few live hosts for the level, so that a new member knows it before it serves.
-    pub(super) async fn catch_up(self: &Arc<Self>) {
+    pub(super) async fn catch_up(&self) {
         if !self.is_settled() {
             let others = self.handle.others();
-            self.exchange(others.iter().copied().take(3).collect::<Vec<_>>()).await;
+            self.exchange(&others.iter().copied().take(3).collect()).await;
         }
     }
 
-    async fn raise(self: &Arc<Self>, table: &AgreedTable) {
-        let supported = self.exchange(self.hosts()).await;
+    async fn raise(&self) {
+        let supported = self.exchange(&self.hosts()).await;
         // The hosts are listed again: one that has joined meanwhile has not answered.
         let Some(next) = format_level::next(self.handle.format_level(), &self.hosts(), &supported) else {
             return;
         };
         let change = move |bytes: &[u8]| (decode(bytes) < Some(next)).then(|| encode(&next).to_vec());
-        let agreed = table.edit(AGREE_TIMEOUT, change).await;
+        let agreed = self.table.edit(AGREE_TIMEOUT, change).await;
         if let Some(level) = agreed.and_then(|(_, bytes)| decode(&bytes)) {
             self.adopt(level).await;
-            self.exchange(self.hosts()).await;
+            self.exchange(&self.hosts()).await;
         }
     }
 
     /// Exchanges levels with `hosts`. Returns what this host and those that answered support.
-    async fn exchange(self: &Arc<Self>, hosts: impl IntoIterator<Item = HostId>) -> BTreeMap<HostId, FormatLevel> {
-        let (me, request) = (self.quic.me(), encode_request(Topic::Format, &self.status()));
-        let mut requests = JoinSet::new();
-        for host in hosts.into_iter().filter(|host| *host != me) {
-            let (this, request) = (self.clone(), request.clone());
-            requests.spawn(async move {
-                let response = this.handle.request(host, request, RPC_TIMEOUT).await.ok()?;
-                let status: FormatStatus = decode(&response)?;
-                this.adopt(status.level).await;
-                Some((host, status.supported))
-            });
+    async fn exchange(&self, hosts: &BTreeSet<HostId>) -> BTreeMap<HostId, FormatLevel> {
+        let mut supported = BTreeMap::from([(self.quic.me(), self.supported)]);
+        for (host, status) in self.table.push(hosts, &self.status(), RPC_TIMEOUT).await {
+            self.adopt(status.level).await;
+            supported.insert(host, status.supported);
         }
-        let answers = requests.join_all().await.into_iter().flatten();
-        answers.chain([(me, self.supported)]).collect()
+        supported
     }
 
     /// Takes a level that the cluster has agreed on.
@@ -172,15 +161,16 @@ impl Format {
         }
     }
 
-    fn members(&self) -> BTreeSet<HostId> {
-        let config = self.handle.config();
-        let members = config.iter().flat_map(|config| &config.members);
-        members.map(|member| member.host).collect()
-    }
-
     /// The members, and the live hosts that are about to become members.
     fn hosts(&self) -> BTreeSet<HostId> {
-        &self.members() | &self.handle.others()
+        &self.handle.members() | &self.handle.others()
+    }
+}
+
+impl Handler<FormatStatus> for Format {
+    async fn handle(self: &Arc<Self>, _: HostId, theirs: FormatStatus) -> RpcResult<FormatStatus> {
+        self.adopt(theirs.level).await;
+        Ok(self.status())
     }
 }
 

@@ -243,6 +243,13 @@ impl Handle {
         self.others.lock().expect("no panic under this lock").clone()
     }
 
+    /// Returns the members of the configuration, alive or not.
+    pub fn members(&self) -> BTreeSet<HostId> {
+        let config = self.config();
+        let members = config.iter().flat_map(|config| &config.members);
+        members.map(|member| member.host).collect()
+    }
+
     /// Gives the cluster task this host's load report.
     pub(crate) fn report_load(&self, load_report: LoadReport) {
         self.tell(Input::Load(load_report));
@@ -347,7 +354,7 @@ impl Handle {
     }
 
     /// Asks another host a question that may be answered twice.
-    pub async fn request(&self, to: HostId, question: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+    pub async fn request_bytes(&self, to: HostId, question: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         transport::ask(self.transport()?, to, question, timeout).await
     }
 

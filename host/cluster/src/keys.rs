@@ -19,17 +19,14 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use granary_core::id::{HostId, Lsn};
 use granary_protocol::configuration::config::Config;
 use granary_protocol::membership::Life;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 use super::handle::Handle;
-use super::transport::quic::{Authority, Quic};
-use super::transport::{self, CallError};
-use super::wire::{Topic, decode, encode, encode_request};
+use super::transport::quic::{Authority, Identity, Quic};
+use crate::{Handler, Router, Rpc, RpcError, RpcResult, rpc};
 
 /// How long a host may take to answer.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -39,30 +36,48 @@ const LOOK: Duration = Duration::from_millis(200);
 /// Additional pause after no voter has supplied the authority.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// Asks for the authority, with its key.
 #[derive(Serialize, Deserialize)]
-enum KeyRequest {
-    /// Send the authority, to a voter.
-    Authority,
-    /// Make a join token, for a member whose owner wants one.
-    Token { valid_ms: u64 },
-    /// Believe this authority, too.
-    Believe { root: Vec<u8> },
-    /// Show this authority's certificate from now on.
-    Adopt { root: Vec<u8>, certificate: Vec<u8> },
-    /// Believe only the authority whose certificate is shown.
-    BelieveOne,
-    /// The process `life` of `host` lacks commits that `host` has acknowledged, which were durable up to `durable`.
-    Rewound { host: HostId, life: Life, durable: Lsn },
-}
+struct GetAuthority;
+rpc!(GetAuthority => Authority, Keys(0, 0), since V4);
 
+/// Asks for a join token.
 #[derive(Serialize, Deserialize)]
-enum KeyResponse {
-    Authority(Authority),
-    Token(String),
-    PublicKey(Vec<u8>),
-    Done,
-    Refused(String),
+struct IssueToken {
+    valid_ms: u64,
 }
+rpc!(IssueToken => String, Keys(1, 1), since V4);
+
+/// Step 1: trust this authority too. The response is the host's public key.
+#[derive(Serialize, Deserialize)]
+struct Trust {
+    root: Vec<u8>,
+}
+rpc!(Trust => Vec<u8>, Keys(2, 2), since V4);
+
+/// Step 2: present this certificate from now on.
+#[derive(Serialize, Deserialize)]
+struct Adopt {
+    root: Vec<u8>,
+    certificate: Vec<u8>,
+}
+rpc!(Adopt => (), Keys(3, 3), since V4);
+
+/// Step 3: trust only the authority of the presented certificate.
+#[derive(Serialize, Deserialize)]
+struct TrustOne;
+rpc!(TrustOne => (), Keys(4, 3), since V4);
+
+/// The process `life` of `host` lacks commits that `host` has acknowledged, which were durable up to `durable`.
+#[derive(Clone, Serialize, Deserialize)]
+struct Rewound {
+    host: HostId,
+    life: Life,
+    durable: Lsn,
+}
+rpc!(Rewound => (), Keys(5, 3), since V4);
+
+const NO_AUTHORITY: &str = "the host does not hold the certificate authority";
 
 /// Asks and answers about the cluster's authority.
 #[derive(Clone)]
@@ -72,55 +87,31 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// Answers another host's question; `None` when it can't be read.
-    pub(super) fn answer(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
-        let ask: KeyRequest = decode(asked)?;
-        let told = self.cluster_task.config().map_or_else(
-            || KeyResponse::Refused("the cluster configuration is not known yet".to_owned()),
-            |config| self.tell(&config, from, ask).unwrap_or_else(KeyResponse::Refused),
-        );
-        Some(encode(&told))
+    pub(super) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<GetAuthority>(self);
+        router.add::<IssueToken>(self);
+        router.add::<Trust>(self);
+        router.add::<Adopt>(self);
+        router.add::<TrustOne>(self);
+        router.add::<Rewound>(self);
     }
 
-    fn tell(&self, config: &Config, from: HostId, ask: KeyRequest) -> Result<KeyResponse, String> {
-        let quic = &self.quic;
-        if config.member(from).is_none() {
-            return Err("only members may send this request".to_owned());
-        }
-        if !matches!(ask, KeyRequest::Token { .. } | KeyRequest::Rewound { .. }) && !config.is_voter(from) {
-            return Err("only voters may send this request".to_owned());
-        }
-        match ask {
-            KeyRequest::Token { valid_ms } => {
-                let token = quic.token(Duration::from_millis(valid_ms)).map_err(failed)?;
-                Ok(KeyResponse::Token(
-                    token
-                        .ok_or("the host does not hold the certificate authority")?
-                        .to_string(),
-                ))
+    /// Checks that `from` is a member, or a voter, and then does `work`, which may wait for the disk.
+    async fn serve<T: Send + 'static>(
+        self: &Arc<Self>,
+        (from, needs_voter): (HostId, bool),
+        work: impl FnOnce(&Keys, &Config) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, RpcError> {
+        let keys = self.clone();
+        let served = on_disk(move || match keys.cluster_task.config() {
+            None => Err("the cluster configuration is not known yet".to_owned()),
+            Some(config) if config.member(from).is_none() => Err("only members may send this request".to_owned()),
+            Some(config) if needs_voter && !config.is_voter(from) => {
+                Err("only voters may send this request".to_owned())
             }
-            KeyRequest::Rewound { host, life, durable } => {
-                tracing::warn!(%host, by = %from, "detected a process running on an outdated copy of a host's data directory");
-                quic.warn(host, life, durable);
-                Ok(KeyResponse::Done)
-            }
-            KeyRequest::Authority => Ok(KeyResponse::Authority(
-                quic.authority()
-                    .ok_or("the host does not hold the certificate authority")?,
-            )),
-            KeyRequest::Believe { root } => {
-                let shown = quic.change_identity(|identity| {
-                    identity.believe(root);
-                    identity.public_key()
-                });
-                shown.map(KeyResponse::PublicKey).map_err(failed)
-            }
-            KeyRequest::Adopt { root, certificate } => {
-                let adopted = quic.change_identity(|identity| identity.adopt(root, certificate));
-                adopted.map(|()| KeyResponse::Done).map_err(failed)
-            }
-            KeyRequest::BelieveOne => self.believe_one(config).map(|()| KeyResponse::Done),
-        }
+            Some(config) => work(&keys, &config),
+        });
+        served.await.map_err(RpcError::refused)
     }
 
     /// Ends a rotation: this host believes only the new authority.
@@ -136,7 +127,7 @@ impl Keys {
     }
 
     /// Fetches the authority whenever this host should have it and doesn't.
-    pub(super) async fn keep_up(self, me: HostId) {
+    pub(super) async fn keep_up(self: Arc<Self>, me: HostId) {
         loop {
             tokio::time::sleep(LOOK).await;
             let Some(config) = self.cluster_task.config().filter(|config| config.is_voter(me)) else {
@@ -163,9 +154,7 @@ impl Keys {
     }
 
     async fn fetch(&self, from: HostId) -> Result<(), String> {
-        let KeyResponse::Authority(authority) = self.ask(from, &KeyRequest::Authority).await? else {
-            return Err("unexpected response".to_owned());
-        };
+        let authority = self.request(from, &GetAuthority).await.map_err(failed)?;
         let quic = self.quic.clone();
         on_disk(move || quic.take_authority(authority)).await
     }
@@ -180,9 +169,8 @@ impl Keys {
         let valid_ms = u64::try_from(valid.as_millis()).unwrap_or(u64::MAX);
         let mut why = "the cluster configuration is not known yet".to_owned();
         for voter in self.cluster_task.config().iter().flat_map(|config| &config.voters) {
-            match self.ask(*voter, &KeyRequest::Token { valid_ms }).await {
-                Ok(KeyResponse::Token(token)) => return Ok(token),
-                Ok(_) => why = format!("unexpected response from host {voter}"),
+            match self.request(*voter, &IssueToken { valid_ms }).await {
+                Ok(token) => return Ok(token),
                 Err(error) => why = format!("host {voter}: {error}"),
             }
         }
@@ -209,11 +197,11 @@ impl Keys {
         on_disk(move || here.take_over(me, new)).await?;
         let mut behind = Vec::new();
         for (host, key) in keys {
-            let adopt = KeyRequest::Adopt {
+            let adopt = Adopt {
                 root: next.certificate().to_vec(),
                 certificate: next.admit(host, &key).map_err(failed)?,
             };
-            if let Err(why) = self.ask(host, &adopt).await {
+            if let Err(why) = self.request(host, &adopt).await {
                 behind.push(format!("{host} ({why})"));
             }
         }
@@ -225,7 +213,7 @@ impl Keys {
             ));
         }
         for host in &others {
-            if let Err(why) = self.ask(*host, &KeyRequest::BelieveOne).await {
+            if let Err(why) = self.request(*host, &TrustOne).await {
                 behind.push(format!("{host} ({why})"));
             }
         }
@@ -247,9 +235,9 @@ impl Keys {
         let mut keys = Vec::new();
         for host in others {
             let root = next.certificate().to_vec();
-            match self.ask(*host, &KeyRequest::Believe { root }).await {
-                Ok(KeyResponse::PublicKey(key)) => keys.push((*host, key)),
-                Ok(_) => {
+            match self.request(*host, &Trust { root }).await {
+                Ok(key) => keys.push((*host, key)),
+                Err(RpcError::Malformed) => {
                     return Err(format!(
                         "nothing has changed: host {host} runs a different release; finish the upgrade and rotate again"
                     ));
@@ -277,28 +265,71 @@ impl Keys {
 
     /// Tells the other members of a process that lacks commits that its host has acknowledged.
     pub(super) async fn warn(self, me: HostId, host: HostId, life: Life, durable: Lsn) {
-        let Some(config) = self.cluster_task.config() else {
-            return;
-        };
-        let others = config.members.iter().map(|member| member.host);
-        let asked = others.filter(|other| *other != me && *other != host).map(|other| {
-            let keys = self.clone();
-            async move { keys.ask(other, &KeyRequest::Rewound { host, life, durable }).await }
-        });
+        let members = self.cluster_task.members().into_iter();
+        let others = members.filter(|other| *other != me && *other != host);
+        let warning = Rewound { host, life, durable };
         // A member that doesn't answer can't take the process for the host either.
-        let _ = asked.collect::<JoinSet<_>>().join_all().await;
+        self.cluster_task
+            .request_all(others, &warning, PATIENCE)
+            .join_all()
+            .await;
     }
 
-    async fn ask(&self, host: HostId, ask: &KeyRequest) -> Result<KeyResponse, String> {
-        let answer = transport::ask(&*self.quic, host, encode_request(Topic::Keys, ask), PATIENCE).await;
-        let answer = answer.map_err(|error| match error {
-            CallError::NotSent(why) | CallError::Unknown(why) => why,
-        })?;
-        match decode(&answer) {
-            Some(KeyResponse::Refused(why)) => Err(why),
-            Some(told) => Ok(told),
-            None => Err("cannot decode the response".to_owned()),
-        }
+    async fn request<R: Rpc>(&self, host: HostId, request: &R) -> RpcResult<R> {
+        self.cluster_task.request(host, request, PATIENCE).await
+    }
+}
+
+impl Handler<GetAuthority> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, _: GetAuthority) -> RpcResult<GetAuthority> {
+        self.serve((from, true), |keys, _| Ok(keys.quic.authority().ok_or(NO_AUTHORITY)?))
+            .await
+    }
+}
+
+impl Handler<IssueToken> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, IssueToken { valid_ms }: IssueToken) -> RpcResult<IssueToken> {
+        let issue = move |keys: &Keys, _: &Config| {
+            let token = keys.quic.token(Duration::from_millis(valid_ms)).map_err(failed)?;
+            Ok(token.ok_or(NO_AUTHORITY)?.to_string())
+        };
+        self.serve((from, false), issue).await
+    }
+}
+
+impl Handler<Trust> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, Trust { root }: Trust) -> RpcResult<Trust> {
+        let trust = |identity: &mut Identity| {
+            identity.believe(root);
+            identity.public_key()
+        };
+        self.serve((from, true), |keys, _| keys.quic.change_identity(trust).map_err(failed))
+            .await
+    }
+}
+
+impl Handler<Adopt> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, Adopt { root, certificate }: Adopt) -> RpcResult<Adopt> {
+        let adopt = |identity: &mut Identity| identity.adopt(root, certificate);
+        self.serve((from, true), |keys, _| keys.quic.change_identity(adopt).map_err(failed))
+            .await
+    }
+}
+
+impl Handler<TrustOne> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, _: TrustOne) -> RpcResult<TrustOne> {
+        self.serve((from, true), Keys::believe_one).await
+    }
+}
+
+impl Handler<Rewound> for Keys {
+    async fn handle(self: &Arc<Self>, from: HostId, Rewound { host, life, durable }: Rewound) -> RpcResult<Rewound> {
+        let warn = move |keys: &Keys, _: &Config| {
+            tracing::warn!(%host, by = %from, "detected a process running on an outdated copy of a host's data directory");
+            keys.quic.warn(host, life, durable);
+            Ok(())
+        };
+        self.serve((from, false), warn).await
     }
 }
 
@@ -316,14 +347,22 @@ fn failed(error: impl Display) -> String {
 
 #[cfg(test)]
 mod tests {
+    use granary_wire_schema::{WireSchema, rpcs};
+
     use super::*;
-    use granary_wire_schema::WireSchema;
 
     #[test]
-    fn forms_of_questions_about_keys_are_those_that_other_hosts_know() {
-        WireSchema::default()
-            .with::<KeyRequest>()
-            .with::<KeyResponse>()
-            .check("keys");
+    fn the_key_rpcs_have_their_released_formats() {
+        let schema = rpcs!(
+            WireSchema::default(),
+            GetAuthority,
+            IssueToken,
+            Trust,
+            Adopt,
+            TrustOne,
+            Rewound
+        );
+        let schema = schema.response::<String>(rpc::refusal_tag(crate::Topic::Keys).unwrap());
+        schema.check_rpcs("keys", ["KeyRequest", "KeyResponse"]);
     }
 }

@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::id::HostId;
@@ -40,6 +39,7 @@ use super::format::Format;
 use super::handle::{self, FOLDER, Handle, Inbox, Start};
 use super::keys::Keys;
 use super::membership_thread::{self, MembershipHandle, keep_book, read_book};
+use super::rpc::Router;
 use super::shared::{self, heartbeat::Heart};
 use super::startup::Startup;
 use super::transport::RpcHandler;
@@ -365,14 +365,10 @@ impl ClusterMember {
             .unwrap_or_else(|_| Err("the host is shutting down".to_owned()))
     }
 
-    /// Answers another host's question about the cluster's authority; `None` when it can't be read.
-    pub fn handle_key_request(&self, from: HostId, asked: &Bytes) -> Option<Bytes> {
-        self.keys().answer(from, asked)
-    }
-
-    /// Answers another host's request about the format level; `None` when it can't be read.
-    pub async fn handle_format_request(&self, request: &[u8]) -> Option<Bytes> {
-        self.format.answer(request).await
+    /// Serves the RPCs about the certificate authority and the format level.
+    pub fn register(&self, router: &mut Router) {
+        self.keys().register(router);
+        self.format.register(router);
     }
 
     /// Runs a task until it ends or the host stops. A task that panics ends the host.
@@ -382,11 +378,9 @@ impl ClusterMember {
         tasks.spawn(threads::task(name, task));
     }
 
-    fn keys(&self) -> Keys {
-        Keys {
-            quic: self.quic.clone(),
-            cluster_task: self.handle.clone(),
-        }
+    fn keys(&self) -> Arc<Keys> {
+        let (quic, cluster_task) = (self.quic.clone(), self.handle.clone());
+        Arc::new(Keys { quic, cluster_task })
     }
 
     /// Asks the other hosts to go on without this one.

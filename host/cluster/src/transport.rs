@@ -63,18 +63,20 @@ pub(crate) async fn ask(
 pub(crate) type RpcFuture = std::pin::Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send>>;
 
 /// Why a call to another host got no answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The request can't have reached the peer.
+    #[error("{0}")]
     NotSent(String),
     /// The request may have reached the peer.
+    #[error("{0}")]
     Unknown(String),
 }
 
 /// Answers the questions of peers.
 pub trait RpcHandler: Send + Sync {
     /// Answers a question of another host.
-    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture;
+    fn answer(&self, from: HostId, version: crate::WireVersion, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join. Ends when this host takes part in the cluster, or can't.
     fn joins(&self, host: HostId, from: SocketAddr) -> JoinFuture;
 }

@@ -5,6 +5,7 @@
 //! dropped.
 
 mod older;
+mod since;
 mod version;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(super) use self::older::{from_peer, to_peer};
+pub use self::since::Since;
 pub use self::version::WireVersion;
 
 /// Bytes that hold most messages: room for them is made at once, not by doubling from eight.
@@ -38,8 +40,8 @@ pub enum Topic {
     Grains = 1,
     /// The types' revisions and modules.
     Revisions = 2,
-    /// Status, moves and logs of grains and hosts.
-    Views = 3,
+    /// The RPCs of the host's services, such as status, migration and logs.
+    Services = 3,
     /// The cluster's authority and join tokens.
     Keys = 4,
     /// The cluster's format level.
@@ -57,23 +59,6 @@ pub enum Topic {
 /// Encodes a question on a topic.
 pub fn encode_request<T: Serialize>(topic: Topic, value: &T) -> Bytes {
     encode(&(topic as u8, value))
-}
-
-/// Splits a question into its topic and the rest; `None` when there's no such topic.
-pub fn topic_of(question: &Bytes) -> Option<(Topic, Bytes)> {
-    let topic = match question.first()? {
-        1 => Topic::Grains,
-        2 => Topic::Revisions,
-        3 => Topic::Views,
-        4 => Topic::Keys,
-        5 => Topic::Format,
-        6 => Topic::TypeConfig,
-        7 => Topic::Claims,
-        8 => Topic::Streams,
-        16 => Topic::Tapes,
-        _ => return None,
-    };
-    Some((topic, question.slice(1..)))
 }
 
 /// Encodes messages for one peer as one frame.

@@ -2,6 +2,8 @@
 
 pub mod attempts;
 
+use crate::codec::serde_as_text;
+
 use std::fmt;
 
 /// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
@@ -243,6 +245,10 @@ impl fmt::Display for Code {
         f.write_str(self.as_str())
     }
 }
+
+// A newer host may send words that this release does not know.
+serde_as_text!(Code, |word| Ok(Code::from_word(word).unwrap_or(Code::Internal)));
+serde_as_text!(Durability, |word| Ok(Durability::from_word(word).unwrap_or_default()));
 
 /// A failed call, as its caller hears of it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::de::Error;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{DecodeError, Reader, put_bytes};
+use crate::codec::{DecodeError, Reader, put_bytes, serde_as_text};
 
 /// The longest grain key, in bytes. Longer keys would bloat every log record and every index entry.
 pub const KEY_LIMIT: usize = 1024;
@@ -71,6 +72,9 @@ impl GrainKey {
     }
 }
 
+serde_as_text!(GrainType, |name| GrainType::new(name).map_err(Error::custom));
+serde_as_text!(GrainKey, |key| GrainKey::new(key).map_err(Error::custom));
+
 impl fmt::Display for GrainType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
@@ -84,7 +88,7 @@ impl fmt::Display for GrainKey {
 }
 
 /// A grain's full name. Ordered by type, then key. Cloning copies two pointers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrainName {
     /// The grain's type.
     pub kind: GrainType,

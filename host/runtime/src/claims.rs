@@ -89,7 +89,7 @@ impl Claims {
         if answer.as_ref().is_none_or(|answer| answer.asked_at <= since) {
             let asked_at = Instant::now();
             let response = cluster
-                .request(claim.host, encode_request(Topic::Claims, &()), RPC_TIMEOUT)
+                .request_bytes(claim.host, encode_request(Topic::Claims, &()), RPC_TIMEOUT)
                 .await;
             let nonces = response.ok().and_then(|bytes| decode(&bytes));
             *answer = Some(Answer { asked_at, nonces });

@@ -78,7 +78,7 @@ pub use crate::activation::LEVELS;
 use crate::activation::{Catalog, Parts};
 pub use crate::activation::{GrainActivity, LogFilter, LogRecord, TurnRecord};
 pub use crate::activation::{GrainImage, SavedState, StateFormat};
-use granary_cluster::{ClusterMember, Handle};
+use granary_cluster::{ClusterMember, Handle, Router, Topic};
 
 use crate::calls::Calls;
 use crate::claims::Claims;
@@ -136,6 +136,22 @@ impl Operations {
             http_address: OnceLock::new(),
             tickets: tickets::Tickets::default(),
         })
+    }
+
+    /// Serves other hosts' requests.
+    pub fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add_topic(Topic::Claims, self.clone(), |this, _, _| async move {
+            Some(this.held_claims())
+        });
+        router.add_topic(Topic::Streams, self.clone(), |this, _, request| async move {
+            this.streams.handle_rpc(&request).await
+        });
+        router.add_topic(Topic::Tapes, self.clone(), |this, _, request| async move {
+            this.handle_tape_rpc(&request).await
+        });
+        router.add_topic(Topic::Services, self.clone(), |this, _, request| async move {
+            this.handle_rpc(&request).await
+        });
     }
 
     /// Returns the cluster as this host sees it; `None` for a host that is alone, or whose cluster task doesn't

@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use granary_base::audit::{Audit, Entry};
 use granary_cluster::{
-    ClusterConfig, ClusterMember, Handle, HandlerFuture, Inbox, JoinFuture, MemberError, MemberSettings, RpcHandler,
-    RpcOutcome, Topic, topic_of,
+    ClusterConfig, ClusterMember, Handle, HandlerFuture, Inbox, JoinFuture, MemberError, MemberSettings, Router,
+    RpcHandler, RpcOutcome, Topic, WireVersion,
 };
 use granary_core::id::{HostId, Lsn};
 use granary_http::{OwnerSocket, WaitingServer};
@@ -103,6 +103,8 @@ pub(super) struct Membership {
     handle: Handle,
     /// Keeps up with what other hosts deploy, once this host takes part.
     follower: OnceLock<Arc<Follower>>,
+    /// Set once this host takes part.
+    router: OnceLock<Router>,
     tasks: Mutex<JoinSet<()>>,
     this: Weak<Membership>,
 }
@@ -124,9 +126,24 @@ impl Membership {
             audit: audit.clone(),
             handle,
             follower: OnceLock::new(),
+            router: OnceLock::new(),
             tasks: Mutex::default(),
             this: this.clone(),
         })
+    }
+
+    /// Collects the handlers of all RPCs.
+    fn router(&self, follower: &Arc<Follower>) -> Router {
+        let mut router = Router::default();
+        let calls = (self.operations.calls().clone(), self.handle.clone());
+        router.add_topic(Topic::Grains, calls, |(calls, cluster), from, request| async move {
+            calls.handle_rpc(&cluster, from, request).await
+        });
+        follower.register(&mut router);
+        self.member.register(&mut router);
+        self.operations.parts().configs.register(&mut router);
+        self.operations.register(&mut router);
+        router
     }
 
     /// Writes into the audit log that a host joins. When that fails, the host isn't let in.
@@ -155,48 +172,10 @@ impl Membership {
 }
 
 impl RpcHandler for Membership {
-    fn answer(&self, from: HostId, question: Bytes) -> HandlerFuture {
-        let (Some((topic, asked)), Some(follower)) = (topic_of(&question), self.follower.get()) else {
-            return Box::pin(std::future::ready(RpcOutcome::NotTaken));
-        };
-        // A question that can't be read isn't taken on; any other gets an answer.
-        let answered = |answer: Option<Bytes>| answer.map_or(RpcOutcome::NotTaken, RpcOutcome::With);
-        match topic {
-            Topic::Grains => {
-                let (calls, cluster) = (self.operations.calls().clone(), self.handle.clone());
-                Box::pin(async move { answered(calls.handle_rpc(&cluster, from, asked).await) })
-            }
-            Topic::Revisions => {
-                let follower = follower.clone();
-                Box::pin(async move { answered(follower.answer(&asked).await) })
-            }
-            Topic::Keys => {
-                let member = self.member.clone();
-                // An answer may write files, and wait for them.
-                let answer = tokio::task::spawn_blocking(move || member.handle_key_request(from, &asked));
-                Box::pin(async move { answer.await.map_or(RpcOutcome::Lost, answered) })
-            }
-            Topic::Format => {
-                let member = self.member.clone();
-                Box::pin(async move { answered(member.handle_format_request(&asked).await) })
-            }
-            Topic::TypeConfig => {
-                let configs = self.operations.parts().configs.clone();
-                Box::pin(async move { answered(configs.handle_rpc(&asked).await) })
-            }
-            Topic::Claims => Box::pin(std::future::ready(RpcOutcome::With(self.operations.held_claims()))),
-            Topic::Streams => {
-                let streams = self.operations.streams().clone();
-                Box::pin(async move { answered(streams.handle_rpc(&asked).await) })
-            }
-            Topic::Tapes => {
-                let operations = self.operations.clone();
-                Box::pin(async move { answered(operations.handle_tape_rpc(&asked).await) })
-            }
-            Topic::Views => {
-                let operations = self.operations.clone();
-                Box::pin(async move { answered(operations.handle_rpc(&asked).await) })
-            }
+    fn answer(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture {
+        match self.router.get() {
+            Some(router) => router.handle(from, version, question),
+            None => Box::pin(std::future::ready(RpcOutcome::NotTaken)),
         }
     }
 

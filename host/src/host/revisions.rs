@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request, table_id};
+use granary_cluster::{AgreedTable, Handle, Handler, Router, RpcResult, decode, encode, rpc, table_id};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::format_level::FormatLevel;
@@ -32,29 +31,29 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// How many of a type's newest revisions a shared store always keeps, as a data directory does.
 const KEPT: usize = 64;
 
+/// Asks for the table and its version, if that is above this one.
 #[derive(Serialize, Deserialize)]
-enum RevisionRequest {
-    /// Send the table, if it's newer than this version.
-    Since(u64),
-    /// Take this version of the table.
-    Take(u64, Vec<u8>),
-    /// Send a module's bytes.
-    Module([u8; 32]),
-    /// The revisions of a type that the host keeps.
-    Kept(String),
-    /// Send the description of this revision of a type, if it is the current one.
-    Describe(String, u32),
-}
+struct PollTable(u64);
+rpc!(PollTable => Option<(u64, Vec<u8>)>, Revisions(0, 0), since V4);
+
+/// Delivers a version of the table. The response says whether its modules are ready.
+#[derive(Clone, Serialize, Deserialize)]
+struct PushTable(u64, Vec<u8>);
+rpc!(PushTable => bool, Revisions(1, 1), since V4);
 
 #[derive(Serialize, Deserialize)]
-enum RevisionResponse {
-    Table(Option<(u64, Vec<u8>)>),
-    /// Whether the table's modules are ready.
-    Taken(bool),
-    Module(Option<Vec<u8>>),
-    Kept(Option<Vec<u32>>),
-    Description(Option<Vec<u8>>),
-}
+struct GetModule(ModuleHash);
+rpc!(GetModule => Option<Vec<u8>>, Revisions(2, 2), since V4);
+
+/// Asks which revisions of a type the host keeps.
+#[derive(Clone, Serialize, Deserialize)]
+struct ListKept(GrainType);
+rpc!(ListKept => Option<BTreeSet<Revision>>, Revisions(3, 3), since V4);
+
+/// Asks for a revision's description, if it is the current one.
+#[derive(Clone, Serialize, Deserialize)]
+struct Describe(GrainType, Revision);
+rpc!(Describe => Option<Vec<u8>>, Revisions(4, 4), since V6);
 
 /// The agreed table, as far as this host has heard.
 pub(super) struct Revisions {
@@ -94,21 +93,8 @@ impl Revisions {
         self.newest.lock().expect("no panic under this lock").clone()
     }
 
-    fn others(&self) -> Vec<HostId> {
-        let config = self.cluster.config();
-        let members = config.iter().flat_map(|config| &config.members);
-        members
-            .map(|member| member.host)
-            .filter(|host| *host != self.me)
-            .collect()
-    }
-
-    async fn ask(&self, to: HostId, ask: &RevisionRequest, patience: Duration) -> Option<RevisionResponse> {
-        let answer = self
-            .cluster
-            .request(to, encode_request(Topic::Revisions, ask), patience)
-            .await;
-        decode(&answer.ok()?)
+    fn others(&self) -> impl Iterator<Item = HostId> {
+        self.cluster.members().into_iter().filter(|host| *host != self.me)
     }
 
     /// Changes the table, unless too few hosts answer in time.
@@ -133,17 +119,6 @@ impl Revisions {
             tokio::spawn(store.retain_modules(table_id(Table::NAME), agreed.version, named));
         }
     }
-
-    /// Tells others of a new table. Hosts that don't answer catch up later.
-    async fn tell_all(&self, version: u64, table: &[u8]) {
-        let mut telling = tokio::task::JoinSet::new();
-        for host in self.others() {
-            let asked = encode_request(Topic::Revisions, &RevisionRequest::Take(version, table.to_vec()));
-            let cluster = self.cluster.clone();
-            telling.spawn(async move { cluster.request(host, asked, PUSH_PATIENCE).await });
-        }
-        telling.join_all().await;
-    }
 }
 
 impl Consensus for Revisions {
@@ -157,7 +132,8 @@ impl Consensus for Revisions {
                 )
             })?;
             if self.hear(version, bytes.clone()) {
-                self.tell_all(version, &bytes).await;
+                let push = PushTable(version, bytes.clone());
+                self.table.push(&self.cluster.members(), &push, PUSH_PATIENCE).await;
             }
             agreed(version, &bytes).inspect(|agreed| self.delete_unused_modules(agreed))
         })
@@ -206,8 +182,7 @@ impl Consensus for Revisions {
                     .ok()?;
             }
             for host in self.others() {
-                let told = self.ask(host, &RevisionRequest::Module(module.0), FETCH_PATIENCE).await;
-                if let Some(RevisionResponse::Module(Some(bytes))) = told {
+                if let Ok(Some(bytes)) = self.cluster.request(host, &GetModule(module), FETCH_PATIENCE).await {
                     return Some(bytes);
                 }
             }
@@ -216,16 +191,11 @@ impl Consensus for Revisions {
     }
 
     fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>> {
-        let request = RevisionRequest::Describe(kind.as_str().to_owned(), revision.0);
-        let request = encode_request(Topic::Revisions, &request);
+        let request = Describe(kind.clone(), revision);
         Box::pin(async move {
-            let mut asking = tokio::task::JoinSet::new();
-            for host in self.others() {
-                let (cluster, request) = (self.cluster.clone(), request.clone());
-                asking.spawn(async move { decode(&cluster.request(host, request, READ_PATIENCE).await.ok()?) });
-            }
-            while let Some(response) = asking.join_next().await {
-                if let Ok(Some(RevisionResponse::Description(Some(document)))) = response {
+            let mut responses = self.cluster.request_all(self.others(), &request, READ_PATIENCE);
+            while let Some(response) = responses.join_next().await {
+                if let Ok((_, Ok(Some(document)))) = response {
                     return Some(document);
                 }
             }
@@ -237,19 +207,16 @@ impl Consensus for Revisions {
         if let Some(store) = self.cluster.shared_store() {
             return Box::pin(self.kept_in(&**store, kind.clone()));
         }
-        let asked = encode_request(Topic::Revisions, &RevisionRequest::Kept(kind.as_str().to_owned()));
+        let request = ListKept(kind.clone());
         Box::pin(async move {
-            let mut asking = tokio::task::JoinSet::new();
-            for host in self.others() {
-                let (cluster, asked) = (self.cluster.clone(), asked.clone());
-                asking.spawn(async move { cluster.request(host, asked, READ_PATIENCE).await });
-            }
             let mut all = BTreeSet::new();
-            for answer in asking.join_all().await {
-                let Some(RevisionResponse::Kept(Some(kept))) = decode(&answer.ok()?) else {
-                    return None;
-                };
-                all.extend(kept.into_iter().map(Revision));
+            for (_, kept) in self
+                .cluster
+                .request_all(self.others(), &request, READ_PATIENCE)
+                .join_all()
+                .await
+            {
+                all.extend(kept.ok()??);
             }
             Some(all)
         })
@@ -261,27 +228,12 @@ impl Follower {
         Arc::new(Follower { revisions, modules })
     }
 
-    /// Answers another host about revisions, unless the question can't be read.
-    pub(super) async fn answer(&self, asked: &[u8]) -> Option<Bytes> {
-        let told = match decode::<RevisionRequest>(asked)? {
-            RevisionRequest::Since(version) => {
-                RevisionResponse::Table(Some(self.revisions.newest()).filter(|newest| newest.0 > version))
-            }
-            RevisionRequest::Take(version, table) => {
-                self.revisions.hear(version, table);
-                RevisionResponse::Taken(self.follow().await)
-            }
-            RevisionRequest::Module(module) => RevisionResponse::Module(self.modules.bytes(&ModuleHash(module)).await),
-            RevisionRequest::Describe(kind, revision) => {
-                let kind = GrainType::new(&kind).ok()?;
-                RevisionResponse::Description(self.modules.description(&kind, Revision(revision)))
-            }
-            RevisionRequest::Kept(kind) => {
-                let kept = self.modules.stored_revisions(&GrainType::new(&kind).ok()?).await;
-                RevisionResponse::Kept(kept.map(|kept| kept.iter().map(|revision| revision.0).collect()))
-            }
-        };
-        Some(encode(&told))
+    pub(super) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<PollTable>(self);
+        router.add::<PushTable>(self);
+        router.add::<GetModule>(self);
+        router.add::<ListKept>(self);
+        router.add::<Describe>(self);
     }
 
     /// Brings this host's earlier revisions into the table, then keeps up with the others until the task is dropped.
@@ -314,17 +266,11 @@ impl Follower {
     }
 
     async fn keep_up(&self) {
-        for turn in 0_usize.. {
+        loop {
             self.follow().await;
             tokio::time::sleep(CATCH_UP).await;
-            let others = self.revisions.others();
-            if others.is_empty() {
-                continue;
-            }
-            let version = self.revisions.newest().0;
-            let (other, ask) = (others[turn % others.len()], RevisionRequest::Since(version));
-            let told = self.revisions.ask(other, &ask, FETCH_PATIENCE).await;
-            if let Some(RevisionResponse::Table(Some((version, table)))) = told {
+            let (members, poll) = (self.revisions.cluster.members(), PollTable(self.revisions.newest().0));
+            if let Some(Some((version, table))) = self.revisions.table.poll(&members, &poll, FETCH_PATIENCE).await {
                 self.revisions.hear(version, table);
             }
         }
@@ -361,6 +307,37 @@ impl Follower {
     }
 }
 
+impl Handler<PollTable> for Follower {
+    async fn handle(self: &Arc<Self>, _: HostId, PollTable(version): PollTable) -> RpcResult<PollTable> {
+        Ok(Some(self.revisions.newest()).filter(|newest| newest.0 > version))
+    }
+}
+
+impl Handler<PushTable> for Follower {
+    async fn handle(self: &Arc<Self>, _: HostId, PushTable(version, table): PushTable) -> RpcResult<PushTable> {
+        self.revisions.hear(version, table);
+        Ok(self.follow().await)
+    }
+}
+
+impl Handler<GetModule> for Follower {
+    async fn handle(self: &Arc<Self>, _: HostId, GetModule(module): GetModule) -> RpcResult<GetModule> {
+        Ok(self.modules.bytes(&module).await)
+    }
+}
+
+impl Handler<ListKept> for Follower {
+    async fn handle(self: &Arc<Self>, _: HostId, ListKept(kind): ListKept) -> RpcResult<ListKept> {
+        Ok(self.modules.stored_revisions(&kind).await)
+    }
+}
+
+impl Handler<Describe> for Follower {
+    async fn handle(self: &Arc<Self>, _: HostId, Describe(kind, revision): Describe) -> RpcResult<Describe> {
+        Ok(self.modules.description(&kind, revision))
+    }
+}
+
 /// Applies a change to an encoded table, if it changes anything.
 fn changed(bytes: &[u8], change: &TableEdit) -> Option<Vec<u8>> {
     let next = change(&table(bytes)?)?;
@@ -385,7 +362,8 @@ fn table(bytes: &[u8]) -> Option<Table> {
 
 #[cfg(test)]
 mod tests {
-    use granary_wire_schema::WireSchema;
+    use granary_cluster::Rpc;
+    use granary_wire_schema::{WireSchema, rpcs};
 
     use super::*;
 
@@ -406,10 +384,15 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_questions_about_revisions_are_those_that_other_hosts_know() {
-        WireSchema::default()
-            .with::<RevisionRequest>()
-            .with::<RevisionResponse>()
-            .check("revisions");
+    fn the_revision_rpcs_have_their_released_formats() {
+        rpcs!(
+            WireSchema::default(),
+            PollTable,
+            PushTable,
+            GetModule,
+            ListKept,
+            Describe
+        )
+        .check_rpcs("revisions", ["RevisionRequest", "RevisionResponse"]);
     }
 }

@@ -1,18 +1,21 @@
 //! Compares the schemas of peer messages with golden files. An accidental change would split a cluster during a
 //! rolling upgrade.
 //!
-//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test forms` rewrites the files. Review the diff. A variant appended to a request
-//! needs nothing more, because older hosts reject it. Any other change needs a new `WireVersion` and a translation for
-//! hosts of the previous version.
+//! `GRANARY_WRITE_GOLDEN=1 cargo xtask test formats forms` updates the files; review the diff. A new RPC only adds lines.
+//! Any other change needs a new `WireVersion`, and a translation for hosts of the previous version.
+
+mod rpcs;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_reflection::{ContainerFormat, Samples, Tracer, TracerConfig};
+use serde_reflection::{ContainerFormat, Format, Registry, Samples, Tracer, TracerConfig};
 
 /// The schema of some types in serde's model, which is postcard's.
 pub struct WireSchema {
     tracer: Tracer,
     samples: Samples,
+    /// Requests and responses, each with its tag.
+    messages: [Vec<(u8, Format)>; 2],
 }
 
 impl Default for WireSchema {
@@ -21,10 +24,13 @@ impl Default for WireSchema {
             .is_human_readable(false)
             .record_samples_for_structs(true)
             // The last word of a set of slots isn't 0.
-            .default_u64_value(1);
+            .default_u64_value(1)
+            // Grain types and keys are validated.
+            .default_string_value("a".to_owned());
         WireSchema {
             tracer: Tracer::new(config),
             samples: Samples::new(),
+            messages: Default::default(),
         }
     }
 }
@@ -44,9 +50,9 @@ impl WireSchema {
 
     /// Compares the schema with the golden file of this name.
     pub fn check(self, name: &str) {
-        let golden = format!("{}/golden/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-        let text = self.text();
-        if std::env::var_os("GRANARY_WRITE_GOLDEN").is_some() {
+        let golden = path(name);
+        let text = text(&self.tracer.registry().expect("a schema of which nothing is missing"));
+        if is_writing() {
             std::fs::write(&golden, &text).expect("the golden file can be written");
         }
         let expected = std::fs::read_to_string(&golden).unwrap_or_default();
@@ -55,20 +61,27 @@ impl WireSchema {
             "the schema differs from {golden}: see tests/wire-schema/src/lib.rs"
         );
     }
+}
 
-    /// A line for each struct, and for each variant of an enum with its number.
-    fn text(self) -> String {
-        let registry = self.tracer.registry().expect("a schema of which nothing is missing");
-        let mut lines = Vec::new();
-        for (name, format) in registry {
-            match format {
-                ContainerFormat::Enum(variants) => lines.extend(variants.iter().map(|(number, variant)| {
-                    let value = serde_json::to_string(&variant.value).expect("JSON");
-                    format!("{name} {number} {} {value}\n", variant.name)
-                })),
-                other => lines.push(format!("{name} {}\n", serde_json::to_string(&other).expect("JSON"))),
-            }
+fn path(name: &str) -> String {
+    format!("{}/golden/{name}.txt", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn is_writing() -> bool {
+    std::env::var_os("GRANARY_WRITE_GOLDEN").is_some()
+}
+
+/// A line for each struct, and for each variant of an enum with its number.
+fn text(registry: &Registry) -> String {
+    let mut lines = Vec::new();
+    for (name, format) in registry {
+        match format {
+            ContainerFormat::Enum(variants) => lines.extend(variants.iter().map(|(number, variant)| {
+                let value = serde_json::to_string(&variant.value).expect("JSON");
+                format!("{name} {number} {} {value}\n", variant.name)
+            })),
+            other => lines.push(format!("{name} {}\n", serde_json::to_string(other).expect("JSON"))),
         }
-        lines.concat()
     }
+    lines.concat()
 }

@@ -4,7 +4,7 @@
 //! version since V4. Hosts without a common one don't get a connection.
 //!
 //! The program itself knows the newest version only. Frames are translated at the end of the connection (`older`).
-//! Questions aren't: they change by new kinds at the end of an enum, which an older host refuses (`NotTaken`).
+//! RPCs are not: each names its first version, and so does each field that is added to a response (`since`).
 
 use granary_protocol::format_level::FormatLevel;
 
@@ -12,7 +12,7 @@ use granary_protocol::format_level::FormatLevel;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WireVersion {
     /// Load reports don't say which release the sender runs.
-    V4,
+    V4 = 4,
     /// The version of release 8bdc53f.
     V5,
     /// This release's own. It adds kinds of messages, which older peers are not sent.

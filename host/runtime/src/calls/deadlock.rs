@@ -177,7 +177,9 @@ impl Calls {
         tokio::time::sleep(AGAIN).await;
         if probe_deadlock().await {
             self.note_deadlock(Some(caller), callee, RequestId([0; 16]));
-            let _ = cluster.request(to, GrainRequest::cancel(number), ANSWER_PATIENCE).await;
+            let _ = cluster
+                .request_bytes(to, GrainRequest::cancel(number), ANSWER_PATIENCE)
+                .await;
         }
     }
 
@@ -193,7 +195,7 @@ impl Calls {
 
     async fn probe_at(&self, cluster: &Handle, host: HostId, origin: GrainId, at: GrainId, hops: u8) -> bool {
         let answer = cluster
-            .request(host, GrainRequest::probe_deadlock(origin, at, hops), ANSWER_PATIENCE)
+            .request_bytes(host, GrainRequest::probe_deadlock(origin, at, hops), ANSWER_PATIENCE)
             .await;
         answer.ok().and_then(|answer| decode::<bool>(&answer)).unwrap_or(false)
     }
@@ -256,7 +258,9 @@ impl Calls {
             .get(&call)
             .copied();
         if let Some((_, to, number)) = passed {
-            let _ = cluster.request(to, GrainRequest::cancel(number), ANSWER_PATIENCE).await;
+            let _ = cluster
+                .request_bytes(to, GrainRequest::cancel(number), ANSWER_PATIENCE)
+                .await;
         }
     }
 }

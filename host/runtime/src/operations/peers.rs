@@ -115,7 +115,7 @@ pub(super) async fn ask_within(
     let mut host = host;
     for _ in 0..HOPS_MOST {
         let answer = cluster
-            .request(host, encode_request(Topic::Views, asked), patience)
+            .request_bytes(host, encode_request(Topic::Services, asked), patience)
             .await;
         match decode(&answer.ok()?)? {
             ViewResponse::Elsewhere(next) => host = next,

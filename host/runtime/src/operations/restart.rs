@@ -54,7 +54,7 @@ impl Operations {
             return self.begin_restart(program).await.map_err(refused);
         };
         let program = program.map(|program| program.to_string_lossy().into_owned());
-        let order = encode_request(Topic::Views, &ViewRequest::Restart { program });
+        let order = encode_request(Topic::Services, &ViewRequest::Restart { program });
         // Once: a second order would restart the host a second time.
         let answer = self.cluster().ok_or_else(alone)?.call(host, order, CHECKING).await;
         match answer.map(|answer| decode(&answer)) {

@@ -6,13 +6,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use granary_cluster::{AgreedTable, Handle, Topic, decode, encode, encode_request};
+use granary_cluster::{AgreedTable, Handle, Handler, Router, RpcResult, decode, encode, rpc};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainType, HostId};
 use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 use super::TypeConfigs;
 use super::table::{ConfigTable, Edit};
@@ -24,11 +22,12 @@ const POLL: Duration = Duration::from_secs(1);
 const FIRST_POLL: Duration = Duration::from_millis(50);
 
 /// Both the request and the response: the sender's version, and its table if the receiver may lack it.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct ConfigMessage {
     version: u64,
     table: Option<ConfigTable>,
 }
+rpc!(ConfigMessage => ConfigMessage, TypeConfig, since V6);
 
 #[derive(Debug)]
 pub(super) struct Replicated {
@@ -80,28 +79,25 @@ impl TypeConfigs {
     pub async fn follow(self: Arc<Self>) {
         let Some(cluster) = self.cluster.get() else { return };
         let mut has_heard = false;
-        for round in 0_usize.. {
+        loop {
             let others = cluster.handle.others();
             // A new member may not know the level yet, so it asks regardless, until it has tried one peer.
-            if let Some(host) = others.iter().nth(round % others.len().max(1))
-                && (!has_heard || self.active_cluster().is_some())
-            {
-                self.exchange(cluster, [host].into_iter(), None).await;
+            if !others.is_empty() && (!has_heard || self.active_cluster().is_some()) {
+                let (version, table) = (self.table().version, None);
+                let response = cluster
+                    .agreed
+                    .poll(&others, &ConfigMessage { version, table }, RPC_TIMEOUT)
+                    .await;
+                self.hear(response.and_then(|response| response.table)).await;
                 has_heard = true;
             }
             tokio::time::sleep(if has_heard { POLL } else { FIRST_POLL }).await;
         }
     }
 
-    /// Answers another host, unless the request cannot be decoded.
-    pub async fn handle_rpc(&self, request: &[u8]) -> Option<Bytes> {
-        let request: ConfigMessage = decode(request)?;
-        self.hear(request.table).await;
-        let own = self.table();
-        Some(encode(&ConfigMessage {
-            version: own.version,
-            table: (own.version > request.version).then(|| ConfigTable::clone(&own)),
-        }))
+    /// Serves other hosts' pushes and polls.
+    pub fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<ConfigMessage>(self);
     }
 
     pub(super) async fn agree(&self, cluster: &Replicated, kind: GrainType, edit: Edit) -> Result<(), CallFailure> {
@@ -126,24 +122,23 @@ impl TypeConfigs {
             .await
             .ok_or_else(|| no_quorum(cluster))?;
         self.hear(decode(&bytes)).await;
-        let table = ConfigTable::clone(&self.table());
-        self.exchange(cluster, cluster.handle.others().iter(), Some(table))
-            .await;
+        let message = self.message_for(None);
+        for (_, response) in cluster
+            .agreed
+            .push(&cluster.handle.others(), &message, RPC_TIMEOUT)
+            .await
+        {
+            self.hear(response.table).await;
+        }
         outcome.lock().expect("no panic under this lock").clone()
     }
 
-    async fn exchange(&self, cluster: &Replicated, hosts: impl Iterator<Item = &HostId>, table: Option<ConfigTable>) {
-        let version = self.table().version;
-        let request = encode_request(Topic::TypeConfig, &ConfigMessage { version, table });
-        let mut requests = JoinSet::new();
-        for &host in hosts {
-            let (handle, request) = (cluster.handle.clone(), request.clone());
-            requests.spawn(async move {
-                decode::<ConfigMessage>(&handle.request(host, request, RPC_TIMEOUT).await.ok()?)?.table
-            });
-        }
-        while let Some(newer) = requests.join_next().await {
-            self.hear(newer.ok().flatten()).await;
+    /// This host's version, with the table unless the receiver is known to have that version.
+    fn message_for(&self, theirs: Option<u64>) -> ConfigMessage {
+        let own = self.table();
+        ConfigMessage {
+            version: own.version,
+            table: (Some(own.version) > theirs).then(|| ConfigTable::clone(&own)),
         }
     }
 
@@ -157,6 +152,13 @@ impl TypeConfigs {
     fn active_cluster(&self) -> Option<&Replicated> {
         let cluster = self.cluster.get();
         cluster.filter(|cluster| cluster.handle.format_level() >= FormatLevel::EFFECTS)
+    }
+}
+
+impl Handler<ConfigMessage> for TypeConfigs {
+    async fn handle(self: &Arc<Self>, _: HostId, request: ConfigMessage) -> RpcResult<ConfigMessage> {
+        self.hear(request.table).await;
+        Ok(self.message_for(Some(request.version)))
     }
 }
 

@@ -119,6 +119,7 @@ impl Membership {
         let follower = self
             .follower
             .get_or_init(|| Follower::new(revisions, parts.modules.clone()));
+        self.router.get_or_init(|| self.router(follower));
         let following = threads::task("revisions", follower.clone().run());
         parts.configs.replicate(self.handle.clone(), self.member.me()).await;
         let mut tasks = self.tasks.lock().await;

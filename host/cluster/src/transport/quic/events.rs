@@ -8,6 +8,7 @@ use granary_core::id::{HostId, Lsn};
 use granary_protocol::membership::Life;
 
 use super::allowance::Held;
+use crate::wire::WireVersion;
 
 /// An answer on its way.
 pub type HandlerFuture = Pin<Box<dyn Future<Output = RpcOutcome> + Send>>;
@@ -61,8 +62,8 @@ pub(crate) trait Events: Send + Sync {
     fn datagram(&self, from: HostId, datagram: Bytes);
     /// Notes that `host` is at a dialled address.
     fn introduced(&self, host: HostId, address: std::net::SocketAddr);
-    /// Answers a question.
-    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture;
+    /// Answers a question that came on a connection of this version.
+    fn ask(&self, from: HostId, version: WireVersion, question: Bytes) -> HandlerFuture;
     /// Prepares for a host that is about to join.
     fn joins(&self, host: HostId, from: std::net::SocketAddr) -> JoinFuture;
     /// Ends this process before it does any harm: host `by` takes another process for this host, for good.

@@ -137,6 +137,7 @@ async fn serve_peer(quic: &Quic, link: Link) {
 /// Passes a peer's messages on until its connection ends.
 async fn listen(quic: &Quic, link: &Arc<Link>) -> ConnectionError {
     let (events, from, connection) = (quic.events(), link.peer, &link.connection);
+    let version = wire_version(connection);
     loop {
         tokio::select! {
             datagram = connection.read_datagram() => match datagram {
@@ -163,7 +164,7 @@ async fn listen(quic: &Quic, link: &Arc<Link>) -> ConnectionError {
                         let Ok((question, held)) = message::read(&mut receive, &questions).await else { return };
                         let taken = desk.take();
                         let answer = match taken {
-                            Some(_) => events.ask(from, question).await,
+                            Some(_) => events.ask(from, version, question).await,
                             None => RpcOutcome::NotTaken,
                         };
                         drop(held);

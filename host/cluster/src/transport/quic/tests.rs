@@ -64,7 +64,7 @@ impl Events for Heard {
         self.news.notify_waiters();
     }
 
-    fn ask(&self, from: HostId, question: Bytes) -> HandlerFuture {
+    fn ask(&self, from: HostId, _: WireVersion, question: Bytes) -> HandlerFuture {
         let gate = self.gate.clone();
         Box::pin(async move {
             match &question[..] {
