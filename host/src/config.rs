@@ -5,13 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use granary_base::spans::Sampling;
-use granary_core::activation::Limits;
-
 pub use granary_cluster::{ClusterConfig, Secret, Startup, WireVersion};
+use granary_core::activation::Limits;
 use granary_http::HttpConfig;
 pub use granary_outgoing::ClientConfig as OutgoingConfig;
 pub use granary_postgres::Config as DatabaseConfig;
-pub use granary_runtime::operations::ArchiveConfig;
+pub use granary_services::ArchiveConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
 use granary_wasm::snapshot::SnapshotConfig;

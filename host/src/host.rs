@@ -28,9 +28,30 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
+use granary_base::audit::{self, Audit};
+use granary_base::clock::Clock;
+use granary_base::outlet;
+use granary_base::spans::Spans;
+use granary_base::telemetry::Metrics;
+use granary_base::threads::{self, Background};
+use granary_cluster::{ClusterMember, Handle, MemberError, channel_to_task};
 use granary_core::id::ModuleHash;
 use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
+use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
+pub use granary_runtime::activation::machine_memory;
+use granary_runtime::activation::{
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
+    Records, ResidentLimit, WriteStall, default_budget,
+};
+use granary_runtime::calls::Calls;
+use granary_runtime::modules::Modules;
+use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
+use granary_runtime::type_config::TypeConfigs;
+use granary_services::{Executable, Operations};
+use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
+use granary_wasm::snapshot::{Method, Tracking};
+use granary_wasm::{CheckedModule, Engine, Pool};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
@@ -40,28 +61,6 @@ use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
 use self::running::Running;
-use granary_base::audit::{self, Audit};
-use granary_base::clock::Clock;
-use granary_base::outlet;
-use granary_base::spans::Spans;
-use granary_base::telemetry::Metrics;
-use granary_base::threads::{self, Background};
-use granary_cluster::{ClusterMember, Handle, MemberError, channel_to_task};
-use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
-pub use granary_runtime::activation::machine_memory;
-use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
-    Records, ResidentLimit, WriteStall, default_budget,
-};
-use granary_runtime::calls::Calls;
-use granary_runtime::modules::Modules;
-use granary_runtime::operations::{Executable, Operations};
-use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
-use granary_runtime::type_config::TypeConfigs;
-use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
-use granary_wasm::snapshot::{Method, Tracking};
-use granary_wasm::{CheckedModule, Engine, Pool};
-
 use crate::config::{BUDGET_LEAST, HostConfig};
 
 /// How long the token holds that a host prints when it starts.

@@ -14,8 +14,9 @@ pub use granary_base::{audit, duration, outlet, spans, telemetry, text_file};
 #[doc(hidden)]
 pub use granary_base::{clock, threads};
 pub use granary_http as http;
-pub use granary_runtime::{calls, modules, operations, restart, type_config};
+pub use granary_runtime::{calls, modules, restart, type_config};
 pub use granary_schema::description;
+pub use granary_services as services;
 pub use granary_storage as storage;
 pub use granary_wasm as wasm;
 pub use granary_wasm::snapshot;

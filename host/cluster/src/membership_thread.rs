@@ -17,6 +17,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::clock::Clock;
+use granary_base::threads;
 use granary_core::id::HostId;
 use granary_core::time::Time;
 use granary_protocol::configuration::config::{ClusterId, ConfigNumber};
@@ -26,9 +28,6 @@ use granary_protocol::placement::LoadReport;
 use self::book::Book;
 pub(super) use self::book::{keep_book, read_book};
 use self::seeds::Seeds;
-use granary_base::clock::Clock;
-use granary_base::threads;
-
 use super::error::disowned;
 use super::handle::{FOLDER, Handle};
 use super::transport::Transport;

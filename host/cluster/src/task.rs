@@ -20,12 +20,11 @@ use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::id::{GrainId, GrainName, HostId};
 use granary_core::message::Token;
+use granary_core::time::Time;
 use granary_protocol::cluster::{self as machine, ActivationEvent, Edited, Input, Output, PeerMessage};
 use granary_protocol::configuration::config::Config;
 use granary_protocol::placement::LoadReport;
 use granary_protocol::routing;
-
-use granary_core::time::Time;
 use granary_storage::Storage;
 use tokio::runtime;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -38,7 +37,6 @@ use self::frames::LARGE_BYTES;
 use super::backend::Backend;
 use super::commands::Counts;
 use super::commands::{ActivationListener, ClusterCommand, Edit, Hold, OpenError, Route, TaskStatus};
-
 use super::persistence::reader::Reader;
 use super::transport::Transport;
 use super::transport::quic::Held;

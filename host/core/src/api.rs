@@ -2,9 +2,9 @@
 
 pub mod attempts;
 
-use crate::codec::serde_as_text;
-
 use std::fmt;
+
+use crate::codec::serde_as_text;
 
 /// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
 /// for [`Committed`], so the SDKs recognize such a failure by this prefix. It must never change.

@@ -12,16 +12,16 @@ use granary_core::system::Listing;
 use granary_protocol::placement::Health;
 use granary_runtime::calls::{Authorization, Calls, Deletion, Invocation, Queued};
 use granary_runtime::modules::{Deployment, Modules, RevisionSummary};
-use granary_runtime::operations::{
+use granary_runtime::restart::Checked;
+use granary_runtime::type_config::TypeConfigs;
+use granary_schema::description::Contract;
+use granary_services::streams::Streams;
+use granary_services::{
     Activity, ActivityFilter, ClusterView, DeadLetterFilter, DeadLetterPage, GrainStatus, KeyPage, LogCursor,
     LogFilter, LogPage, MemoryStatus, MigrationList, Operations, ProgramStatus, Query, QueryOrder, QueryResult,
     TurnRecord, UpgradeStatus,
 };
-use granary_runtime::operations::{DryRun, DryRunOptions, Footprint, HttpAddress};
-use granary_runtime::restart::Checked;
-use granary_runtime::streams::Streams;
-use granary_runtime::type_config::TypeConfigs;
-use granary_schema::description::Contract;
+use granary_services::{DryRun, DryRunOptions, Footprint, HttpAddress};
 
 /// A type's current revision, as far as HTTP needs it: a [`Deployment`] without its code.
 #[derive(Clone, Debug)]

@@ -72,7 +72,7 @@ pub use waiting::WaitingServer;
 use granary_base::audit::Audit;
 use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
-use granary_runtime::operations::Operations;
+use granary_services::Operations;
 
 /// The parts of a host that the HTTP side works with.
 pub struct HttpParts {

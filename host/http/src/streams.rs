@@ -9,7 +9,7 @@
 //!   socket         /v1/socket
 //! ```
 //!
-//! **Not here:** following grains (`granary_runtime::streams`).
+//! **Not here:** following grains (`granary_services::streams`).
 
 mod encoding;
 pub(super) mod places;

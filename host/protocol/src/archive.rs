@@ -30,12 +30,12 @@ mod model;
 mod progress;
 mod rules;
 
+use granary_core::id::{Ballot, Seq};
 use serde::{Deserialize, Serialize};
 
 pub use self::cut::{Chosen, Cut, Floors, Report, Reported};
 pub use self::freeze::Freeze;
 pub use self::progress::{Base, Mark, Progress, Start};
-use granary_core::id::{Ballot, Seq};
 
 /// Orders a grain's accepted commits in a cluster. Of two chosen commits, the higher one descends from the lower one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -23,9 +23,10 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::HostId;
+
 use crate::configuration::config::{Config, Member, Replicas};
 use crate::slot::{SLOTS, Slot};
-use granary_core::id::HostId;
 use table::Table;
 
 /// The replicas of every slot among `members`, with as few changes as possible against `before`.

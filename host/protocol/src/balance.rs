@@ -38,6 +38,10 @@ mod work;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 pub use self::call_graph::{CallGraph, Edge, Edges};
 pub use self::exchange::{Amounts, Candidate, Offer};
 pub use self::load::{Amount, Resource};
@@ -47,9 +51,6 @@ pub use self::work::{GrainWork, WorkWindow};
 use crate::configuration::config::Config;
 use crate::placement::LoadReport;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// Limits and times of balancing.
 #[derive(Clone, Copy, Debug)]

@@ -26,6 +26,10 @@ pub mod soundness;
 
 use std::collections::{BTreeSet, VecDeque};
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::message::Token;
+use granary_core::time::Time;
+
 use self::activations::{Activations, Effects};
 pub use self::event::{ActivationEvent, Checked, ClusterRecord, Edited, Input, OpenError, Opened, Output, PeerMessage};
 use self::garbage::Rounds;
@@ -36,9 +40,6 @@ use crate::replication::messages::{CommitHash, GrainState};
 use crate::replication::proposer;
 use crate::routing::ForwardState;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::message::Token;
-use granary_core::time::Time;
 
 /// All protocols of one host's part in its cluster, with their records. Made by
 /// [`Recovery::finish`](recovery::Recovery::finish).

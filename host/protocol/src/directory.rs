@@ -28,6 +28,10 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 use self::asker::{Asker, Letter};
 pub use self::event::{Input, Located, Lost, Output, Question};
 use self::host_view::HostView;
@@ -38,9 +42,6 @@ pub use self::settings::Settings;
 use crate::configuration::config::ConfigNumber;
 use crate::placement::Loads;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// Hosts whose load is kept; as many as may be known.
 const HOSTS_MOST: usize = 4_096;

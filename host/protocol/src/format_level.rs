@@ -12,10 +12,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
+use serde::{Deserialize, Serialize};
 
 /// A set of formats. Each level includes the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -29,10 +29,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
+use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::config::ClusterId;
-use granary_core::id::HostId;
 
 /// The largest expected size, and the most addresses in one survey. Every waiting host contacts every other one.
 pub const HOSTS_LIMIT: usize = 256;

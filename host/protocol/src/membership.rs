@@ -49,6 +49,9 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use foca::{Foca, Member, NoCustomBroadcast, Timer};
+use granary_core::id::HostId;
+use granary_core::rng::Rng;
+use granary_core::time::Time;
 
 pub use self::event::{DropReason, Input, Output};
 use self::health::Health;
@@ -61,9 +64,6 @@ pub use self::settings::Settings;
 use self::timers::Timers;
 pub use self::view::{MemberChange, MemberStatus, MembershipView, Seen};
 use self::wire::Wire;
-use granary_core::id::HostId;
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// How often a good-bye is said, in case one gets lost.
 const GOODBYES: u8 = 4;

@@ -20,15 +20,15 @@ mod health;
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+use granary_core::rng::Rng;
+use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 pub use self::health::{Health, HealthReports};
 use crate::configuration::config::Config;
 use crate::release::ReleaseNumber;
 use crate::slot::Slot;
-use granary_core::id::HostId;
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// A memory share from which on a host counts as full.
 const MEMORY_FULL: f64 = 0.85;

@@ -36,6 +36,9 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use granary_core::api::Durability;
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
+use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use self::listing::Listing;
@@ -45,9 +48,6 @@ pub use self::reading::{BatchId, Called, Tally};
 use self::reading::{Grain, Reading};
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::slot::Slot;
-use granary_core::api::Durability;
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
-use granary_core::time::Time;
 
 /// How many keys a host lists at a time.
 pub const PAGE: usize = 1_000;

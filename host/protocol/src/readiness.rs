@@ -12,8 +12,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::configuration::config::{Config, SlotReplicas};
 use granary_core::id::HostId;
+
+use crate::configuration::config::{Config, SlotReplicas};
 
 /// Why a cluster member cannot serve calls. Both states end without operator action once peers are reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

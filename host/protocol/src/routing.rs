@@ -21,14 +21,14 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::message::Token;
+use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use self::cache::Cache;
 use crate::directory::{self, Directory, DirectoryMessage, Located, Lost};
 use crate::placement::Policy;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::message::Token;
-use granary_core::time::Time;
 
 /// How often a request is forwarded at most. One forward is normal, two when something has just moved; a circle of
 /// wrong caches ends here.

@@ -22,6 +22,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::message::Token;
+use granary_core::time::Time;
+
 pub use self::ownership::FULL_BATCH;
 use self::ownership::{Effects, Note, Ownership};
 pub use self::request::{Acquire, Acquired, Append, Owner, Request, Response};
@@ -32,9 +36,6 @@ use crate::directory::{self, DirectoryMessage, Question};
 use crate::membership::{MemberChange, MemberStatus, Seen};
 use crate::replication::messages::CommitHash;
 use crate::routing::{self, ForwardState, Routing};
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::message::Token;
-use granary_core::time::Time;
 
 /// The configuration for the store's members, of which there is at least one. A slot's "replicas" store nothing: they
 /// keep its part of the directory, and its grains are placed on them.

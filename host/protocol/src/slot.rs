@@ -8,9 +8,8 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::GrainId;
+use serde::{Deserialize, Serialize};
 
 /// How many slots there are. Part of the wire and disk formats: it never changes.
 pub const SLOTS: u16 = 4096;

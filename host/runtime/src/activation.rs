@@ -28,41 +28,41 @@ mod unsaved_changes;
 mod waiter;
 mod work_meter;
 
+pub(crate) use granary_wasm::LogLevel;
+
 pub use backlog::{Backlog, BacklogLimits};
 pub use call_router::{CallRouter, Delivery};
 pub(crate) use call_router::{Receipted, Replies};
 pub use catalog::Catalog;
 pub use driver::GrainActivity;
-pub use driver::{Driver, Recorded};
+pub use driver::{Driver, DriverStatus, Recorded};
 pub use handed_over::{GrainRecord, HandedOver};
 pub use hub::{Hub, json_line};
 pub use jobs::WriteStall;
-pub(crate) use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
+pub use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::effects::message_to;
 pub use jobs::effects::schedule_json;
 pub use jobs::image::{GrainImage, SavedState, StateFormat};
-pub(crate) use jobs::image::{read_image, save_image};
+pub use jobs::image::{read_image, save_image};
 pub(crate) use jobs::stateless::run_stateless;
 pub(crate) use jobs::translate::adapt_to_host;
 #[doc(hidden)]
 pub use jobs::unrepresentable::fuzz_unrepresentable;
 #[doc(hidden)]
 pub use jobs::upgrade::floats::fuzz_floats;
-pub(crate) use jobs::upgrade::imported::{load_image, upgrade_image};
-pub(crate) use jobs::upgrade::trial::{Trial, try_upgrade};
+pub use jobs::upgrade::imported::{load_image, upgrade_image};
+pub use jobs::upgrade::trial::{Trial, try_upgrade};
 pub use memory::budget::machine_memory;
-pub use memory::budget::{Budget, BudgetLimits, BudgetView, MemoryUsage, Meter, default_budget};
+pub use memory::budget::{Budget, BudgetLimits, BudgetView, Charge, MemoryUsage, Meter, default_budget};
 pub use memory::growth::GrowthGate;
 pub use memory::monitor::MemoryMonitor;
 pub(crate) use memory::reservation::of_bytes as reserve_bytes;
 pub use memory::resident_limit::ResidentLimit;
 pub use parts::Parts;
-pub(crate) use parts::unavailable;
+pub use parts::unavailable;
 pub use records::LEVELS;
 pub use records::{LogFilter, LogRecord};
 pub use records::{Records, RecordsPage};
 pub use release::CommitWaiters;
 pub use turn_history::TurnRecord;
 pub(crate) use waiter::{WaitEdge, Waiter};
-
-pub(crate) use granary_wasm::LogLevel;

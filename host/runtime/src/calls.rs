@@ -58,7 +58,7 @@ use self::deadlock::RemoteCalls;
 use self::effects::Deliveries;
 use self::images::HeldImages;
 use self::local::Pending;
-pub use self::migrating::Migrations;
+pub use self::migrating::{Migration, Migrations};
 pub use self::queued::Queued;
 use self::read_cache::{Lookup, Reads};
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
@@ -111,7 +111,7 @@ impl Calls {
 
     /// Brings a request to its grain, wherever that is, and waits for the reply. The turn goes on when this future is
     /// dropped.
-    pub(crate) fn serve(&self, envelope: Envelope) -> impl Future<Output = Reply> {
+    pub fn serve(&self, envelope: Envelope) -> impl Future<Output = Reply> {
         self.serve_in_order(envelope, None)
     }
 

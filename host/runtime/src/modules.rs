@@ -23,16 +23,16 @@ use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_schema::compat;
+use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
-use granary_schema::description::Contract;
-
-pub use self::failed_upgrades::{UpgradeFailure, UpgradeStatus};
+pub use self::departures::Departures;
+pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeStatus};
 use self::following::Following;
 use self::pending::Pending;
-pub(crate) use self::revisions::Target;
+pub use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
 use self::revisions::unknown_type;
 pub use self::table::{Agreed, Consensus, ConsensusFuture, Table, TableEdit};
@@ -61,7 +61,7 @@ impl Deployment {
         self.module == *tombstone::HASH
     }
 
-    pub(crate) fn code(&self) -> &Arc<Module> {
+    pub fn code(&self) -> &Arc<Module> {
         &self.code
     }
 }
@@ -214,7 +214,7 @@ impl Modules {
     }
 
     /// Marks a type as deleted, unless it already is. Returns the revision that does so.
-    pub(crate) async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
+    pub async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
         self.find(kind).await?;
         let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
         Ok(tombstone.revision)
@@ -229,12 +229,12 @@ impl Modules {
     }
 
     /// A type's revisions, for calls to its grains.
-    pub(crate) fn revisions(&self, kind: &GrainType) -> Result<Arc<TypeRevisions>, CallFailure> {
+    pub fn revisions(&self, kind: &GrainType) -> Result<Arc<TypeRevisions>, CallFailure> {
         self.shared.revisions(kind).ok_or_else(|| self.shared.missing(kind))
     }
 
     /// A revision that grains still have, with its code.
-    pub(crate) async fn revision(
+    pub async fn revision(
         &self,
         revisions: &TypeRevisions,
         revision: Revision,
@@ -244,7 +244,7 @@ impl Modules {
     }
 
     /// The revision with this number, for its promises to callers.
-    pub(crate) async fn numbered(
+    pub async fn numbered(
         &self,
         revisions: &TypeRevisions,
         revision: Revision,

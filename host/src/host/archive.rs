@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use granary_archive::UNFINISHED;
 use granary_base::telemetry::Figure;
-use granary_runtime::operations::{ArchiveStatus, Operations};
+use granary_services::{ArchiveStatus, Operations};
 
 use crate::config::HostConfig;
 

@@ -16,7 +16,7 @@ use granary_cluster::{
 use granary_core::id::{HostId, Lsn};
 use granary_http::{OwnerSocket, WaitingServer};
 use granary_runtime::activation::{CommitWaiters, Parts};
-use granary_runtime::operations::Operations;
+use granary_services::Operations;
 use granary_storage::DurableSink;
 use serde_json::Value;
 use tokio::sync::Mutex;

@@ -8,7 +8,7 @@ use std::time::Instant;
 use granary_cluster::ClusterMember;
 use granary_protocol::stopping::ShutdownStatus;
 use granary_runtime::activation::{GrainRecord, MemoryMonitor};
-use granary_runtime::operations::{Archiver, Operations};
+use granary_services::{Archiver, Operations};
 use granary_storage::Storage;
 use tokio::task::JoinSet;
 

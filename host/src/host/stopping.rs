@@ -10,7 +10,7 @@ use granary_core::id::{GrainId, HostId};
 use granary_protocol::slot::Slot;
 use granary_protocol::stopping::{self, Company, Output, Report, ShutdownStatus, Stopping};
 use granary_runtime::activation::{Catalog, Driver};
-use granary_runtime::operations::Operations;
+use granary_services::Operations;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

@@ -5,7 +5,6 @@
 use std::time::{Duration, Instant};
 
 use granary_protocol::configuration::config::Config;
-
 use granary_protocol::slot::SlotSet;
 
 use super::{ClusterMember, READY_PATIENCE, degraded};

@@ -6,6 +6,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use granary_protocol::configuration::config::ClusterId;
 use granary_storage::{SharedStore, Storage};
 
 use crate::addresses::resolve;
@@ -15,7 +16,6 @@ use crate::error::MemberError;
 use crate::handle::FOLDER;
 use crate::transport::quic::{Authority, AuthorityError, Identity, Origin, keep_bytes};
 use crate::wire::{decode, encode};
-use granary_protocol::configuration::config::ClusterId;
 
 const MARKER: &str = "database";
 const TABLE: &str = "granary: the certificate authority";

@@ -76,9 +76,7 @@ use self::strangers::Strangers;
 use self::tls::Credentials;
 use self::token_book::TokenBook;
 use self::traffic::Traffic;
-
 use crate::wire::WireVersion;
-
 pub(crate) use allowance::Held;
 pub use authority::AuthorityError;
 pub(crate) use authority::{Authority, keep_bytes};

@@ -1,13 +1,13 @@
 //! Turns a token or a ticket into a principal, and limits the rate of users' requests.
 //!
-//! **Not here:** host names and origins (`security`), how tickets reach other hosts (`granary_runtime::operations`).
+//! **Not here:** host names and origins (`security`), how tickets reach other hosts (`granary_services`).
 
 use std::sync::Arc;
 
 use axum::http::Uri;
 use axum::http::request::Parts;
 use granary_core::api::Code;
-use granary_runtime::operations::TICKET_PREFIX;
+use granary_services::TICKET_PREFIX;
 use tokio::time::Instant;
 
 use super::rights::Rights;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::Seq;
-use granary_runtime::operations::{At, Position};
+use granary_services::{At, Position};
 
 use super::query;
 

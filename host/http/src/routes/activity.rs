@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId};
 use granary_runtime::calls::{CallCounts, Wait};
-use granary_runtime::operations::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
+use granary_services::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 use serde_json::{Value, json};
 
 use crate::api::{Api, Caller, refuse};

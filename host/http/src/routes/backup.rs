@@ -9,7 +9,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use granary_archive::format_time;
 use granary_core::api::Code;
-use granary_runtime::operations::{BackupCursor, Operations};
+use granary_services::{BackupCursor, Operations};
 use serde_json::{Value, json};
 
 use crate::api::{Api, Caller, refuse};

@@ -8,7 +8,7 @@ use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
-use granary_runtime::operations::TICKET_LIFETIME;
+use granary_services::TICKET_LIFETIME;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

@@ -8,7 +8,7 @@ use axum::http::{Method, Uri, header};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName};
-use granary_runtime::operations::DeadLetterFilter;
+use granary_services::DeadLetterFilter;
 use serde::Serialize;
 use serde_json::json;
 

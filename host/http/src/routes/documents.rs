@@ -1,8 +1,8 @@
 //! JSON documents of types and their upgrades, for several routes.
 
 use granary_core::id::GrainType;
-use granary_runtime::operations::{UpgradeFailure, UpgradeStatus};
 use granary_schema::description::Method;
+use granary_services::{UpgradeFailure, UpgradeStatus};
 use serde_json::{Value, json};
 
 use crate::access::About;

@@ -9,7 +9,7 @@ use axum::extract::{Extension, Path, Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use granary_core::api::{CallFailure, Code};
-use granary_runtime::operations::DryRunOptions;
+use granary_services::DryRunOptions;
 use serde_json::{Value, json};
 
 use super::modules::read_module;

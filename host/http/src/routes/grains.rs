@@ -8,7 +8,7 @@ use axum::http::{self, Method, StatusCode};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_runtime::calls::Deletion;
-use granary_runtime::operations::TurnRecord;
+use granary_services::TurnRecord;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 

@@ -8,8 +8,8 @@ use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::GrainName;
-use granary_runtime::operations::{Changes, CommitInfo};
 use granary_schema::description::MethodKind;
+use granary_services::{Changes, CommitInfo};
 use serde_json::{Value, json};
 
 use super::invoke::{deployed, method_of};

@@ -9,7 +9,7 @@ use axum::extract::Extension;
 use axum::response::{IntoResponse, Response};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_runtime::operations::{Operations, SavedState};
+use granary_services::{Operations, SavedState};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId, RequestId};
-use granary_runtime::operations::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
+use granary_services::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;

@@ -14,8 +14,8 @@ use futures_util::stream::{Stream, unfold};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_protocol::query::{Completeness, Cut};
-use granary_runtime::operations::{GrainFailure, QueryOrder, QueryResult, Reduction, Row, Warning};
 use granary_schema::description::MethodKind;
+use granary_services::{GrainFailure, QueryOrder, QueryResult, Reduction, Row, Warning};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -246,7 +246,7 @@ fn bad(detail: String) -> CallFailure {
 
 #[cfg(test)]
 mod tests {
-    use granary_runtime::operations::Fold;
+    use granary_services::Fold;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use axum::extract::{Extension, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
-use granary_runtime::operations::RestoreOptions;
+use granary_services::RestoreOptions;
 use serde_json::{Value, json};
 
 use super::grains::{cursor, key_of};

@@ -12,7 +12,7 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, Seq};
-use granary_runtime::operations::{GrainImage, Operations, StateFormat};
+use granary_services::{GrainImage, Operations, StateFormat};
 use serde_json::json;
 
 use super::import;

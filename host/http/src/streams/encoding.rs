@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use granary_core::id::RequestId;
-use granary_runtime::streams::{Shared, Update};
+use granary_services::streams::{Shared, Update};
 
 use crate::error::HttpError;
 

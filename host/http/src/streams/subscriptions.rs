@@ -15,8 +15,8 @@ use granary_core::api::Code;
 use granary_core::id::{GrainName, Revision};
 use granary_core::system::Cursor;
 use granary_runtime::calls::{Freshness, Invocation};
-use granary_runtime::streams::{Inbox, Shared, Stream, Update};
 use granary_schema::description::{Action, MethodKind};
+use granary_services::streams::{Inbox, Shared, Stream, Update};
 use tokio::time::Instant;
 
 use super::places::Permit;

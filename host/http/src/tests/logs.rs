@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use granary_runtime::operations::LogRecord;
+use granary_services::LogRecord;
 
 use super::super::HttpConfig;
 use super::script::Served;

@@ -16,16 +16,16 @@ use granary_protocol::query::Completeness;
 use granary_protocol::release::ReleaseNumber;
 use granary_runtime::calls::{AdmissionControl, Authorization, CallTimes, Deletion, Invocation};
 use granary_runtime::modules::RevisionSummary;
-use granary_runtime::operations::{
+use granary_runtime::restart::Checked;
+use granary_runtime::type_config::TypeConfigs;
+use granary_schema::description::Contract;
+use granary_services::{
     Activity, ActivityFilter, ClusterView, GrainFailure, GrainStatus, KeyPage, LogCursor, LogFilter, LogPage,
     LogRecord, MemoryStatus, Migration, MigrationList, ProgramStatus, QueryOrder, QueryResult, Row, TurnRecord,
     UpgradeFailure, UpgradeStatus,
 };
-use granary_runtime::operations::{DeadLetterFilter, DeadLetterPage};
-use granary_runtime::operations::{DryRun, DryRunOptions};
-use granary_runtime::restart::Checked;
-use granary_runtime::type_config::TypeConfigs;
-use granary_schema::description::Contract;
+use granary_services::{DeadLetterFilter, DeadLetterPage};
+use granary_services::{DryRun, DryRunOptions};
 use prometheus::Registry;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -242,7 +242,7 @@ impl Backend for Script {
         ticket.strip_prefix("ticket-").map(str::to_owned)
     }
 
-    fn streams(&self) -> Result<&Arc<granary_runtime::streams::Streams>, CallFailure> {
+    fn streams(&self) -> Result<&Arc<granary_services::streams::Streams>, CallFailure> {
         Err(CallFailure::before(Code::NotImplemented, "the script has no streams"))
     }
 
@@ -357,7 +357,7 @@ impl Backend for Script {
         Ok(KeyPage { keys, next })
     }
 
-    async fn footprint(&self, _: &GrainType) -> Result<granary_runtime::operations::Footprint, CallFailure> {
+    async fn footprint(&self, _: &GrainType) -> Result<granary_services::Footprint, CallFailure> {
         Err(CallFailure::before(Code::Trap, "the script runs no guest"))
     }
 

@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::commit::NOTHING;
+use granary_core::id::{Ballot, GrainName, HostId};
+
 use super::Rank;
 use super::rules::Rule;
 use crate::configuration::config::SlotReplicas;
 use crate::replication::messages::CommitHash;
-use granary_core::commit::NOTHING;
-use granary_core::id::{Ballot, GrainName, HostId};
 
 /// One record of a host's tape. `B` is whatever the caller wants back for a commit.
 #[derive(Clone, Debug)]

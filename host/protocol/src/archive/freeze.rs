@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+
 use super::Mark;
 use super::rules::Rule;
-use granary_core::id::HostId;
 
 /// One attempt to mark all tapes.
 #[derive(Debug, Default)]

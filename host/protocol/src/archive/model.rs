@@ -5,11 +5,12 @@ mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::HostId;
+
 use self::world::{GRAINS, HOSTS, Id, World, hash, host, name};
 use super::rules::{BROKEN, Rule};
 use super::{Cut, Floors, Freeze, Mark, Progress, Rank, Report, Reported, Start};
 use crate::configuration::config::{ConfigNumber, Replicas, SlotReplicas};
-use granary_core::id::HostId;
 
 const SEEDS: u64 = 150;
 const ROUNDS: usize = 30;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
 use super::rules::Rule;
-use granary_core::id::HostId;
 
 /// A position on a tape.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

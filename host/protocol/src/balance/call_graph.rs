@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
+use serde::{Deserialize, Serialize};
 
 /// All counts are halved so often. Migrations pay off within minutes, so calls of the last ones are what counts.
 const HALVING_NANOS: u64 = 30_000_000_000;

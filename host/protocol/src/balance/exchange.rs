@@ -19,13 +19,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::rng::Rng;
 use serde::{Deserialize, Serialize};
 
 use super::call_graph::{Edge, Edges};
 use super::load::{Amount, Resource};
 use super::work::{GrainLoad, GrainWork, loads};
-use granary_core::id::{GrainId, HostId};
-use granary_core::rng::Rng;
 
 /// The most partners of a grain that are looked at: those with the most calls.
 const EDGES_MOST: usize = 64;

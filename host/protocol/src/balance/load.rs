@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::placement::LoadReport;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// How much the newest report counts against the earlier ones.
 const NEWEST: f64 = 0.5;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::{Balancer, GrainWork, Input, Output};
 use crate::configuration::config::Config;
 use crate::placement::LoadReport;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 impl Balancer {
     /// Returns the next migrations for load, if the loads stay as they are and every host takes what it's asked to.

@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 use super::{Balancer, Edge, Edges, GrainWork, Input, Output, Resource, Settings};
 use crate::assignment::assign;
 use crate::configuration::config::{ClusterId, Config, Member, SlotReplicas};
 use crate::placement::LoadReport;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// Processor time of one host: one processor.
 const CAPACITY: f64 = 1e6;

@@ -1,8 +1,9 @@
 //! Simulated clusters at rest and in trouble, and the machine's answers one by one.
 
+use granary_core::id::GrainId;
+
 use super::simulation::{Simulation, host};
 use super::*;
-use granary_core::id::GrainId;
 
 /// Whether all work is done, and evenly, by a cluster that has had time to settle.
 fn check_settled(what: &str, cluster: &mut Simulation) {

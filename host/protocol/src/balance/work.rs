@@ -1,8 +1,9 @@
 //! What each grain of a host takes of its resources.
 
-use super::load::{Amount, Resource};
 use granary_core::id::GrainId;
 use granary_core::time::Time;
+
+use super::load::{Amount, Resource};
 
 /// Turns are counted over the last one to two of these times. Most grains of a busy host aren't called every second: with
 /// a short time those that just were would seem to be the ones with much work.

@@ -17,14 +17,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::commit::NOTHING;
+use granary_core::id::{Ballot, GrainId, HostId, Seq};
+use granary_core::message::Token;
+
 use super::event::{ActivationEvent, Edited, OpenError, Opened, Output};
 use super::persistence::{Persistence, TABLE};
 use super::protocols;
 use crate::replication::messages::{Accepted, CommitHash, Payload, Proposal};
 use crate::replication::proposer;
-use granary_core::commit::NOTHING;
-use granary_core::id::{Ballot, GrainId, HostId, Seq};
-use granary_core::message::Token;
 
 /// How many tombstones are ended at a time: calls have other work for replicas and disks.
 const TOMBSTONES_AT_ONCE: usize = 256;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
+use granary_core::message::Token;
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::config::{Config, ConfigNumber, Member};
@@ -14,8 +16,6 @@ use crate::replication::messages::{Accepted, GrainState, Message, Proposal};
 use crate::replication::{anti_entropy, record};
 use crate::routing;
 use crate::slot::{Slot, SlotSet};
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
-use granary_core::message::Token;
 
 /// Any message from host to host. May be lost, doubled, late.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

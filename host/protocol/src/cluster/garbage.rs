@@ -17,8 +17,9 @@
 
 use std::ops::Range;
 
-use crate::slot::SLOTS;
 use granary_core::time::Time;
+
+use crate::slot::SLOTS;
 
 /// Pause between two looks.
 const PAUSE_NANOS: u64 = 1_000_000_000;

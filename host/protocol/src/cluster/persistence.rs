@@ -28,14 +28,15 @@ mod tests;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::commit::{Commit, CommitChange, NOTHING};
+use granary_core::id::{Ballot, GrainId, GrainName, Lsn, Seq};
+
 use super::event::ClusterRecord;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
 use crate::replication::mutation::{Mutation, Rules};
 use crate::replication::record;
 use crate::slot::Slot;
-use granary_core::commit::{Commit, CommitChange, NOTHING};
-use granary_core::id::{Ballot, GrainId, GrainName, Lsn, Seq};
 
 /// The first byte of a table. Commits begin with their form's number, which is another.
 pub const TABLE: u8 = b'T';

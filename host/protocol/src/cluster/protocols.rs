@@ -30,6 +30,9 @@ mod write_tickets;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 pub use self::event::{Input, Output};
 use self::shares::Shares;
 use self::write_tickets::{Owner, WriteTickets};
@@ -51,8 +54,6 @@ use crate::replication::replicas::Replicas;
 use crate::replication::{proposer, replica};
 use crate::routing::{self, Routing};
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// The weight of a host that says nothing else.
 pub const WEIGHT: u32 = 100;

@@ -15,6 +15,9 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::{Ballot, GrainId, GrainName, Lsn};
+use granary_core::time::Time;
+
 use super::Cluster;
 use super::event::ClusterRecord;
 use super::persistence::{Files, Persistence};
@@ -24,8 +27,6 @@ use crate::replication::messages::{Accepted, Payload, Proposal};
 use crate::replication::mutation::{Mutation, Rules};
 use crate::replication::record;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, GrainName, Lsn};
-use granary_core::time::Time;
 
 /// The mark of records that no protocol waits for.
 const NOBODYS_MARK: u64 = 0;

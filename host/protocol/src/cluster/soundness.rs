@@ -1,12 +1,13 @@
 //! Checks that the states and commits of a peer match their descriptions. A replica that acknowledges a commit which it
 //! can't store would make a quorum of nothing, so no replica ever sees an unsound message.
 
+use granary_core::commit::{Commit, CommitChange, NOTHING};
+use granary_core::id::{Ballot, GrainId};
+
 use super::event::{Checked, PeerMessage};
 use super::persistence::is_table;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Handover, Message, Payload, ReplicaRequest, ReplicaResponse};
-use granary_core::commit::{Commit, CommitChange, NOTHING};
-use granary_core::id::{Ballot, GrainId};
 
 impl Checked {
     /// Decodes and hashes the message's payload.

@@ -28,6 +28,9 @@ mod voting;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use granary_core::id::{Ballot, HostId};
+use granary_core::time::Time;
+
 use self::throttle::Throttle;
 use super::config::{Config, ConfigHash, ConfigNumber};
 use super::event::{ChainRecord, Input, Message, Output};
@@ -36,8 +39,6 @@ use super::roster::Roster;
 use super::settings::Settings;
 use super::successor::Served;
 use crate::slot::{Slot, SlotSet};
-use granary_core::id::{Ballot, HostId};
-use granary_core::time::Time;
 
 /// The most answers that may wait for the disk. Further ones aren't sent, and the asker asks again. Stops peers from
 /// filling the memory when the disk is slow.

@@ -27,11 +27,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
+use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
 use self::form::ConfigForm;
 use crate::slot::{SLOTS, Slot};
-use granary_core::id::HostId;
 
 /// How many replicas a slot has when there are enough hosts.
 pub const REPLICAS: usize = 3;

@@ -2,12 +2,12 @@
 //!
 //! **Not here:** what the machine does with them ([`super::chain`]).
 
+use granary_core::id::{Ballot, HostId};
 use serde::{Deserialize, Serialize};
 
 use super::config::{Config, ConfigHash, ConfigNumber, Member};
 use super::paxos::Acceptor;
 use crate::slot::{Slot, SlotSet};
-use granary_core::id::{Ballot, HostId};
 
 /// A host's weight and zone, which decide which copies it gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,10 +13,10 @@
 
 use std::collections::BTreeSet;
 
+use granary_core::id::{Ballot, HostId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::paxos::{Acceptor, Attempt, Choice};
-use granary_core::id::{Ballot, HostId};
 
 const HOSTS: u8 = 4;
 /// The first configuration. A successor that host `p` proposes for configuration `c` is `4c + p + 1`: no two are the

@@ -18,9 +18,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::{Ballot, HostId};
+use serde::{Deserialize, Serialize};
 
 /// A voter's promise and accepted value. Both are durable before the voter's answer leaves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

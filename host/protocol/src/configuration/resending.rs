@@ -1,9 +1,10 @@
 //! A configuration is requested and sent once, however many messages show that a host is behind.
 
+use granary_core::time::Time;
+
 use super::config::ConfigNumber;
 use super::event::{Input, Message, Output};
 use super::tests::{handle, host, voter};
-use granary_core::time::Time;
 
 #[test]
 fn a_host_that_is_behind_asks_each_peer_once() {

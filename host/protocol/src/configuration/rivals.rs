@@ -1,9 +1,10 @@
 //! Two configurations of one number: which hosts are listened to, and which stop.
 
+use granary_core::id::{Ballot, HostId};
+
 use super::config::{ClusterId, Config, ConfigHash};
 use super::event::{Input, Message, Output};
 use super::tests::{handle, host, voter};
-use granary_core::id::{Ballot, HostId};
 
 #[test]
 fn a_second_configuration_of_a_number_is_told_and_never_taken() {

@@ -14,12 +14,13 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::config::{Config, MEMBER_LIMIT, Member, REPLICAS};
 use super::event::{Presence, Share};
 use super::settings::Settings;
 use crate::assignment;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// Above this number of hosts, those that have gone are forgotten. Stops a cluster whose hosts are replaced every day
 /// from filling the memory. Membership says how many may be there.

@@ -1,7 +1,8 @@
 //! Settings of the chain of configurations: when a host joins, and when one that is down is given up.
 
-use super::config::ClusterId;
 use granary_core::id::HostId;
+
+use super::config::ClusterId;
 
 /// The chain's settings for one run of a host.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,10 +12,10 @@
 
 use std::collections::BTreeSet;
 
+use granary_core::id::HostId;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::config::{ConfigNumber, Replicas, SlotReplicas};
-use granary_core::id::HostId;
 
 const HOSTS: u8 = 4;
 

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+
 use super::config::{Config, Member, Replicas, SOURCE_LIMIT, SlotReplicas};
 use crate::assignment;
 use crate::slot::{Slot, SlotSet};
-use granary_core::id::HostId;
 
 /// Slots that each member has reported to serve as the present configuration gives them.
 pub(super) type Served = BTreeMap<HostId, SlotSet>;

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::{Ballot, HostId};
+use granary_core::time::Time;
+
 use super::chain::Chain;
 use super::config::{ClusterId, Config, ConfigHash, ConfigNumber, Member};
 use super::event::{ChainRecord, Input, Message, Output, Presence, Share};
 use super::settings::{Settings, Times};
 use crate::slot::Slot;
-use granary_core::id::{Ballot, HostId};
-use granary_core::time::Time;
 
 const MILLI: u64 = 1_000_000;
 /// Two runs for each rate of loss.

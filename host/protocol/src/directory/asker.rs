@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::time::Time;
+
 use super::event::Lost;
 use super::host_view::HostView;
 use super::message::DirectoryMessage;
 use super::settings::Settings;
 use crate::placement::Policy;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::time::Time;
 
 /// How often an asker is sent elsewhere at most. After that, the host that seems right to the asker has to answer.
 const DETOURS: u8 = 2;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+
 use super::message::DirectoryMessage;
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::membership::MemberChange;
 use crate::placement::{Health, LoadReport, Policy};
-use granary_core::id::{Ballot, GrainId, HostId};
 
 /// An event for a directory.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, HostId};
+use granary_core::time::Time;
+
 use crate::configuration::config::{Config, ConfigNumber, MEMBER_LIMIT};
 use crate::membership::{MemberChange, MemberStatus};
 use crate::slot::Slot;
-use granary_core::id::{Ballot, HostId};
-use granary_core::time::Time;
 
 /// So long after the start, membership has told of every host that it knows. Any other is gone: it died before this
 /// host began, perhaps for good, and nobody would ever say so.

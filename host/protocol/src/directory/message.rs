@@ -1,10 +1,10 @@
 //! Messages between directories.
 
+use granary_core::id::{Ballot, GrainId, HostId};
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::config::ConfigNumber;
 use crate::placement::Policy;
-use granary_core::id::{Ballot, GrainId, HostId};
 
 /// A message between two hosts' directories. Any of them may be lost, doubled or late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 use super::event::{Located, Question};
 use super::host_view::HostView;
 use super::settings::Settings;
 use crate::placement::{Candidates, Loads, place};
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// A host that was told to activate a grain and may be about to.
 #[derive(Clone, Copy, Debug)]

@@ -6,13 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 use super::host_view::HostView;
 use super::message::DirectoryMessage;
 use super::settings::Settings;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 /// How many activations are registered by one message, so that it fits a few datagrams.
 pub(super) const BATCH: usize = 64;

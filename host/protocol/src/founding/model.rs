@@ -6,8 +6,9 @@
 
 use std::collections::VecDeque;
 
-use super::*;
 use granary_core::rng::Rng;
+
+use super::*;
 
 const SEEDS: u64 = 300;
 const FAULTY_STEPS: usize = 2_000;

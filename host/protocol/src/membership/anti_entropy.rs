@@ -9,11 +9,11 @@
 
 use bytes::BufMut;
 use foca::{Codec, Member};
+use granary_core::codec::Reader;
+use granary_core::id::HostId;
 
 use super::identity::Identity;
 use super::wire::{Wire, WireError, put_identity, read_identity, read_member};
-use granary_core::codec::Reader;
-use granary_core::id::HostId;
 
 /// A page of the member list, or the request for one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::net::SocketAddr;
 
+use granary_core::id::HostId;
+
 use super::view::MemberChange;
 use super::wire::WireError;
-use granary_core::id::HostId;
 
 /// An event for the membership machine.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,13 +2,13 @@
 //! anti-entropy.
 
 use foca::{Member, State};
+use granary_core::id::HostId;
+use granary_core::time::Time;
 
 use super::anti_entropy::{self, AntiEntropy};
 use super::identity::Identity;
 use super::said::Said;
 use super::{DropReason, MemberStatus, Membership, Output, Seen};
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// How long a death is news.
 const FRESH_NANOS: u64 = 60_000_000_000;

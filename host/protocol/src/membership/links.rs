@@ -12,10 +12,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::HostId;
 use granary_core::time::Time;
+use serde::{Deserialize, Serialize};
 
 const SECOND: u64 = 1_000_000_000;
 /// Peers asked per search for a relay. Keeps the death of many hosts from causing a storm.

@@ -25,9 +25,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::{HostId, Lsn};
+use serde::{Deserialize, Serialize};
 
 /// Addresses of one life that are kept: where it's dialled, and where it dials from.
 const ADDRESSES_MOST: usize = 4;

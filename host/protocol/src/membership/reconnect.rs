@@ -8,10 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::Membership;
-use super::view::{MemberStatus, MembershipView};
 use granary_core::id::HostId;
 use granary_core::time::Time;
+
+use super::Membership;
+use super::view::{MemberStatus, MembershipView};
 
 /// The missing hosts' addresses, and when to call.
 #[derive(Clone, Debug, Default)]

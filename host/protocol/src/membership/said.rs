@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use foca::{Message, Notification, Runtime, Timer};
+use granary_core::id::HostId;
 
 use super::identity::Identity;
-use granary_core::id::HostId;
 
 /// foca's output in one step.
 #[derive(Debug, Default)]

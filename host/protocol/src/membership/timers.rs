@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use foca::Timer;
+use granary_core::id::HostId;
+use granary_core::time::Time;
 
 use super::health::Health;
 use super::identity::Identity;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// A member that foca will call down unless it objects.
 #[derive(Clone, Debug)]

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::identity::Identity;
 use granary_core::id::HostId;
 use granary_core::time::Time;
+
+use super::identity::Identity;
 
 /// A member's status, as it seems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,10 +12,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
-
-use super::identity::Identity;
 use granary_core::codec::{DecodeError, Reader, put_varint};
 use granary_core::id::HostId;
+
+use super::identity::Identity;
 
 /// Stands for the address of a message's receiver.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
 use granary_core::id::HostId;
 use granary_core::time::Time;
+use serde::{Deserialize, Serialize};
 
 /// How long a report holds. Hosts repeat theirs with each load report.
 const REPORT_NANOS: u64 = 3_000_000_000;

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::Presence;
-use super::{Listed, PAGE};
 use granary_core::id::{GrainKey, HostId};
 use granary_core::time::Time;
+
+use super::plan::Presence;
+use super::{Listed, PAGE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {

@@ -11,11 +11,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use granary_core::id::{Ballot, HostId, Seq};
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::config::SlotReplicas;
 use crate::replication::messages::CommitHash;
-use granary_core::id::{Ballot, HostId, Seq};
 
 /// A grain's last commit. The later one is the greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,9 +3,10 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::plan::Way;
 use granary_core::id::{GrainKey, HostId};
 use granary_core::time::Time;
+
+use super::plan::Way;
 
 /// Grains in a batch: enough that the way there and back costs little, and so few that a host soon answers.
 const BATCH: usize = 200;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use granary_core::id::{Ballot, Seq};
+use granary_core::rng::Rng;
+
 use super::plan::Head;
 use super::*;
 use crate::configuration::config::{ClusterId, Member, Replicas, SlotReplicas};
 use crate::slot::SLOTS;
-use granary_core::id::{Ballot, Seq};
-use granary_core::rng::Rng;
 
 const MS: u64 = 1_000_000;
 

@@ -17,6 +17,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::replica::{RepairEvent, Replica};
@@ -24,8 +26,6 @@ use super::replicas::Replicas;
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::membership::MemberChange;
 use crate::slot::{SLOTS, Slot, SlotSet};
-use granary_core::id::{GrainId, HostId};
-use granary_core::time::Time;
 
 const MILLI: u64 = 1_000_000;
 /// The time between two summaries.

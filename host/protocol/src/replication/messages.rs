@@ -6,12 +6,12 @@
 //!
 //! **Not here:** how messages are handled (`replica`, `proposer`, `handover`), batching, and the wire.
 
+use granary_core::id::{Ballot, GrainId, HostId, Seq};
 use serde::{Deserialize, Serialize};
 
 use super::body::Body;
 use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId, Seq};
 
 /// A commit's hash, see [`Commit::hash`](granary_core::commit::Commit::hash). Zeros name the state before the first commit.
 pub type CommitHash = [u8; 16];

@@ -16,6 +16,8 @@ mod cases;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use granary_core::id::{HostId, Seq};
+use granary_core::time::Time;
 use stateright::{Model, Property};
 
 use super::body::Body;
@@ -27,8 +29,6 @@ use super::replica_set::{Assignment, ReplicaSet};
 use super::tests::{GRAIN, host};
 use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
-use granary_core::id::{HostId, Seq};
-use granary_core::time::Time;
 
 /// A case to walk through.
 #[derive(Clone)]

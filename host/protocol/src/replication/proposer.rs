@@ -30,6 +30,9 @@ mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use granary_core::id::{Ballot, GrainId, HostId, Seq};
+use granary_core::time::Time;
+
 pub use self::event::{Input, Limits, Output};
 use self::preparing::Preparing;
 use self::reads::Read;
@@ -40,8 +43,6 @@ use super::messages::{
 use super::mutation::Rules;
 use super::replica_set::ReplicaSet;
 use crate::configuration::config::ConfigNumber;
-use granary_core::id::{Ballot, GrainId, HostId, Seq};
-use granary_core::time::Time;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {

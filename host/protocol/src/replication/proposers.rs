@@ -14,6 +14,9 @@ mod renewing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 use super::messages::{Message, ReplicaResponse};
 use super::mutation::Rules;
 use super::proposer::{Input, Limits, Output, Proposer};
@@ -21,8 +24,6 @@ use super::renewal::Renewals;
 use super::replica_set::ReplicaSet;
 use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// Group numbers begin at 1.
 const NO_GROUP: u64 = 0;

@@ -5,12 +5,12 @@
 //! earlier. Replayed in order, records rebuild the replica ([`Replica::replay`](super::replica::Replica::replay)); a
 //! snapshot of a register stands for its records.
 
+use granary_core::id::{Ballot, GrainId};
 use serde::{Deserialize, Serialize};
 
 use super::body::Body;
 use super::messages::{Accepted, Proposal};
 use crate::configuration::config::ConfigNumber;
-use granary_core::id::{Ballot, GrainId};
 
 /// One change of a replica's durable state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -8,10 +8,11 @@
 //!
 //! **Not here:** durability, configurations, and who is asked ([`Replica`](super::replica::Replica)).
 
-use super::messages::{Accepted, CommitHash, NackReason, Payload, Proposal};
-use super::mutation::{Mutation, Rules};
 use granary_core::id::{Ballot, HostId, Seq};
 use granary_core::time::Time;
+
+use super::messages::{Accepted, CommitHash, NackReason, Payload, Proposal};
+use super::mutation::{Mutation, Rules};
 
 /// A grain's holder, as far as this replica has heard. Policy only (**invariant 10**): a holder delays others, and
 /// permits nothing.

@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::replica_set::ReplicaSet;
-use crate::slot::Slot;
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
+
+use super::replica_set::ReplicaSet;
+use crate::slot::Slot;
 
 /// In how many parts the slots ask within a period.
 const PARTS: u64 = 20;

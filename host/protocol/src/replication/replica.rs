@@ -33,6 +33,9 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 use self::groups::Group;
 use self::handover::Install;
 use self::repair::Repair;
@@ -45,8 +48,6 @@ use super::replica_set::Assignment;
 use super::requests::Requests;
 use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// How much a replica takes in, and how long it waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::configuration::config::ConfigNumber;
 use granary_core::id::HostId;
+
+use crate::configuration::config::ConfigNumber;
 
 /// A slot's replicas since configuration `n`. Later configurations that leave them as they are don't change it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

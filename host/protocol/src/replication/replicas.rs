@@ -5,14 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::messages::{Handover, Message, ReplicaRequest};
 use super::mutation::Rules;
 use super::record::ReplicaRecord;
 use super::replica::{Input, Limits, Output, Replica};
 use super::transfers::{self, Transfers};
 use crate::slot::{SLOTS, Slot};
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// All replicas of one host, by slot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::{GrainId, HostId};
+
 use super::messages::{GrainHead, Handover};
 use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
 
 /// Something that a replica requests from a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -2,13 +2,14 @@
 
 mod cluster;
 
+use granary_core::id::{Ballot, GrainId, HostId, Seq};
+
 use super::body::Body;
 use super::messages::{
     Accepted, CommitHash, GrainState, Handover, Message, NackReason, Payload, Proposal, ReplicaRequest, ReplicaResponse,
 };
 use super::replica_set::ReplicaSet;
 use crate::configuration::config::ConfigNumber;
-use granary_core::id::{Ballot, GrainId, HostId, Seq};
 
 pub(crate) fn host(number: u8) -> HostId {
     HostId([number; 16])

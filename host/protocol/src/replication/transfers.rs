@@ -16,12 +16,13 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::messages::Handover;
 use super::mutation::{Mutation, Rules};
 use super::requests::{Priority, Request};
 use crate::slot::Slot;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 /// Expected bytes of responses in flight from one peer. Keeps the peer's read and send queues short.
 const WINDOW_BYTES: usize = 2 << 20;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use granary_core::rng::Rng;
+
 use super::*;
 use crate::configuration::config::{ClusterId, Config, ConfigNumber, Member, Replicas, SlotReplicas};
 use crate::membership::{MemberChange, MemberStatus, Seen};
 use crate::slot::SLOTS;
-use granary_core::rng::Rng;
 
 const MILLI: u64 = 1_000_000;
 

@@ -11,13 +11,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
+use granary_core::message::Token;
+use granary_core::time::Time;
+
 use super::request::{Acquire, Acquired, Append, Owner, Request, Response, body};
 use crate::cluster::{ActivationEvent, OpenError, Output};
 use crate::directory::Question;
 use crate::replication::messages::Proposal;
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
-use granary_core::message::Token;
-use granary_core::time::Time;
 
 /// Appends in flight. One at a time makes the largest batches, so others start only for the two reasons below.
 const APPENDS: usize = 4;

@@ -1,9 +1,10 @@
 //! What a host asks of the shared store. Each request is one transaction, ordered by grain so that no two deadlock.
 
-use crate::cluster::Opened;
-use crate::replication::messages::{Payload, Proposal};
 use granary_core::id::{Ballot, GrainId, GrainName, Seq};
 use granary_core::system::Agenda;
+
+use crate::cluster::Opened;
+use crate::replication::messages::{Payload, Proposal};
 
 /// A batch that may be repeated any number of times.
 #[derive(Clone, Debug, PartialEq)]

@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ownership::{Effects, Ownership};
-use super::{Acquire, Acquired, Append, Owner, Request, Response};
-use crate::cluster::{ActivationEvent, Opened, Output};
-use crate::replication::messages::{Accepted, CommitHash, Payload, Proposal};
 use granary_core::id::{Ballot, GrainId, GrainKey, GrainName, GrainType, HostId, Seq};
 use granary_core::message::Token;
 use granary_core::rng::Rng;
 use granary_core::time::Time;
+
+use super::ownership::{Effects, Ownership};
+use super::{Acquire, Acquired, Append, Owner, Request, Response};
+use crate::cluster::{ActivationEvent, Opened, Output};
+use crate::replication::messages::{Accepted, CommitHash, Payload, Proposal};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Broken {

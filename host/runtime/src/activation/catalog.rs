@@ -56,7 +56,7 @@ impl Catalog {
     }
 
     /// The grain's activation, if it has one.
-    pub(crate) fn find(&self, id: GrainId) -> Option<Arc<Driver>> {
+    pub fn find(&self, id: GrainId) -> Option<Arc<Driver>> {
         self.shard(id)
             .lock()
             .expect("no panic under this lock")
@@ -74,7 +74,7 @@ impl Catalog {
     }
 
     /// Grains of a type in memory that reply before they commit: storage may know none of them.
-    pub(crate) fn uncommitted_keys(&self, kind: &GrainType) -> Vec<GrainKey> {
+    pub fn uncommitted_keys(&self, kind: &GrainType) -> Vec<GrainKey> {
         let all = (0..self.shard_count()).flat_map(|shard| self.shard_activations(shard));
         let of_kind = all.filter(|driver| driver.name().kind == *kind && driver.replies_early());
         of_kind.map(|driver| driver.name().key.clone()).collect()

@@ -17,6 +17,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
+use granary_base::threads::{Background, run_until_promoted};
+use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_core::activation::{Input, Now, Output, UpgradeEnd, Upgraded};
 use granary_core::api::{Code, Durability};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision, Seq};
@@ -25,13 +27,10 @@ use granary_core::stream::Notice;
 use granary_core::system::Shipment;
 use granary_core::time::Time;
 use granary_protocol::balance::GrainWork;
+use granary_wasm::LogLevel;
 use serde::{Deserialize, Serialize};
 
 pub use self::record::Recorded;
-use granary_base::threads::{Background, run_until_promoted};
-use granary_cluster::{ActivationEvent, ActivationListener};
-use granary_wasm::LogLevel;
-
 use self::state::DriverState;
 use super::commit_path::LastCommit;
 use super::commit_path::replicated::{ReplicaStatus, Replicas};
@@ -80,19 +79,19 @@ struct After {
 
 /// The state of a driver at one moment.
 #[derive(Debug)]
-pub(crate) struct DriverStatus {
+pub struct DriverStatus {
     /// Whether the state has been loaded, and so the other fields are known.
-    pub(crate) is_loaded: bool,
-    pub(crate) exists: bool,
-    pub(crate) revision: Revision,
-    pub(crate) seq: Seq,
-    pub(crate) ballot: u64,
-    pub(crate) memory_bytes: u64,
-    pub(crate) parked_bytes: Option<u64>,
-    pub(crate) idle_ms: u64,
-    pub(crate) durability: Durability,
-    pub(crate) queued: usize,
-    pub(crate) last_error: Option<String>,
+    pub is_loaded: bool,
+    pub exists: bool,
+    pub revision: Revision,
+    pub seq: Seq,
+    pub ballot: u64,
+    pub memory_bytes: u64,
+    pub parked_bytes: Option<u64>,
+    pub idle_ms: u64,
+    pub durability: Durability,
+    pub queued: usize,
+    pub last_error: Option<String>,
 }
 
 /// What a grain in memory does.
@@ -130,12 +129,12 @@ impl Driver {
         self.grain.id
     }
 
-    pub(crate) fn name(&self) -> &GrainName {
+    pub fn name(&self) -> &GrainName {
         &self.grain.name
     }
 
     /// The revisions of the grain's type.
-    pub(crate) fn revisions(&self) -> &Arc<TypeRevisions> {
+    pub fn revisions(&self) -> &Arc<TypeRevisions> {
         &self.grain.revisions
     }
 
@@ -164,13 +163,13 @@ impl Driver {
 
     /// Ends the activation once its running work is done. The next one begins on the host `to`, or wherever the grain
     /// is called next.
-    pub(crate) fn depart(self: &Arc<Self>, to: Option<HostId>) {
+    pub fn depart(self: &Arc<Self>, to: Option<HostId>) {
         self.grain.commits.leave_for(to);
         self.step(self.lock(), Input::Depart);
     }
 
     /// Waits until an activation that departs has left memory. At once on a host alone, where none departs.
-    pub(crate) async fn gone(&self) {
+    pub async fn gone(&self) {
         if let Some(replicas) = self.replicas() {
             replicas.gone().await;
         }
@@ -183,7 +182,7 @@ impl Driver {
     }
 
     /// What the grain takes of this host, if it was called lately.
-    pub(crate) fn measured_work(&self) -> Option<GrainWork> {
+    pub fn measured_work(&self) -> Option<GrainWork> {
         let mut state = self.lock();
         // Moving a parked grain frees its differences from the base image, not the length of its memory.
         let memory = state
@@ -193,7 +192,7 @@ impl Driver {
         state.work.work(self.grain.parts.clock.time(), self.grain.id, memory)
     }
 
-    pub(crate) fn activity(&self) -> GrainActivity {
+    pub fn activity(&self) -> GrainActivity {
         let mut state = self.lock();
         let memory_bytes = state.memory_bytes;
         let work = state
@@ -210,16 +209,16 @@ impl Driver {
     }
 
     /// Tells those who look at the grain what happened to it.
-    pub(crate) fn note(&self, message: String) {
+    pub fn note(&self, message: String) {
         self.grain.note(LogLevel::Info, message);
     }
 
     /// The grain's last notable turns, the latest first.
-    pub(crate) fn last_turns(&self) -> Vec<TurnRecord> {
+    pub fn last_turns(&self) -> Vec<TurnRecord> {
         self.lock().history.records(self.grain.parts.clock.time())
     }
 
-    pub(crate) fn status(&self) -> DriverStatus {
+    pub fn status(&self) -> DriverStatus {
         let state = self.lock();
         DriverStatus {
             is_loaded: state.commit_context.is_some(),
@@ -237,12 +236,12 @@ impl Driver {
     }
 
     /// The activation's ballot, once the grain has been loaded.
-    pub(crate) fn ballot(&self) -> Option<Ballot> {
+    pub fn ballot(&self) -> Option<Ballot> {
         self.lock().ballot()
     }
 
     /// Whether the grain has state, and that state is in memory.
-    pub(crate) fn has_state(&self) -> bool {
+    pub fn has_state(&self) -> bool {
         let state = self.lock();
         state.commit_context.is_some() && state.machine.exists()
     }

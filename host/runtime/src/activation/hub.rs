@@ -39,7 +39,7 @@ struct State {
 
 impl Hub {
     /// Passes a notice to the grain's followers. Never blocks, and may be called under a driver's lock.
-    pub(crate) fn notify(&self, grain: GrainId, notice: &Notice) {
+    pub fn notify(&self, grain: GrainId, notice: &Notice) {
         if self.has_interests.load(Ordering::Acquire) {
             let State { sessions, polls, .. } = &mut *self.lock();
             sessions.notify(grain, notice, |id| {
@@ -49,7 +49,7 @@ impl Hub {
     }
 
     /// Answers a following host.
-    pub(crate) async fn serve(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
+    pub async fn serve(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
         let (poll, wait) = {
             let mut state = self.lock();
             let notices = state.sessions.handle(clock.time(), request)?;
@@ -69,18 +69,18 @@ impl Hub {
     }
 
     /// [`Hub::serve`] for another host.
-    pub(crate) async fn serve_peer(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
+    pub async fn serve_peer(&self, clock: Clock, request: &SessionRequest) -> Option<Vec<(GrainId, Notice)>> {
         let _counted = self.peer_requests.clone();
         self.serve(clock, request).await
     }
 
     /// The requests of other hosts that are being served. A follower always has a poll open.
-    pub(crate) fn peer_requests(&self) -> usize {
+    pub fn peer_requests(&self) -> usize {
         Arc::strong_count(&self.peer_requests) - 1
     }
 
     /// Ends the sessions whose leases have run out.
-    pub(crate) fn expire(&self, now: Time) {
+    pub fn expire(&self, now: Time) {
         let state = &mut *self.lock();
         state.sessions.expire(now);
         state.polls.retain(|id, _| state.sessions.has(*id));

@@ -79,14 +79,14 @@ pub struct Parts {
 
 impl Parts {
     /// Reads storage, where waiting for the disk stops nobody else.
-    pub(crate) async fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Storage) -> T + Send + 'static) -> T {
+    pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&dyn Storage) -> T + Send + 'static) -> T {
         let storage = self.storage.clone();
         let reading = tokio::task::spawn_blocking(move || read(&*storage));
         reading.await.expect("storage catches its panics")
     }
 
     /// Reads grains from wherever this host keeps them, without stopping anybody else.
-    pub(crate) async fn read_grains<T: Send + 'static>(
+    pub async fn read_grains<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn StoredGrains) -> T + Send + 'static,
     ) -> T {
@@ -99,17 +99,17 @@ impl Parts {
     }
 
     /// The store that holds the grains instead of `storage`.
-    pub(crate) fn shared_store(&self) -> Option<&Arc<dyn SharedStore>> {
+    pub fn shared_store(&self) -> Option<&Arc<dyn SharedStore>> {
         self.cluster()?.shared_store()
     }
 
     /// Fails while no grain can be served here; see [`cluster::Handle::check_available`].
-    pub(crate) fn check_available(&self) -> Result<(), CallFailure> {
+    pub fn check_available(&self) -> Result<(), CallFailure> {
         self.cluster().map_or(Ok(()), cluster::Handle::check_available)
     }
 
     /// A grain's stored state. When it can't be read the log says why.
-    pub(crate) async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
+    pub async fn load(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {
         let name = grain.clone();
         self.read_grains(move |grains| grains.load(&name))
             .await
@@ -166,7 +166,7 @@ pub(super) fn unreadable() -> CallFailure {
 }
 
 /// The failure of a read that a shared store has not answered, which is worth a retry.
-pub(crate) fn unavailable(error: &StorageError) -> Option<CallFailure> {
+pub fn unavailable(error: &StorageError) -> Option<CallFailure> {
     matches!(error, StorageError::Unavailable(_)).then(cluster::Link::unavailable)
 }
 

@@ -66,11 +66,11 @@ pub struct LogFilter {
 /// Some of a host's records, in their order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordsPage {
-    pub(crate) records: Vec<LogRecord>,
+    pub records: Vec<LogRecord>,
     /// The number from which the next page goes on.
-    pub(crate) next: u64,
+    pub next: u64,
     /// How many records, of all grains, were dropped before they were asked for.
-    pub(crate) lost: u64,
+    pub lost: u64,
 }
 
 /// The last records of all guests on this host.
@@ -150,7 +150,7 @@ impl Records {
     }
 
     /// The next `most` records from number `after` on that pass the filter; without a number the last `most`.
-    pub(crate) fn page(&self, filter: &LogFilter, after: Option<u64>, most: usize) -> RecordsPage {
+    pub fn page(&self, filter: &LogFilter, after: Option<u64>, most: usize) -> RecordsPage {
         let ring = self.ring.lock().expect("no panic under this lock");
         match after {
             Some(after) => ring.following(filter, after, most),

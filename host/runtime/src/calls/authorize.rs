@@ -11,10 +11,10 @@ use granary_core::api::CallFailure;
 use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Principal};
+use granary_schema::description::Action;
 
 use super::Calls;
 use crate::modules::Deployment;
-use granary_schema::description::Action;
 
 /// A user's wish to do something with a grain.
 #[derive(Clone, Copy, Debug)]

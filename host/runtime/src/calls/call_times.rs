@@ -60,7 +60,7 @@ impl CallTimes {
     }
 
     /// Returns all counts.
-    pub(crate) fn counts(&self) -> CallCounts {
+    pub fn counts(&self) -> CallCounts {
         let mut by_time: Vec<u64> = self.buckets.iter().map(|count| count.load(Ordering::Relaxed)).collect();
         let used = by_time.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
         by_time.truncate(used);

@@ -84,25 +84,25 @@ impl Calls {
         self.parts().hub.hurry();
     }
 
-    pub(crate) fn has_stopped_effects(&self) -> bool {
+    pub fn has_stopped_effects(&self) -> bool {
         self.deliveries.is_stopped.load(Ordering::Relaxed)
     }
 
     /// Makes a system request and returns the encoded reply.
-    pub(crate) async fn system_request(&self, grain: &GrainName, work: SystemWork) -> Result<Vec<u8>, CallFailure> {
+    pub async fn system_request(&self, grain: &GrainName, work: SystemWork) -> Result<Vec<u8>, CallFailure> {
         let work = Work::System(Arc::new(work));
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, TIMEOUT);
         self.serve(envelope).await.result
     }
 
     /// Makes a system request whose reply is a `T`.
-    pub(crate) async fn system<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
+    pub async fn system<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let invalid = |error| CallFailure::before(Code::Internal, format!("invalid reply from {grain}: {error}"));
         T::from_bytes(&self.system_request(grain, work).await?).map_err(invalid)
     }
 
     /// Like [`Calls::system`] for a request that only looks. A grain that was activated here just for it leaves again.
-    pub(crate) async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
+    pub async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         let reply = self.system(grain, work).await;
         self.evict_unless(was_here, grain);

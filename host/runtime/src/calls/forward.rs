@@ -131,7 +131,7 @@ impl Calls {
     }
 
     /// Brings a request to its grain here, or begins an activation for it.
-    pub(crate) async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Reply {
+    pub async fn serve_here(&self, cluster: &Handle, envelope: &Envelope, sender: Option<Sender>) -> Reply {
         // In the mailbox, even a refusal would wait behind the grain's pending commits, with an unknown outcome.
         if !envelope.stateless
             && let Err(failure) = cluster.check_available()
@@ -231,7 +231,7 @@ impl Calls {
     }
 
     /// Returns how a type wants its grains placed.
-    pub(crate) fn placement(&self, kind: &GrainType) -> Policy {
+    pub fn placement(&self, kind: &GrainType) -> Policy {
         let revisions = self.parts().modules.revisions(kind);
         revisions.map_or(Policy::default(), |revisions| revisions.current().contract.placement)
     }

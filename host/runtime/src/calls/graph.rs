@@ -34,13 +34,13 @@ impl Calls {
     }
 
     /// Returns the calls of this host's grains.
-    pub(crate) fn edges(&self) -> Edges {
+    pub fn edges(&self) -> Edges {
         let now = self.parts().clock.time();
         self.graph.lock().expect("no panic under this lock").edges(now)
     }
 
     /// Notes that a grain has migrated.
-    pub(crate) fn note_migration(&self, grain: GrainId, to: HostId) {
+    pub fn note_migration(&self, grain: GrainId, to: HostId) {
         let mut graph = self.graph.lock().expect("no panic under this lock");
         graph.note_migration(grain, to);
     }

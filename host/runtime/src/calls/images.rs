@@ -48,7 +48,7 @@ struct Held(HeldImages, u64);
 impl Calls {
     /// Copies a grain's memory between two turns, with the number of its last commit. It has every acknowledged write,
     /// also of a volatile grain. `None` if the grain does not exist.
-    pub(crate) async fn snapshot(&self, grain: &GrainName) -> Result<Option<(Image, Seq)>, CallFailure> {
+    pub async fn snapshot(&self, grain: &GrainName) -> Result<Option<(Image, Seq)>, CallFailure> {
         let (value, seq) = self.memory_work(grain, MemoryWork::Snapshot).await?;
         let encoded = self.redeem(value.into()).await?;
         let invalid = |error| CallFailure::before(Code::Internal, format!("invalid snapshot of {grain}: {error}"));
@@ -57,12 +57,7 @@ impl Calls {
     }
 
     /// Commits an encoded image of the current module as a grain's memory, and returns the commit's number.
-    pub(crate) async fn replace(
-        &self,
-        grain: &GrainName,
-        image: Vec<u8>,
-        overwrites: bool,
-    ) -> Result<Seq, CallFailure> {
+    pub async fn replace(&self, grain: &GrainName, image: Vec<u8>, overwrites: bool) -> Result<Seq, CallFailure> {
         let (image, _held) = self.offer(image, false);
         let image = image.into();
         let (_, seq) = self

@@ -15,7 +15,7 @@ use crate::activation::CopyRead;
 impl Calls {
     /// Returns those of the grains whose activation here is the current one, with its ballot. In a cluster a quorum must
     /// say so within `timeout`; from then on the activation has every change that was acknowledged before the query.
-    pub(crate) async fn confirm_activations(
+    pub async fn confirm_activations(
         &self,
         grains: impl Iterator<Item = GrainId>,
         timeout: Duration,
@@ -41,7 +41,7 @@ impl Calls {
 
     /// Reads a grain from its activation under `ballot`. `None` when that has ended, or is busy: a query's batch must
     /// not wait behind other calls.
-    pub(crate) async fn read_in_place(&self, read: &CopyRead<'_>, ballot: Ballot) -> Option<Reply> {
+    pub async fn read_in_place(&self, read: &CopyRead<'_>, ballot: Ballot) -> Option<Reply> {
         let driver = self.catalog.find(read.grain.id());
         let driver = driver.filter(|driver| driver.idle_ms().is_some() && driver.ballot() == Some(ballot))?;
         let (reply, _) = self.deliver_query(read)?.ok()?.reply(self.parts().clock).await;

@@ -52,7 +52,7 @@ impl Migrations {
     }
 
     /// Marks a grain as leaving, for at most `limit`; `None` when it is already, or too many are.
-    pub(crate) fn begin(&self, id: GrainId, limit: Duration) -> Option<Migration<'_>> {
+    pub fn begin(&self, id: GrainId, limit: Duration) -> Option<Migration<'_>> {
         let mut leaving = self.0.lock().expect("no panic under this lock");
         let now = Instant::now();
         leaving.retain(|_, leaving| leaving.until > now);
@@ -66,7 +66,7 @@ impl Migrations {
 }
 
 /// Marks a grain as leaving, until it has left or its mover is gone: calls to it wait for no longer than that.
-pub(crate) struct Migration<'a> {
+pub struct Migration<'a> {
     all: &'a Migrations,
     id: GrainId,
 }

@@ -8,11 +8,11 @@ use granary_core::id::{GrainName, RequestId, SpanId};
 use granary_core::idempotency;
 use granary_core::identity::{Identity, User};
 use granary_core::message::{Envelope, Once, Precondition, Principal, Reply, Work};
+use granary_schema::description::{Action, MethodKind};
 
 use super::{Authorization, Calls, Queued};
 use crate::activation::{CopyRead, cohort};
 use crate::modules::Deployment;
-use granary_schema::description::{Action, MethodKind};
 
 /// A call from outside, checked as far as HTTP can check it.
 #[derive(Clone, Debug)]
@@ -184,7 +184,7 @@ impl Calls {
     }
 
     /// Sends a request of the host itself to a grain. A grain that comes into memory only for that leaves again.
-    pub(crate) async fn ask(&self, grain: &GrainName, work: Work, timeout: Duration) -> Result<(), CallFailure> {
+    pub async fn ask(&self, grain: &GrainName, work: Work, timeout: Duration) -> Result<(), CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, timeout);
         let reply = self.serve(envelope).await;
@@ -196,7 +196,7 @@ impl Calls {
     }
 
     /// Makes a request that no grain's turn waits for.
-    pub(crate) fn envelope(
+    pub fn envelope(
         &self,
         id: RequestId,
         grain: GrainName,

@@ -20,7 +20,7 @@ pub struct Wait {
 
 impl Calls {
     /// Returns up to `most` waits. Calls of types without state aren't among them: no grain waits there.
-    pub(crate) fn waits(&self, most: usize) -> Vec<Wait> {
+    pub fn waits(&self, most: usize) -> Vec<Wait> {
         let edges: Vec<(GrainId, GrainId)> = {
             let waits = self.parts().waits.lock().expect("no panic under this lock");
             waits.edges().take(most).collect()

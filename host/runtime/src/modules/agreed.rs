@@ -9,12 +9,12 @@ use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_protocol::format_level::FormatLevel;
+use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, StorageError};
 use tokio::sync::MutexGuard;
 
 use super::table::{Consensus, Table};
 use super::{Deployment, Modules, Shared, TypeRevisions, agree, tombstone};
-use granary_schema::description::Contract;
 
 /// How often a deploy is compared anew because another one came first.
 const TRIES: usize = 5;
@@ -36,7 +36,7 @@ impl Modules {
 
     /// All types' revisions and the current ones: the cluster's as far as this host knows, or from a quorum if
     /// `is_fresh`. They include old revisions that only other hosts keep.
-    pub(crate) async fn agreed_revisions(
+    pub async fn agreed_revisions(
         &self,
         is_fresh: bool,
     ) -> Result<(Vec<ModuleRecord>, Vec<(GrainType, Revision)>), CallFailure> {
@@ -57,7 +57,7 @@ impl Modules {
     }
 
     /// A module's bytes, from another host if this one lacks them.
-    pub(crate) async fn any_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
+    pub async fn any_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
         self.shared.pull(module).await
     }
 

@@ -21,7 +21,7 @@ const IN_FLIGHT_NANOS: u64 = 5_000_000_000;
 
 /// The grains of one type that have recently left this host's memory.
 #[derive(Debug, Default)]
-pub(crate) struct Departures(Mutex<State>);
+pub struct Departures(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -42,7 +42,7 @@ impl Departures {
     }
 
     /// The weakest durability that the type has had in this process.
-    pub(crate) fn weakest(&self) -> Durability {
+    pub fn weakest(&self) -> Durability {
         self.lock().weakest
     }
 
@@ -54,12 +54,12 @@ impl Departures {
     }
 
     /// The last commit that a grain had when it left.
-    pub(crate) fn find(&self, key: &GrainKey) -> Option<Head> {
+    pub fn find(&self, key: &GrainKey) -> Option<Head> {
         self.lock().by_key.get(key).map(|(head, _)| *head)
     }
 
     /// The first `limit` keys behind `after` that start with `prefix`.
-    pub(crate) fn keys(&self, prefix: &str, after: Option<&GrainKey>, limit: usize) -> Vec<GrainKey> {
+    pub fn keys(&self, prefix: &str, after: Option<&GrainKey>, limit: usize) -> Vec<GrainKey> {
         let state = self.lock();
         let behind = state
             .by_key
@@ -71,7 +71,7 @@ impl Departures {
     }
 
     /// Whether all departures that may still matter are remembered.
-    pub(crate) fn is_whole(&self, now: Time) -> bool {
+    pub fn is_whole(&self, now: Time) -> bool {
         let mut state = self.lock();
         state.expire(now);
         state.incomplete_until.is_none_or(|until| until < now)

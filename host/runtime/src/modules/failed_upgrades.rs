@@ -42,7 +42,7 @@ pub struct UpgradeStatus {
 
 impl UpgradeStatus {
     /// Adds another host's status.
-    pub(crate) fn add(&mut self, other: UpgradeStatus) {
+    pub fn add(&mut self, other: UpgradeStatus) {
         let sum = |count: &mut u64, more: u64| *count = count.saturating_add(more);
         sum(&mut self.total, other.total);
         sum(&mut self.moved, other.moved);
@@ -81,7 +81,7 @@ pub struct UpgradeFailure {
 ///
 /// Grains are kept by the revision that they could not be upgraded to. No grain tries the same one again by itself.
 /// When a rollback makes it current once more, its grains still aren't upgraded, unless they have tried another since.
-pub(crate) struct FailedUpgrades {
+pub struct FailedUpgrades {
     inner: Mutex<Inner>,
 }
 
@@ -125,7 +125,7 @@ impl FailedUpgrades {
     }
 
     /// Forgets a grain that was upgraded or is gone.
-    pub(crate) fn forget(&self, grain: GrainId) {
+    pub fn forget(&self, grain: GrainId) {
         self.lock().forget(grain);
     }
 
@@ -136,16 +136,16 @@ impl FailedUpgrades {
         inner.by_target.retain(|_, refused| !refused.ids.is_empty());
     }
 
-    pub(crate) fn find(&self, grain: GrainId) -> Option<UpgradeFailure> {
+    pub fn find(&self, grain: GrainId) -> Option<UpgradeFailure> {
         self.lock().refused()?.reasons.get(&grain).cloned()
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub fn count(&self) -> u64 {
         self.lock().refused().map_or(0, |refused| refused.ids.len() as u64)
     }
 
     /// The first hundred grains, by key.
-    pub(crate) fn listed(&self) -> Vec<UpgradeFailure> {
+    pub fn listed(&self) -> Vec<UpgradeFailure> {
         let inner = self.lock();
         let reasons = inner.refused().into_iter().flat_map(|refused| refused.reasons.values());
         let mut listed: Vec<_> = reasons.cloned().collect();

@@ -20,11 +20,11 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, StorageError};
 
 use super::table::{Agreed, Consensus};
 use super::{Deployment, Modules, Shared, TypeRevisions, deployment};
-use granary_schema::description::Contract;
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
@@ -112,7 +112,7 @@ impl Modules {
 
     /// [`find`](Self::find) for somebody who has heard of this version of the table. Only a host behind that version
     /// asks the others.
-    pub(crate) async fn find_as_of(&self, kind: &GrainType, version: u64) -> Result<Arc<TypeRevisions>, CallFailure> {
+    pub async fn find_as_of(&self, kind: &GrainType, version: u64) -> Result<Arc<TypeRevisions>, CallFailure> {
         let is_known = |newest: &Agreed| newest.version >= version;
         self.shared.ask(Duration::ZERO, is_known).await?;
         self.shared.follow(kind).await?;
@@ -120,7 +120,7 @@ impl Modules {
     }
 
     /// The newest version of the agreed table that this host has heard of; 0 before the first.
-    pub(crate) fn adopted(&self) -> u64 {
+    pub fn adopted(&self) -> u64 {
         self.shared.newest().version
     }
 

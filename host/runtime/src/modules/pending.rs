@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, Revision};
+use granary_schema::description::Contract;
 
 use super::{Modules, TypeRevisions};
-use granary_schema::description::Contract;
 
 /// How long to remember that no peer supplied a description, so that a stream of calls does not become one of RPCs.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
@@ -59,13 +59,13 @@ impl Modules {
     }
 
     /// Whether an awaited type is still to be compiled. One that has failed does not hold up the others.
-    pub(crate) fn is_warming_up(&self) -> bool {
+    pub fn is_warming_up(&self) -> bool {
         let mut awaited = self.shared.pending.awaited.get().into_iter().flatten();
         awaited.any(|kind| self.shared.revisions(kind).is_none() && !self.shared.failed().contains_key(kind))
     }
 
     /// For how long this host has been fetching or compiling a revision that is current in its cluster.
-    pub(crate) fn compiling_for(&self) -> Option<Duration> {
+    pub fn compiling_for(&self) -> Option<Duration> {
         let since = self.shared.pending.compiling_since.lock();
         since.expect("no panic under this lock").map(|since| since.elapsed())
     }

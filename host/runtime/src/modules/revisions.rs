@@ -14,12 +14,12 @@ use std::time::Duration;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_core::message::{Principal, Work};
+use granary_schema::description::{Method, MethodKind};
 use granary_storage::ModuleRecord;
 
 use super::departures::Departures;
 use super::failed_upgrades::FailedUpgrades;
 use super::{Deployment, RevisionSummary, tombstone};
-use granary_schema::description::{Method, MethodKind};
 
 /// How many older revisions keep their code although no grain in memory has it. The next grain of a bulk upgrade will
 /// want it again.
@@ -43,21 +43,21 @@ pub struct TypeRevisions {
 
 /// A caller's method in the current revision.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub struct Target {
     /// The method's name, to keep.
-    pub(crate) method: Arc<str>,
-    pub(crate) read: bool,
+    pub method: Arc<str>,
+    pub read: bool,
     /// How old the reply may be; zero when it tells of all that was acknowledged before the call.
-    pub(crate) max_age: Duration,
+    pub max_age: Duration,
     /// Whether the type's grains have no state.
-    pub(crate) stateless: bool,
+    pub stateless: bool,
     /// The revision of the method's parameters.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
 }
 
 impl Target {
     /// A read of this revision, for the host's own ends.
-    pub(crate) fn read(method: &str, revision: Revision) -> Target {
+    pub fn read(method: &str, revision: Revision) -> Target {
         Target {
             method: method.into(),
             read: true,
@@ -68,7 +68,7 @@ impl Target {
     }
 
     /// The work of a call with these arguments.
-    pub(crate) fn work(&self, args: Vec<u8>) -> Work {
+    pub fn work(&self, args: Vec<u8>) -> Work {
         Work::Call {
             method: self.method.clone(),
             args,
@@ -130,7 +130,7 @@ impl TypeRevisions {
         }
     }
 
-    pub(crate) fn kind(&self) -> &GrainType {
+    pub fn kind(&self) -> &GrainType {
         &self.kind
     }
 
@@ -155,7 +155,7 @@ impl TypeRevisions {
     /// The revision that grains are upgraded to: the current one's number, or 0 while in doubt. While this host was
     /// away, others may have deployed a newer one or gone back to an older one. A grain mustn't leave its revision for
     /// one that is current here only.
-    pub(crate) fn revision(&self) -> Revision {
+    pub fn revision(&self) -> Revision {
         Revision(self.revision.load(Ordering::Acquire))
     }
 
@@ -191,17 +191,17 @@ impl TypeRevisions {
     }
 
     /// Grains that could not be upgraded to the current revision.
-    pub(crate) fn failed_upgrades(&self) -> &FailedUpgrades {
+    pub fn failed_upgrades(&self) -> &FailedUpgrades {
         &self.failed_upgrades
     }
 
     /// Grains that have left memory here before their last commit had a quorum.
-    pub(crate) fn departures(&self) -> &Departures {
+    pub fn departures(&self) -> &Departures {
         &self.departures
     }
 
     /// A method of the current revision that clients may call.
-    pub(crate) fn method(&self, name: &str) -> Result<Target, CallFailure> {
+    pub fn method(&self, name: &str) -> Result<Target, CallFailure> {
         self.method_for(Principal::Client, name)
     }
 

@@ -11,7 +11,7 @@ use super::{Contract, Deployment, Modules, TypeRevisions, agree, deployment};
 
 impl Modules {
     /// Validates and compiles a module as [`deploy`](Self::deploy) does, but stores nothing.
-    pub(crate) async fn candidate(
+    pub async fn candidate(
         &self,
         kind: &GrainType,
         bytes: Vec<u8>,
@@ -39,7 +39,7 @@ impl Modules {
 
     /// The code for a memory image from an archive or another cluster. `bytes` is awaited only if the module is not
     /// loaded. Nothing is stored, and the revision number need not be one of this type's.
-    pub(crate) async fn of_image(
+    pub async fn of_image(
         &self,
         revisions: &TypeRevisions,
         (revision, module): (Revision, ModuleHash),

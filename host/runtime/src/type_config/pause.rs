@@ -12,7 +12,7 @@ use super::table::{ConfigTable, Edit};
 
 impl TypeConfigs {
     /// The table, for a backup. Secrets stay encrypted.
-    pub(crate) fn encoded(&self) -> Vec<u8> {
+    pub fn encoded(&self) -> Vec<u8> {
         encode(&self.table()).to_vec()
     }
 

@@ -21,8 +21,8 @@ use granary_runtime::activation::{
 };
 use granary_runtime::calls::{Calls, Deletion, Freshness, IdempotencyKey, Invocation};
 use granary_runtime::modules::Modules;
-use granary_runtime::operations::{Executable, Operations, UpgradeStatus};
 use granary_runtime::restart::restarter;
+use granary_services::{Executable, Operations, UpgradeStatus};
 use granary_storage::{MemoryStorage, Storage};
 use granary_wasm::snapshot::{SnapshotConfig, Tracking};
 use granary_wasm::{Engine, WasmConfig};

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::archive::{Mark, Rank};
 use granary_core::id::{Ballot, GrainKey, GrainName, GrainType, HostId, Seq};
 use granary_core::rng::Rng;
+
+use crate::archive::{Mark, Rank};
 
 pub(super) const HOSTS: usize = 3;
 pub(super) const GRAINS: usize = 2;

@@ -1,7 +1,8 @@
 //! A host with a million grains.
 
-use super::*;
 use granary_core::id::{GrainKey, GrainType};
+
+use super::*;
 
 /// Files that only count their records.
 #[derive(Default)]

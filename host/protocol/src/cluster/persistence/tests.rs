@@ -7,15 +7,16 @@
 
 use std::collections::BTreeSet;
 
+use granary_core::commit::Delta;
+use granary_core::id::{GrainKey, GrainType, HostId, ModuleHash, Revision};
+use granary_core::rng::Rng;
+use granary_core::time::Time;
+
 use super::*;
 use crate::cluster::recovery::Recovery;
 use crate::cluster::soundness::names as names_it;
 use crate::cluster::{Cluster, Settings};
 use crate::configuration::config::{ClusterId, ConfigNumber};
-use granary_core::commit::Delta;
-use granary_core::id::{GrainKey, GrainType, HostId, ModuleHash, Revision};
-use granary_core::rng::Rng;
-use granary_core::time::Time;
 
 const GRAINS: usize = 5;
 const STEPS: usize = 60;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+
 use crate::cluster::event::{ClusterRecord, PeerMessage};
 use crate::cluster::garbage::Turn;
 use crate::configuration::config::{Config, ConfigNumber, Member};
@@ -11,7 +13,6 @@ use crate::replication::messages::{CommitHash, GrainState};
 use crate::replication::proposer;
 use crate::routing;
 use crate::slot::SlotSet;
-use granary_core::id::{Ballot, GrainId, HostId};
 
 /// An event for the protocols.
 #[derive(Clone, Debug, PartialEq)]

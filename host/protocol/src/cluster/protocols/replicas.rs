@@ -1,5 +1,8 @@
 //! Passes on the inputs and outputs of this host's replicas, including their garbage collection and anti-entropy.
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::time::Time;
+
 use super::write_tickets::Owner;
 use super::{Output, Protocols};
 use crate::cluster::event::{ClusterRecord, PeerMessage};
@@ -9,8 +12,6 @@ use crate::replication::anti_entropy;
 use crate::replication::mutation::Mutation;
 use crate::replication::replica::{self, Replica};
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::time::Time;
 
 impl Protocols {
     /// `from` is the sender, if the input is a message: a sender that knows more than this host is asked.

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
+
 use crate::configuration::config::MEMBER_LIMIT;
 use crate::configuration::event::Share;
-use granary_core::id::HostId;
 
 /// Above so many, shares of hosts that have gone are forgotten. Stops a cluster whose hosts are replaced every day from
 /// filling the memory.

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::id::{GrainKey, GrainName, GrainType, Seq};
+use granary_core::message::Token;
+
 use super::*;
 use crate::cluster::garbage::Turn;
 use crate::configuration::config::Member;
@@ -10,8 +13,6 @@ use crate::placement::Policy;
 use crate::replication::messages::{GrainState, Payload, Proposal};
 use crate::replication::record;
 use crate::routing::{ForwardState, RouteRequest};
-use granary_core::id::{GrainKey, GrainName, GrainType, Seq};
-use granary_core::message::Token;
 
 const MILLI: u64 = 1_000_000;
 

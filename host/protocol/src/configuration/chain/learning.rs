@@ -2,6 +2,9 @@
 //!
 //! **Not here:** deciding ([`super::voting`], [`super::proposing`]).
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::throttle::Throttle;
 use super::{Chain, RIVALS_MOST, Waiting};
 use crate::configuration::config::{Config, ConfigHash, ConfigNumber};
@@ -9,8 +12,6 @@ use crate::configuration::event::{ChainRecord, Message, Output};
 use crate::configuration::paxos::Acceptor;
 use crate::configuration::successor;
 use crate::slot::SlotSet;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 impl Chain {
     pub(super) fn start(&mut self, now: Time, out: &mut Vec<Output>) {

@@ -2,14 +2,15 @@
 //!
 //! **Not here:** what a proposer has to take over ([`crate::configuration::paxos`]).
 
+use granary_core::id::{Ballot, HostId};
+use granary_core::time::Time;
+
 use super::Chain;
 use crate::configuration::config::Config;
 use crate::configuration::event::{Message, Output};
 use crate::configuration::paxos::{Attempt, Choice};
 use crate::configuration::roster::Wish;
 use crate::configuration::successor;
-use granary_core::id::{Ballot, HostId};
-use granary_core::time::Time;
 
 /// How often a back-off doubles at most.
 const DOUBLINGS_MOST: u32 = 3;

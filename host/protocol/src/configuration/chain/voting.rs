@@ -3,11 +3,12 @@
 //! **Not here:** what a voter may answer ([`crate::configuration::paxos`]). This file decides when it may answer, and
 //! makes votes durable first.
 
+use granary_core::id::{Ballot, HostId};
+use granary_core::time::Time;
+
 use super::{Chain, Waiting};
 use crate::configuration::config::{Config, ConfigNumber};
 use crate::configuration::event::{ChainRecord, Message, Output};
-use granary_core::id::{Ballot, HostId};
-use granary_core::time::Time;
 
 impl Chain {
     pub(super) fn promise(&mut self, now: Time, from: HostId, of: ConfigNumber, ballot: Ballot, out: &mut Vec<Output>) {

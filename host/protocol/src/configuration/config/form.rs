@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterId, Config, ConfigError, ConfigHash, ConfigNumber, Member, Replicas, SlotReplicas, Source};
 use crate::slot::Slot;
-use granary_core::id::HostId;
 
 /// The form of a [`Config`] that serde sees.
 #[derive(Clone, Serialize, Deserialize)]

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
-use crate::membership::{Identity, Input, MemberChange, MemberStatus, Membership, Output, Settings};
 use granary_core::id::HostId;
 use granary_core::rng::Rng;
 use granary_core::time::Time;
+
+use crate::membership::{Identity, Input, MemberChange, MemberStatus, Membership, Output, Settings};
 
 pub(super) const MILLI: u64 = 1_000_000;
 pub(super) const SECOND: u64 = 1_000 * MILLI;

@@ -1,9 +1,10 @@
 //! Inputs and outputs of a proposer: its only contact with the world.
 
+use granary_core::id::{Ballot, HostId, Seq};
+
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Message, Proposal, ReplicaResponse};
 use crate::replication::replica_set::ReplicaSet;
-use granary_core::id::{Ballot, HostId, Seq};
 
 /// How much a proposer holds and how long it waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -7,13 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::{Ballot, HostId, Seq};
+use granary_core::time::Time;
+
 use super::sending::full;
 use super::window::Window;
 use super::{Output, Phase, Proposer};
 use crate::replication::messages::{Accepted, CommitHash, GrainState, NackReason, Payload, Proposal, ReplicaRequest};
 use crate::replication::mutation::Mutation;
-use granary_core::id::{Ballot, HostId, Seq};
-use granary_core::time::Time;
 
 /// How far above the highest known counter a proposer asks at most, as a power of two.
 const LEAP_MOST: u32 = 10;

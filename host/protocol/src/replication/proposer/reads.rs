@@ -4,12 +4,13 @@
 //! reads came before it. A stamp is no earlier than the time of its question, so it also tells from when a quorum's
 //! answer is good.
 
+use granary_core::id::{HostId, Seq};
+use granary_core::time::Time;
+
 use super::{Output, Proposer};
 use crate::replication::messages::ReplicaRequest;
 use crate::replication::mutation::Mutation;
 use crate::slot::Slot;
-use granary_core::id::{HostId, Seq};
-use granary_core::time::Time;
 
 /// A read that waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -3,11 +3,12 @@
 //! Nothing is sent again to a replica while a large payload may still be on its way there. Each retry would otherwise
 //! add as many bytes to a link that is only slow because of the first attempt.
 
+use granary_core::id::{HostId, Seq};
+use granary_core::time::Time;
+
 use super::{Output, Phase, Proposer};
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal, ReplicaRequest};
 use crate::replication::mutation::Mutation;
-use granary_core::id::{HostId, Seq};
-use granary_core::time::Time;
 
 impl Proposer {
     pub(super) fn acked(&mut self, now: Time, from: HostId, seq: Seq, hash: CommitHash, out: &mut Vec<Output>) {

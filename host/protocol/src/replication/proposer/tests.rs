@@ -6,14 +6,15 @@ mod reads;
 mod rivals;
 mod unknown;
 
+use granary_core::id::{Ballot, Seq};
+use granary_core::time::Time;
+
 use super::{Input, Limits, Output, Proposer};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{Accepted, GrainState, Message, NackReason, ReplicaResponse};
 use crate::replication::mutation::Rules;
 use crate::replication::tests::*;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, Seq};
-use granary_core::time::Time;
 
 /// Host 1's proposer and its clock.
 struct World {

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use granary_core::id::{HostId, Seq};
+use granary_core::time::Time;
+
 use super::Limits;
 use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, CommitHash, GrainState, Payload, Proposal};
-use granary_core::id::{HostId, Seq};
-use granary_core::time::Time;
 
 /// A state in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -4,14 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::time::Time;
+
 use super::{Entry, Proposers, all_of};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{Message, ReplicaRequest, ReplicaResponse};
 use crate::replication::proposer::{Input, Output, Proposer};
 use crate::replication::renewal::Renewal;
 use crate::slot::Slot;
-use granary_core::id::{GrainId, HostId};
-use granary_core::time::Time;
 
 /// Grains in one question about ballots, and so in a group. A replica reads no more of one.
 const QUESTION_GRAINS: usize = 512;

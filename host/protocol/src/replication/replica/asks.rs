@@ -2,6 +2,9 @@
 //!
 //! An ask changes a register (`register.rs`). This file makes the change durable, and the answer waits for that.
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 use super::{Load, LoadFor, Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{
@@ -10,8 +13,6 @@ use crate::replication::messages::{
 use crate::replication::mutation::Mutation;
 use crate::replication::record::ReplicaRecord;
 use crate::replication::register::{Holder, Register, Step};
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// A Prepare's arguments.
 struct Preparation {

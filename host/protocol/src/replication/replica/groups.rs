@@ -10,14 +10,15 @@
 
 use std::ops::RangeBounds;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 use super::Replica;
 use super::repair::digest;
 use crate::configuration::config::ConfigNumber;
 use crate::replication::messages::{NackReason, ReplicaRequest, ReplicaResponse};
 use crate::replication::mutation::Mutation;
 use crate::replication::register::{Holder, Register};
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// Superseded commits that are remembered for a read in progress. A read that misses more is requested again.
 const MAX_SUPERSEDED: usize = 1024;

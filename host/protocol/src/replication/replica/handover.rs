@@ -22,6 +22,9 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::{Ballot, GrainId, HostId};
+use granary_core::time::Time;
+
 use super::{Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::body::Body;
@@ -31,8 +34,6 @@ use crate::replication::record::ReplicaRecord;
 use crate::replication::register::{Holder, Register};
 use crate::replication::replica_set::{Assignment, ReplicaSet};
 use crate::replication::requests::{Priority, Requests};
-use granary_core::id::{Ballot, GrainId, HostId};
-use granary_core::time::Time;
 
 /// A takeover on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

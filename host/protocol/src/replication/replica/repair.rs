@@ -14,6 +14,9 @@
 
 use std::collections::BTreeMap;
 
+use granary_core::id::{GrainId, HostId};
+use granary_core::time::Time;
+
 use super::{Output, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::body::Body;
@@ -22,8 +25,6 @@ use crate::replication::messages::{
 };
 use crate::replication::register::Step;
 use crate::replication::requests::{Priority, Request, Requests};
-use granary_core::id::{GrainId, HostId};
-use granary_core::time::Time;
 
 /// How long commits that the peers have listed may take to arrive here by themselves. Without this, every slot under
 /// steady writes would seem to lag.

@@ -4,6 +4,9 @@ mod groups;
 mod handover;
 mod repair;
 
+use granary_core::id::{Ballot, Seq};
+use granary_core::time::Time;
+
 use super::{Input, Limits, Output, RepairEvent, Replica};
 use crate::configuration::config::ConfigNumber;
 use crate::replication::body::Body;
@@ -13,8 +16,6 @@ use crate::replication::record::ReplicaRecord;
 use crate::replication::replica_set::Assignment;
 use crate::replication::tests::*;
 use crate::slot::Slot;
-use granary_core::id::{Ballot, Seq};
-use granary_core::time::Time;
 
 /// Host 1's replica of the grain's slot, its clock, and how far its disk is.
 struct World {

@@ -6,6 +6,9 @@ mod groups;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::id::HostId;
+use granary_core::time::Time;
+
 use super::*;
 use crate::replication::mutation::Rules;
 use crate::replication::proposer;
@@ -14,8 +17,6 @@ use crate::replication::replica;
 use crate::replication::replica_set::Assignment;
 use crate::replication::replicas::Replicas;
 use crate::slot::Slot;
-use granary_core::id::HostId;
-use granary_core::time::Time;
 
 const MILLI: u64 = 1_000_000;
 

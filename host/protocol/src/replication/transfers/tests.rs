@@ -1,5 +1,7 @@
 //! One host takes over many slots from peers that are slow, silent or unable to read some states.
 
+use granary_core::id::GrainId;
+
 use super::*;
 use crate::replication::body::Body;
 use crate::replication::messages::{GrainHead, Message};
@@ -8,7 +10,6 @@ use crate::replication::replica::{Input, Limits, Output};
 use crate::replication::replica_set::Assignment;
 use crate::replication::replicas::Replicas;
 use crate::replication::tests::{accepted, ballot, host, set};
-use granary_core::id::GrainId;
 
 const MILLI: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLI;

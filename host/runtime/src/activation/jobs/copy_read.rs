@@ -28,17 +28,17 @@ use crate::activation::resident_instance::start_copy;
 use crate::modules::{Deployment, Target, TypeRevisions};
 
 /// A read as its caller meant it.
-pub(crate) struct CopyRead<'a> {
-    pub(crate) id: RequestId,
-    pub(crate) grain: &'a GrainName,
+pub struct CopyRead<'a> {
+    pub id: RequestId,
+    pub grain: &'a GrainName,
     /// Whether the state is that of a grain which has never been called, whatever is stored.
-    pub(crate) is_new: bool,
-    pub(crate) target: Target,
+    pub is_new: bool,
+    pub target: Target,
     /// The arguments by position, for the target's revision.
-    pub(crate) args: Vec<u8>,
-    pub(crate) timeout: Duration,
+    pub args: Vec<u8>,
+    pub timeout: Duration,
     /// How many such reads may bring in a state at a time.
-    pub(crate) restores: &'a Semaphore,
+    pub restores: &'a Semaphore,
 }
 
 /// An instance in a grain's stored state.
@@ -89,7 +89,7 @@ async fn stored_copy(
 }
 
 /// Returns the stored state as the grain's code saves it, which is JSON for the SDK's guests; `None` when there is none.
-pub(crate) async fn saved_copy(
+pub async fn saved_copy(
     parts: &Parts,
     revisions: &TypeRevisions,
     grain: &GrainName,
@@ -120,18 +120,14 @@ pub(crate) async fn saved_copy(
 }
 
 /// Runs the read on the state that this host has stored, or on a fresh one if there is none.
-pub(crate) async fn read_copy(
-    parts: &Parts,
-    revisions: &TypeRevisions,
-    read: CopyRead<'_>,
-) -> Result<Reply, CallFailure> {
+pub async fn read_copy(parts: &Parts, revisions: &TypeRevisions, read: CopyRead<'_>) -> Result<Reply, CallFailure> {
     let copy = stored_copy(parts, revisions, read.grain, read.restores, read.is_new).await?;
     run(parts, revisions, read, copy, Arc::default()).await
 }
 
 /// Runs the read on the stored state if that gives what a call would give in the state after the commit `hash`. It does
 /// not when another state is stored, the state needs an upgrade, or the method calls other grains.
-pub(crate) async fn read_commit(
+pub async fn read_commit(
     parts: &Parts,
     revisions: &TypeRevisions,
     read: CopyRead<'_>,

@@ -13,13 +13,13 @@ use granary_core::api::{CallFailure, Code, Durability};
 use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, SpanId};
 use granary_core::message::{Principal, Request};
 use granary_core::system::{Cursor, Effects, Message, Repeat, Schedule, TurnEffects};
+use granary_schema::description::MethodKind;
 use granary_wasm::{GuestCall, GuestEffect, LogLevel, LogSource, Replies, TurnHost};
 use serde_json::{Value, json};
 
 use super::translate::by_name;
 use crate::activation::grain::Grain;
 use crate::modules::Deployment;
-use granary_schema::description::MethodKind;
 
 /// The effects of one running turn.
 pub(super) struct Recorder {

@@ -30,7 +30,7 @@ pub struct GrainImage {
     /// The revision that wrote the memory.
     pub deployment: Arc<Deployment>,
     /// Over the module's base image.
-    pub(crate) memory: Delta,
+    pub memory: Delta,
 }
 
 /// A state as a guest serializes it.
@@ -60,7 +60,7 @@ impl GrainImage {
         hash.to_hex().to_string()
     }
 
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+    pub fn encode(self, out: &mut Vec<u8>) {
         let image = Image {
             revision: self.deployment.revision,
             module: self.deployment.module,
@@ -81,7 +81,7 @@ impl std::fmt::Debug for GrainImage {
 }
 
 /// Serializes an image's state. `None` if the guest never made one, because its `activate` failed.
-pub(crate) async fn save_image(
+pub async fn save_image(
     parts: &Parts,
     grain: &GrainName,
     image: GrainImage,
@@ -128,7 +128,7 @@ pub(crate) async fn save_image(
 }
 
 /// Calls a read method of the image's revision. `args` is a JSON array by position.
-pub(crate) async fn read_image(
+pub async fn read_image(
     parts: &Parts,
     (grain, id): (&GrainName, RequestId),
     image: GrainImage,

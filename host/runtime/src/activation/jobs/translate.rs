@@ -11,11 +11,11 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::Revision;
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Principal, Request, Work};
+use granary_schema::description::{Contract, Method, MethodKind};
 use serde_json::value::RawValue;
 
 use crate::activation::grain::Grain;
 use crate::modules::{Deployment, Modules, TypeRevisions};
-use granary_schema::description::{Contract, Method, MethodKind};
 
 /// The request in the form of the revision that runs, or the failure when that revision has no way to run it. Nothing
 /// ran.

@@ -12,6 +12,7 @@ use granary_core::commit::Delta;
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
 use granary_core::system::TurnEffects;
+use granary_schema::description::Contract;
 use granary_wasm::{Instance, LogLevel};
 
 use super::admission::admit_soon;
@@ -21,7 +22,6 @@ use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
-use granary_schema::description::Contract;
 
 /// A turn that is over.
 pub(in crate::activation) struct Turn {

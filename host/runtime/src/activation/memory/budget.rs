@@ -24,17 +24,17 @@ use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
+use granary_base::telemetry::Metrics;
 use granary_core::api::{CallFailure, Code};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use self::available::default_budget;
 pub use self::available::machine_memory;
-pub(crate) use self::charge::Charge;
+pub use self::charge::Charge;
 pub(crate) use self::heap::Heap;
 pub use self::meter::{MemoryUsage, Meter};
 pub(crate) use self::parked::{ParkedBytes, ParkedTotals};
-use granary_base::telemetry::Metrics;
 
 /// Percent of the limit at which grains begin to leave. The rest is room for memory that is handed out meanwhile.
 const HIGH_PERCENT: u64 = 85;
@@ -96,8 +96,8 @@ pub struct Budget {
 pub struct BudgetView {
     pub limit: u64,
     pub taken: MemoryUsage,
-    pub(crate) charged: u64,
-    pub(crate) waiting: usize,
+    pub charged: u64,
+    pub waiting: usize,
 }
 
 impl Budget {
@@ -174,7 +174,7 @@ impl Budget {
     }
 
     /// A charge for `bytes`, if there is room for them now.
-    pub(crate) fn take(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
+    pub fn take(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
         let mut charge = Charge::new(self.clone());
         charge.raise(bytes).then_some(charge)
     }
@@ -251,7 +251,7 @@ impl Budget {
     }
 
     /// Whether grains can come into memory within `patience`. Not while the budget is exhausted.
-    pub(crate) async fn is_relieved_within(&self, patience: Duration) -> bool {
+    pub async fn is_relieved_within(&self, patience: Duration) -> bool {
         let relieved = async {
             while self.is_exhausted.load(Ordering::Relaxed) {
                 tokio::time::sleep(RELIEF_LOOK).await;

@@ -1,9 +1,10 @@
 //! A group's number has to say no more than the ballots that it stands for.
 
-use super::*;
-use crate::replication::mutation::Mutation;
 use granary_core::id::{GrainId, HostId};
 use granary_core::rng::Rng;
+
+use super::*;
+use crate::replication::mutation::Mutation;
 
 /// A group's number, and its ballots.
 type Named = (u64, Vec<(GrainId, Ballot)>);

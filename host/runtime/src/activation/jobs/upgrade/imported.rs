@@ -17,7 +17,7 @@ use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
 
 /// Loads a state into `target`, with its migration and its check. Refuses a state whose data would be dropped in part.
-pub(crate) async fn load_image(
+pub async fn load_image(
     parts: &Parts,
     grain: &GrainName,
     target: &Arc<Deployment>,
@@ -31,7 +31,7 @@ pub(crate) async fn load_image(
 }
 
 /// Upgrades an image to `target`, unless it is of that module already.
-pub(crate) async fn upgrade_image(
+pub async fn upgrade_image(
     parts: &Parts,
     grain: &GrainName,
     target: &Arc<Deployment>,

@@ -23,7 +23,7 @@ const DROPS_REQUEST: &str = "dropped-fields";
 const DROPS_RESPONSE: &str = "dropped_fields";
 
 /// What an upgrade would do to a grain.
-pub(crate) enum Trial {
+pub enum Trial {
     /// The grain has no state, or it already runs the module.
     Unneeded,
     /// Holds the declared and the undeclared fields that would be dropped, unless the module does not report them.
@@ -33,7 +33,7 @@ pub(crate) enum Trial {
 }
 
 /// Tries upgrading this host's copy of a grain to `target`. An error means that the grain could not be tried.
-pub(crate) async fn try_upgrade(
+pub async fn try_upgrade(
     catalog: &Catalog,
     revisions: &TypeRevisions,
     grain: &GrainName,

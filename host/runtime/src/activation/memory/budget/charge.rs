@@ -6,7 +6,7 @@ use super::Budget;
 
 /// Bytes that count as taken while the charge is held, and then until the next measurement.
 #[derive(Debug)]
-pub(crate) struct Charge {
+pub struct Charge {
     budget: Arc<Budget>,
     bytes: u64,
     wanted: Option<u64>,

@@ -37,11 +37,11 @@ pub struct Meter {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUsage {
     /// Heap, stacks, copies.
-    pub(crate) private: u64,
+    pub private: u64,
     /// Grains' memories.
-    pub(crate) memories: u64,
+    pub memories: u64,
     /// Page tables.
-    pub(crate) tables: u64,
+    pub tables: u64,
 }
 
 impl MemoryUsage {

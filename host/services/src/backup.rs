@@ -1,0 +1,222 @@
+//! Backups and the continuous archive. Both are a series of recovery points, which one host collects from all.
+//!
+//! `round` collects a point from the hosts' `tapes`, and `gathered` orders it. `archiver` writes points to the archive;
+//! for a backup, the client does.
+//!
+//! **Not here:** the rules (`granary_protocol::archive`), the format and its reader (`granary_archive`).
+
+mod archiver;
+mod gathered;
+mod round;
+mod snapshot;
+mod tapes;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use granary_archive::{Archive, ArchiveError, Options};
+use granary_base::threads;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{HostId, ModuleHash};
+use granary_protocol::archive::{Floors, Progress};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+pub use self::archiver::Archiver;
+use self::round::Series;
+use self::tapes::{Freezer, TapeRequest};
+use crate::Operations;
+
+/// The largest default size of a host's tape.
+const BUFFER_BYTES: u64 = 256 << 20;
+
+/// The settings of the continuous archive.
+#[derive(Clone, Debug)]
+pub struct ArchiveConfig {
+    /// A directory, or `s3://BUCKET/PREFIX`.
+    pub url: String,
+    /// Credentials and the encryption key.
+    pub options: Options,
+    /// The time between two recovery points.
+    pub interval: Duration,
+    /// How far back every point can be restored.
+    pub retention: Duration,
+    /// The time between two bases.
+    pub image_interval: Duration,
+    /// Bytes of commits that a host keeps for the archive. By default an eighth of its memory budget, up to 256 MiB.
+    pub buffer_bytes: Option<u64>,
+}
+
+/// The continuous archive, as its writer last reported it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveStatus {
+    /// The host that writes it.
+    pub writer: Option<HostId>,
+    /// The oldest recovery point, in Unix milliseconds.
+    pub oldest_ms: Option<u64>,
+    /// The newest one.
+    pub newest_ms: Option<u64>,
+    /// The newest one's age, or the time since this host started if it knows none.
+    pub age_ms: u64,
+    /// Gaps between the oldest and the newest point.
+    pub gaps: u64,
+    /// The size of the retained commits and images.
+    pub bytes: u64,
+    /// Whether a base is being written.
+    pub is_imaging: bool,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}
+
+/// What `granary backup` sends for each batch. All but `modules` is from the previous response.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct BackupCursor {
+    /// Identifies the backup; 0 starts one.
+    reader: u64,
+    progress: Progress,
+    /// The modules that the client has.
+    pub modules: BTreeSet<ModuleHash>,
+}
+
+/// This host's part in backups and the archive.
+#[derive(Debug, Default)]
+pub(crate) struct Archiving {
+    config: OnceLock<ArchiveConfig>,
+    status: Mutex<Option<(ArchiveStatus, Instant)>>,
+    requests: AtomicU64,
+    failures: AtomicU64,
+    freezer: Freezer,
+    reader: tokio::sync::Mutex<Option<Archive>>,
+    /// The reader and floors of the last backup. Held during a batch, which bounds the memory of backups.
+    backup: Arc<tokio::sync::Mutex<(u64, Floors)>>,
+    /// The backups from a shared store that are in progress.
+    snapshots: Arc<snapshot::Sessions>,
+}
+
+impl Archiving {
+    fn set_status(&self, status: ArchiveStatus) {
+        *self.status.lock().expect("no panic under this lock") = Some((status, Instant::now()));
+    }
+
+    fn count(&self, requests: u64, failures: u64) {
+        self.requests.fetch_add(requests, Ordering::Relaxed);
+        self.failures.fetch_add(failures, Ordering::Relaxed);
+    }
+}
+
+impl Operations {
+    /// Sets the archive that [`Operations::start_archiver`] writes.
+    pub fn configure_archive(&self, config: ArchiveConfig) {
+        self.archiving.config.get_or_init(|| config);
+        self.archiving.set_status(ArchiveStatus::default());
+    }
+
+    /// The archive's location, if this host has one.
+    pub fn archive_url(&self) -> Option<&str> {
+        Some(&self.archiving.config.get()?.url)
+    }
+
+    /// The archive's status, if this host has one.
+    pub fn archive_status(&self) -> Option<ArchiveStatus> {
+        let (mut status, since) = self
+            .archiving
+            .status
+            .lock()
+            .expect("no panic under this lock")
+            .clone()?;
+        status.age_ms += since.elapsed().as_millis() as u64;
+        Some(status)
+    }
+
+    /// How many requests this host has made to write the archive, and how many of its points have failed.
+    pub fn archive_counts(&self) -> (u64, u64) {
+        let Archiving { requests, failures, .. } = &self.archiving;
+        (requests.load(Ordering::Relaxed), failures.load(Ordering::Relaxed))
+    }
+
+    /// The reader of this host's archive, with the newest recovery point; `None` without `--archive`.
+    pub async fn archive(&self) -> Option<Result<Archive, ArchiveError>> {
+        let config = self.archiving.config.get()?;
+        let cached = self.archiving.reader.lock().await.clone();
+        let opened = match cached {
+            Some(archive) => archive.refreshed().await,
+            None => Archive::open(&config.url, &config.options).await,
+        };
+        *self.archiving.reader.lock().await = opened.as_ref().ok().cloned();
+        Some(opened)
+    }
+
+    /// Collects a backup's next batch. Returns it encoded, with the cursor for the one after. The backup is complete
+    /// with the batch that ends a base. A request that failed may be repeated.
+    pub async fn backup(self: &Arc<Self>, cursor: BackupCursor) -> Result<(Vec<u8>, BackupCursor), CallFailure> {
+        if let Some(store) = self.parts().shared_store() {
+            let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;
+            return collected.map_err(|why| CallFailure::before(Code::NoQuorum, why));
+        }
+        let (this, mut last) = (self.clone(), self.archiving.backup.clone().lock_owned().await);
+        let collect = move || async move {
+            let random = || getrandom::u64().map(|random| random >> 11 | 1);
+            let reader = if cursor.reader == 0 {
+                random()
+            } else {
+                Ok(cursor.reader)
+            };
+            let reader = reader.map_err(|error| error.to_string())?;
+            let (owner, floors) = std::mem::take(&mut *last);
+            let mut series = Series {
+                reader,
+                progress: cursor.progress,
+                floors: if owner == reader { floors } else { Floors::default() },
+            };
+            let batch = this.collect_point(&mut series, false, &cursor.modules).await;
+            if batch.as_ref().map_or(cursor.reader == 0, |batch| batch.ends_base) {
+                let close = this
+                    .live_holders()
+                    .into_iter()
+                    .map(|host| (host, TapeRequest::Close { reader }));
+                this.ask_tapes(close, Duration::from_secs(2)).count().await;
+            }
+            let (batch, progress, modules) = (batch?, series.progress, BTreeSet::new());
+            *last = (reader, series.floors);
+            let next = BackupCursor {
+                reader,
+                progress,
+                modules,
+            };
+            Ok::<_, String>((batch.encode(), next))
+        };
+        let collected = on_own_thread("backup", collect);
+        let collected = collected.map_err(|error| CallFailure::before(Code::Overloaded, error.to_string()))?;
+        let collected = collected.await.map_err(|_| CallFailure::stopped())?;
+        collected.map_err(|why| CallFailure::before(Code::NoQuorum, why))
+    }
+
+    fn tape_limit(&self) -> u64 {
+        let configured = self.archiving.config.get().and_then(|config| config.buffer_bytes);
+        configured.unwrap_or_else(|| BUFFER_BYTES.min(self.parts().budget.view().limit / 8))
+    }
+}
+
+/// Runs a future on a thread with its own runtime. Sorting and compressing must not delay calls, and calls must not
+/// delay a freeze.
+fn on_own_thread<F: Future<Output: Send + 'static>>(
+    name: &'static str,
+    work: impl FnOnce() -> F + Send + 'static,
+) -> io::Result<oneshot::Receiver<F::Output>> {
+    let (done, result) = oneshot::channel();
+    let (started, has_started) = std::sync::mpsc::sync_channel(1);
+    threads::start(name, move || {
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                let _ = started.send(Ok(()));
+                let _ = done.send(runtime.block_on(work()));
+            }
+            Err(error) => _ = started.send(Err(error)),
+        }
+    })?;
+    has_started.recv().map_err(io::Error::other)?.map(|()| result)
+}

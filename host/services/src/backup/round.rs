@@ -1,0 +1,440 @@
+//! Collects one recovery point from all hosts. The rules are in `granary_protocol::archive`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use granary_archive::{Batch, Catalog};
+use granary_base::clock::wall_millis;
+use granary_core::id::{GrainName, HostId, ModuleHash};
+use granary_core::system::{Listing, SystemWork};
+use granary_protocol::archive::{Floors, Freeze, Mark, Progress, Start};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::format_level::FormatLevel;
+use granary_protocol::replication::body::Body;
+use granary_storage::TapeRecord;
+use tokio::time::{Instant, timeout_at};
+
+use super::gathered::Gathered;
+use super::tapes::{FREEZE_LIMIT, PAGE, TapeRequest, TapeResponse, grain_name};
+use crate::Operations;
+
+/// For requests that read no disk. A host that takes longer is left out of the point.
+const QUICK: Duration = Duration::from_secs(2);
+const SLOW: Duration = Duration::from_secs(30);
+/// How long stopped hosts wait for those that the point can do without.
+const STRAGGLERS: Duration = Duration::from_millis(50);
+/// Lets the commits that were in flight at the marks reach their second replica.
+const IN_FLIGHT: Duration = Duration::from_millis(50);
+/// A point takes pages of a base until it has this many bytes or has spent this long.
+const BASE_BYTES: usize = 16 << 20;
+const BASE_TIME: Duration = Duration::from_secs(1);
+/// With more grains in doubt, as when slots move, a new base is cheaper than asking about each.
+const DOUBT_LIMIT: usize = 20_000;
+/// Grains in doubt that are activated at a time.
+const ACTIVATIONS: usize = 64;
+
+/// What a series of points keeps between two of them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Series {
+    pub(super) reader: u64,
+    pub(super) progress: Progress,
+    pub(super) floors: Floors,
+}
+
+/// One point in the making.
+struct Round<'a> {
+    operations: &'a Arc<Operations>,
+    reader: u64,
+    config: Option<Arc<Config>>,
+    progress: Progress,
+    /// The hosts that have responded to everything so far.
+    tapes: BTreeMap<HostId, Reading>,
+    marks: BTreeMap<HostId, Mark>,
+    /// Why the last host was left out.
+    problem: String,
+}
+
+/// How far a host's tape has been read.
+struct Reading {
+    /// The position after `partial`.
+    next: Mark,
+    /// The start of a record that the last response cut off.
+    partial: Vec<u8>,
+    /// Where the answers about grains in doubt begin.
+    answers: Option<u64>,
+}
+
+impl Operations {
+    /// Collects the changes since the last point of `series`, which it advances. `known` are the modules to leave out.
+    /// The caller keeps the advanced series only if it has stored the batch.
+    pub(super) async fn collect_point(
+        self: &Arc<Self>,
+        series: &mut Series,
+        wants_base: bool,
+        known: &BTreeSet<ModuleHash>,
+    ) -> Result<Batch, String> {
+        let mut round = Round::open(self, series).await?;
+        let start = round.begin(wants_base)?;
+        let (imaged, ends_base) = round.scan().await?;
+        let time_ms = wall_millis();
+        round.mark().await?;
+        let mut gathered = Gathered::new(round.config.clone(), series.floors.clone());
+        round.read(&mut gathered).await?;
+        if !round.settle(&mut gathered).await? {
+            series.progress = Progress::default();
+            return Err("too many grains are moving between hosts; starting again from images".to_owned());
+        }
+        let catalog = self.catalog_with(&gathered.modules, ends_base).await?;
+        let (entries, floors) = gathered.finish(&imaged)?;
+        let batch = Batch {
+            time_ms,
+            follows_gap: start == Start::Gap,
+            starts_base: start != Start::Continued,
+            ends_base,
+            entries,
+            modules: self.modules_of(&catalog, known).await?,
+            catalog,
+        };
+
+        round.progress.end(&round.marks, ends_base);
+        (series.progress, series.floors) = (round.progress, floors);
+        Ok(batch)
+    }
+
+    /// The bytes of a catalog's modules, except the `known` ones.
+    pub(super) async fn modules_of(
+        &self,
+        catalog: &Catalog,
+        known: &BTreeSet<ModuleHash>,
+    ) -> Result<Vec<Body>, String> {
+        let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
+        let mut all = Vec::new();
+        for module in modules.difference(known) {
+            let bytes = self.parts().modules.any_bytes(*module).await;
+            let bytes = bytes.map_err(|failure| format!("cannot read module {module}: {}", failure.detail))?;
+            all.push(bytes.into());
+        }
+        Ok(all)
+    }
+
+    /// The hosts that may have replicas and seem to be alive.
+    pub(super) fn live_holders(&self) -> BTreeSet<HostId> {
+        let config = self
+            .cluster()
+            .and_then(|cluster| Some((cluster.config()?, cluster.others())));
+        let mut hosts = config.map_or_else(BTreeSet::new, |(config, others)| &config.holders() & &*others);
+        hosts.insert(self.parts().storage.host());
+        hosts
+    }
+
+    /// Asks hosts at once. The responses come as they are ready.
+    pub(super) fn ask_tapes(
+        &self,
+        requests: impl IntoIterator<Item = (HostId, TapeRequest)>,
+        timeout: Duration,
+    ) -> FuturesUnordered<impl Future<Output = (HostId, TapeResponse)>> {
+        let ask = |(host, request)| async move { (host, self.ask_tape(host, request, timeout).await) };
+        requests.into_iter().map(ask).collect()
+    }
+
+    /// The revisions and configuration. Asks a quorum if `is_fresh`, or if one of `modules` is unknown here.
+    pub(super) async fn catalog_with(&self, modules: &BTreeSet<ModuleHash>, is_fresh: bool) -> Result<Catalog, String> {
+        let parts = self.parts();
+        let failed = |failure: granary_core::api::CallFailure| format!("cannot read the revisions: {}", failure.detail);
+        let mut agreed = parts.modules.agreed_revisions(is_fresh).await.map_err(failed)?;
+        if !modules.is_subset(&agreed.0.iter().map(|record| record.module).collect()) {
+            agreed = parts.modules.agreed_revisions(true).await.map_err(failed)?;
+        }
+        if is_fresh {
+            parts.configs.refresh().await;
+        }
+        let (records, currents) = agreed;
+        Ok(Catalog {
+            revisions: records.into_iter().map(Into::into).collect(),
+            currents: currents
+                .into_iter()
+                .map(|(kind, current)| (kind.to_string(), current))
+                .collect(),
+            type_config: parts.configs.encoded().into(),
+        })
+    }
+}
+
+impl<'a> Round<'a> {
+    async fn open(operations: &'a Arc<Operations>, series: &Series) -> Result<Round<'a>, String> {
+        if operations.parts().format_level() < FormatLevel::EFFECTS {
+            return Err("backups and the archive need cluster format level 2: upgrade every host".to_owned());
+        }
+        let config = operations.cluster().map(|cluster| cluster.config());
+        let config = config.map(|config| config.ok_or("this host has not joined its cluster yet"));
+        let mut round = Round {
+            operations,
+            reader: series.reader,
+            config: config.transpose()?,
+            progress: series.progress.clone(),
+            tapes: BTreeMap::new(),
+            marks: BTreeMap::new(),
+            problem: String::new(),
+        };
+        let open = |host| {
+            let (reader, mark) = (series.reader, series.progress.mark(host));
+            (host, TapeRequest::Open { reader, mark })
+        };
+        let mut responses = operations.ask_tapes(operations.live_holders().into_iter().map(open), QUICK);
+        while let Some((host, response)) = responses.next().await {
+            match response {
+                TapeResponse::Opened(next) => {
+                    let (partial, answers) = (Vec::new(), None);
+                    round.tapes.insert(host, Reading { next, partial, answers });
+                }
+                other => round.leave_out(host, other),
+            }
+        }
+        Ok(round)
+    }
+
+    fn begin(&mut self, wants_base: bool) -> Result<Start, String> {
+        let config = self.config.clone();
+        if let Some(config) = &config {
+            self.progress.retain(&config.holders());
+        }
+        let opened = self.tapes.iter().map(|(host, tape)| (*host, tape.next)).collect();
+        let start = (self.progress).begin(&opened, config.is_some(), wants_base, covers(config.as_deref()));
+        start.ok_or_else(|| self.too_few())
+    }
+
+    /// Has the next pages of the base restated. Returns their grains in order, and whether they were the last ones.
+    async fn scan(&mut self) -> Result<(Vec<GrainName>, bool), String> {
+        let Some(mut after) = self.progress.base.as_ref().map(|base| base.after.clone()) else {
+            return Ok((Vec::new(), false));
+        };
+        let catalog = self.operations.catalog_with(&BTreeSet::new(), true).await?;
+        let (mut imaged, mut bytes, began) = (Vec::new(), 0, Instant::now());
+        let mut is_complete = true;
+        'types: for kind in catalog.currents.keys() {
+            let mut more = after.as_ref().is_none_or(|(last, _)| last <= kind);
+            while more {
+                if bytes >= BASE_BYTES || (began.elapsed() >= BASE_TIME && !imaged.is_empty()) {
+                    is_complete = false;
+                    break 'types;
+                }
+                let key = after.clone().filter(|(last, _)| last == kind).map(|(_, key)| key);
+                let mut grains;
+                (grains, more) = self.next_page(kind, key).await;
+                let (count, page_bytes) = self.restate(&grains, false).await;
+                self.check_cover(self.tapes.keys().copied())?;
+                more |= count < grains.len();
+                grains.truncate(count);
+                imaged.extend(grains.iter().filter_map(|(kind, key)| grain_name(kind, key)));
+                (after, bytes) = (grains.pop().or(after), bytes + page_bytes);
+            }
+        }
+        if let Some(base) = &mut self.progress.base {
+            base.hosts.retain(|host| self.tapes.contains_key(host));
+            base.after = after;
+        }
+        Ok((imaged, is_complete))
+    }
+
+    /// The first grains after a key that any host has, and whether there are more.
+    async fn next_page(&mut self, kind: &str, after: Option<String>) -> (Vec<(String, String)>, bool) {
+        let (mut all, mut has_more) = (BTreeSet::new(), false);
+        let request = TapeRequest::Keys {
+            kind: kind.to_owned(),
+            after,
+        };
+        for (host, response) in self.ask_all(request, SLOW).await {
+            match response {
+                TapeResponse::Keys { keys, more } => {
+                    all.extend(keys);
+                    has_more |= more;
+                }
+                other => self.leave_out(host, other),
+            }
+        }
+        has_more |= all.len() > PAGE;
+        let grains = all.into_iter().take(PAGE).map(|key| (kind.to_owned(), key));
+        (grains.collect(), has_more)
+    }
+
+    /// Returns how many of the grains every host has restated, and the most bytes that one has.
+    async fn restate(&mut self, grains: &[(String, String)], all: bool) -> (usize, usize) {
+        let (mut least, mut most) = (grains.len(), 0);
+        let (grains, number) = (grains.to_vec(), self.config_number());
+        for (host, response) in self.ask_all(TapeRequest::Restate { grains, all }, SLOW).await {
+            match response {
+                // Under another configuration, a host may lack a grain only because its slot has moved.
+                TapeResponse::Restated {
+                    count,
+                    bytes,
+                    from,
+                    config,
+                } if config == number => {
+                    (least, most) = (least.min(count), most.max(bytes));
+                    if let Some(tape) = self.tapes.get_mut(&host).filter(|_| all) {
+                        tape.answers.get_or_insert(from.offset);
+                    }
+                }
+                other => self.leave_out(host, other),
+            }
+        }
+        (least, most)
+    }
+
+    /// Stops all hosts for one round trip, and has them mark their tapes.
+    async fn mark(&mut self) -> Result<(), String> {
+        let token = getrandom::u64().map_err(|error| error.to_string())?;
+        let requests = self.tapes.keys().map(|host| (*host, TapeRequest::Freeze { token }));
+        let mut responses = self.operations.ask_tapes(requests, QUICK);
+        let (mut freeze, mut deadline) = (Freeze::default(), Instant::now() + FREEZE_LIMIT / 2);
+        while let Ok(Some((host, response))) = timeout_at(deadline, responses.next()).await {
+            if let TapeResponse::Stopped { mark, config } = response
+                && config == self.config_number()
+            {
+                freeze.stopped(host, mark);
+            }
+            if self.check_cover(freeze.hosts()).is_ok() {
+                deadline = deadline.min(Instant::now() + STRAGGLERS);
+            }
+        }
+        drop(responses);
+        freeze.release();
+        for (host, response) in self.ask_all(TapeRequest::Release { token }, QUICK).await {
+            match response {
+                TapeResponse::Released { has_waited } => freeze.released(host, has_waited),
+                other => self.leave_out(host, other),
+            }
+        }
+        self.marks = freeze.marks();
+        self.check_cover(self.marks.keys().copied())?;
+        if self.config.is_some() {
+            tokio::time::sleep(IN_FLIGHT).await;
+        }
+        Ok(())
+    }
+
+    /// Reads each tape up to where it ends now.
+    async fn read(&mut self, gathered: &mut Gathered) -> Result<(), String> {
+        let mut ends: BTreeMap<HostId, u64> = BTreeMap::new();
+        loop {
+            let is_unread =
+                |(host, tape): &(&HostId, &Reading)| ends.get(host).is_none_or(|end| tape.next.offset < *end);
+            let read = |(host, tape): (&HostId, &Reading)| {
+                let (reader, from) = (self.reader, tape.next);
+                (*host, TapeRequest::Read { reader, from })
+            };
+            let requests: Vec<_> = self.tapes.iter().filter(is_unread).map(read).collect();
+            if requests.is_empty() {
+                return self.check_cover(self.marks.keys().copied());
+            }
+            let mut responses = self.operations.ask_tapes(requests, SLOW);
+            while let Some((host, response)) = responses.next().await {
+                let (TapeResponse::Bytes(bytes, end), Some(tape)) = (&response, self.tapes.get_mut(&host)) else {
+                    self.leave_out(host, response);
+                    continue;
+                };
+                ends.entry(host).or_insert(*end);
+                tape.take(host, bytes.as_bytes(), self.marks.get(&host), gathered)?;
+            }
+        }
+    }
+
+    /// Resolves the grains in doubt. Returns false if there are too many.
+    async fn settle(&mut self, gathered: &mut Gathered) -> Result<bool, String> {
+        for attempt in 0..3 {
+            let doubts = gathered.doubts();
+            match doubts.first() {
+                None => break,
+                Some(_) if doubts.len() > DOUBT_LIMIT => return Ok(false),
+                Some(grain) if attempt == 2 => return Err(format!("the replicas of {grain} do not agree yet")),
+                Some(_) if attempt == 1 => self.activate(&doubts).await,
+                Some(_) => {}
+            }
+            let names = doubts
+                .iter()
+                .map(|grain| (grain.kind.to_string(), grain.key.to_string()));
+            self.restate(&names.collect::<Vec<_>>(), true).await;
+            self.read(gathered).await?;
+        }
+        Ok(true)
+    }
+
+    /// An activation writes its state back to a quorum, which finishes the commits of a host that has died.
+    async fn activate(&self, grains: &[GrainName]) {
+        let deadline = Instant::now() + 2 * QUICK;
+        for grains in grains.chunks(ACTIVATIONS) {
+            let mut tasks = tokio::task::JoinSet::new();
+            for grain in grains {
+                let (calls, grain) = (self.operations.calls.clone(), grain.clone());
+                let look = async move {
+                    calls
+                        .peek::<Listing>(&grain, SystemWork::List { after: u64::MAX })
+                        .await
+                };
+                tasks.spawn_on(look, &self.operations.parts().runtime);
+            }
+            if timeout_at(deadline, tasks.join_all()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn ask_all(&self, request: TapeRequest, timeout: Duration) -> Vec<(HostId, TapeResponse)> {
+        let requests: Vec<_> = self.tapes.keys().map(|host| (*host, request.clone())).collect();
+        self.operations.ask_tapes(requests, timeout).collect().await
+    }
+
+    fn leave_out(&mut self, host: HostId, response: TapeResponse) {
+        self.problem = match response {
+            TapeResponse::Failed(why) => format!(" (host {host}: {why})"),
+            _ => format!(" (host {host} has another configuration)"),
+        };
+        self.tapes.remove(&host);
+        self.marks.remove(&host);
+    }
+
+    fn check_cover(&self, hosts: impl Iterator<Item = HostId>) -> Result<(), String> {
+        let is_covered = self
+            .progress
+            .is_covered(&hosts.collect(), covers(self.config.as_deref()));
+        is_covered.then_some(()).ok_or_else(|| self.too_few())
+    }
+
+    fn too_few(&self) -> String {
+        format!("too few hosts responded in time to cover every slot{}", self.problem)
+    }
+
+    fn config_number(&self) -> Option<u64> {
+        self.config.as_ref().map(|config| config.n.0)
+    }
+}
+
+impl Reading {
+    fn take(&mut self, host: HostId, bytes: &[u8], mark: Option<&Mark>, gathered: &mut Gathered) -> Result<(), String> {
+        let start = self.next.offset - self.partial.len() as u64;
+        self.next.offset += bytes.len() as u64;
+        self.partial.extend_from_slice(bytes);
+        let mut at = 0;
+        while let Some((record, length)) = TapeRecord::parse(&self.partial[at..]) {
+            let offset = start + at as u64;
+            let is_before_mark = mark.is_some_and(|mark| offset < mark.offset);
+            gathered.add(
+                host,
+                record,
+                is_before_mark,
+                self.answers.is_some_and(|from| offset >= from),
+            )?;
+            at += length;
+        }
+        self.partial.drain(..at);
+        Ok(())
+    }
+}
+
+/// Whether a set of hosts has seen every chosen commit.
+fn covers(config: Option<&Config>) -> impl Fn(&BTreeSet<HostId>) -> bool {
+    move |hosts| config.map_or(!hosts.is_empty(), |config| config.is_covered_by(hosts))
+}

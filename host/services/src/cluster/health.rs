@@ -1,0 +1,58 @@
+//! Measures this host's [`Health`] and reports it to the other hosts.
+//!
+//! **Not here:** what follows from it (`granary_protocol::placement`).
+
+use std::time::Duration;
+
+use granary_core::id::HostId;
+use granary_protocol::placement::Health;
+use granary_runtime::activation::Parts;
+use granary_storage::StorageError;
+
+use crate::Operations;
+use crate::local_host::ask_within;
+use crate::wire::ViewRequest;
+
+/// A shorter compile is not worth skewing placement for.
+const COMPILING_AFTER: Duration = Duration::from_secs(1);
+/// How long a peer has to take a report. The next one follows soon.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Reports this host's health while it is impaired, and once more when it recovers. Does not block.
+pub fn report_health(parts: &Parts) {
+    let Some(cluster) = parts.cluster() else { return };
+    let (now, host) = (parts.clock.time(), parts.storage.host());
+    let before = cluster.health(now, host);
+    let health = Health {
+        low_disk: match parts.storage.admit() {
+            Ok(()) => false,
+            Err(StorageError::DiskReserve { .. }) => true,
+            // A full log hides the state of the disk.
+            Err(_) => before.low_disk,
+        },
+        compiling: parts.modules.compiling_for() >= Some(COMPILING_AFTER),
+    };
+    if health.is_impaired() || before.is_impaired() {
+        cluster.note_health(now, host, health);
+        for &peer in cluster.others().iter() {
+            let (cluster, report) = (cluster.clone(), ViewRequest::Health { host, health });
+            parts
+                .runtime
+                .spawn(async move { ask_within(&cluster, peer, &report, REPORT_TIMEOUT).await });
+        }
+    }
+    let impaired = cluster.impaired(now);
+    let count = |is: fn(&Health) -> bool| impaired.values().filter(|health| is(health)).count() as i64;
+    parts.metrics.low_disk_hosts.set(count(|health| health.low_disk));
+    parts.metrics.compiling_hosts.set(count(|health| health.compiling));
+}
+
+impl Operations {
+    /// Returns what a host of the cluster reports about itself.
+    pub fn health(&self, host: HostId) -> Health {
+        let now = self.parts().clock.time();
+        self.cluster()
+            .map(|cluster| cluster.health(now, host))
+            .unwrap_or_default()
+    }
+}

@@ -1,0 +1,128 @@
+//! Deletes a type with its grains.
+//!
+//! A tombstone revision marks the type as deleted (`modules/tombstone.rs`). From then on, upgrading one of its older
+//! grains deletes the grain, so a sweep only has to request upgrades. That makes any number of concurrent, repeated or
+//! late sweeps safe: none can delete a grain of a later deploy.
+
+pub(crate) mod footprint;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::id::{GrainName, GrainType, RequestId, Revision};
+use granary_core::message::Work;
+use tokio::task::JoinSet;
+
+use crate::Operations;
+
+/// How long a request sweeps before it reports that grains remain, well within the timeouts of clients and proxies.
+const REQUEST_BUDGET: Duration = Duration::from_secs(5);
+/// How many grains are deleted concurrently: enough to share syncs, and few enough to leave memory for other types.
+const BATCH: usize = 32;
+const GRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a host looks for unfinished deletions.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Whose grains a sweep lists.
+#[derive(Clone, Copy)]
+enum Scope {
+    Cluster,
+    ThisHost,
+}
+
+impl Operations {
+    /// Marks a type as deleted and deletes its grains for a few seconds. Returns whether all are gone; the rest are
+    /// deleted in the background. Repeatable.
+    pub async fn delete_type(self: &Arc<Self>, kind: &GrainType) -> Result<bool, CallFailure> {
+        let tombstone = self.parts().modules.mark_deleted(kind).await?;
+        let swept = self.sweep(kind, tombstone, Scope::Cluster).await;
+        swept.map_err(|failure| CallFailure {
+            committed: Committed::Yes,
+            ..failure
+        })
+    }
+
+    /// Finishes a type's deletion before its name is deployed again, so that listings and queries start empty too.
+    pub async fn finish_deletion(self: &Arc<Self>, kind: &GrainType) -> Result<(), CallFailure> {
+        let current = self.parts().modules.current(kind);
+        let Some(tombstone) = current.filter(|current| current.is_tombstone()) else {
+            return Ok(());
+        };
+        if self.sweep(kind, tombstone.revision, Scope::Cluster).await? {
+            return Ok(());
+        }
+        let detail = format!("the grains of the deleted type `{kind}` are still being deleted: retry later");
+        Err(CallFailure::before(Code::Overloaded, detail))
+    }
+
+    /// Deletes what this host still stores of deleted types, after a crash or an absence, until the task is dropped.
+    pub async fn sweep_deleted_types(self: Arc<Self>) {
+        let mut swept = BTreeSet::new();
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            for current in self.parts().modules.all() {
+                let deletion = (current.kind.clone(), current.revision);
+                while current.is_tombstone() && !swept.contains(&deletion) {
+                    match self.sweep(&current.kind, current.revision, Scope::ThisHost).await {
+                        Ok(true) => drop(swept.insert(deletion.clone())),
+                        Ok(false) => {}
+                        Err(failure) => {
+                            tracing::warn!(kind = %current.kind, %failure, "postponed deleting a type's grains");
+                            break;
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Deletes grains from before `tombstone` until none is left, which returns true, or the budget is spent.
+    async fn sweep(self: &Arc<Self>, kind: &GrainType, tombstone: Revision, scope: Scope) -> Result<bool, CallFailure> {
+        let (began, mut after) = (Instant::now(), None);
+        while began.elapsed() < REQUEST_BUDGET {
+            // After a later deploy the listing has new grains, and that deploy has swept the old ones.
+            if self
+                .parts()
+                .modules
+                .current(kind)
+                .is_some_and(|current| current.revision > tombstone)
+            {
+                return Ok(true);
+            }
+            let page = match scope {
+                Scope::Cluster => self.list(kind, "", after.as_ref(), BATCH).await?,
+                Scope::ThisHost => self.list_here(kind, "", after.as_ref(), BATCH).await?,
+            };
+            let mut deleting = JoinSet::new();
+            for key in page.keys {
+                deleting.spawn(self.clone().sweep_grain(GrainName::new(kind.clone(), key), tombstone));
+            }
+            deleting.join_all().await.into_iter().collect::<Result<(), _>>()?;
+            after = page.next;
+            if after.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn sweep_grain(self: Arc<Self>, grain: GrainName, tombstone: Revision) -> Result<(), CallFailure> {
+        let request = RequestId([0; 16]);
+        let envelope = self
+            .calls
+            .envelope(request, grain.clone(), Work::Upgrade, None, GRAIN_TIMEOUT);
+        let reply = self.calls.serve(envelope).await;
+        if let Some(driver) = self.catalog().find(grain.id()) {
+            driver.evict();
+        }
+        let (code, cause) = match reply.result {
+            Ok(_) if reply.revision >= tombstone => return Ok(()),
+            Ok(_) => (Code::Overloaded, "its host has not learned of the deletion".to_owned()),
+            Err(failure) => (failure.code, failure.detail),
+        };
+        let detail = format!("the type is deleted, but its grain `{grain}` could not be deleted yet: {cause}");
+        Err(CallFailure::before(code, detail))
+    }
+}

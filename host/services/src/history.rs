@@ -1,0 +1,222 @@
+//! Earlier states of one grain, read from the continuous archive.
+//!
+//! **Not here:** what can be done with an image (`images`), bringing one back (`restore_live`).
+
+mod changes;
+pub(crate) mod images;
+pub(crate) mod restore_live;
+
+use std::time::{Duration, Instant};
+
+use granary_archive::{Archive, ArchiveError, At, CommitInfo, Position, Rebuilt, format_time};
+use granary_base::clock;
+use granary_core::api::{CallFailure, Code};
+use granary_core::commit::Delta;
+use granary_core::id::{GrainName, ModuleHash, Seq};
+
+pub use self::changes::{Change, Changes};
+use crate::{GrainImage, Operations, StateFormat};
+
+/// How long a page may take to compare states before it ends early. Each state is rebuilt from the grain's last image.
+const PAGE_TIME: Duration = Duration::from_secs(5);
+/// Longer states are not compared.
+const COMPARED_BYTES: usize = 8 << 20;
+
+/// A page of a grain's commits, newest first.
+#[derive(Debug)]
+pub struct History {
+    /// Each with what it changed in the state or why that is unknown, if that was asked for.
+    pub commits: Vec<(CommitInfo, Option<Result<Changes, String>>)>,
+    /// Where the next page starts.
+    pub next: Option<Position>,
+    /// Later commits may not be in the archive yet. Unix milliseconds.
+    pub through_ms: u64,
+}
+
+/// A state as JSON, `None` for a grain that has none, or why it cannot be shown.
+type Shown = Result<Option<Vec<u8>>, String>;
+
+impl Operations {
+    /// Lists at most `limit` of a grain's commits below `before`.
+    pub async fn history(
+        &self,
+        grain: &GrainName,
+        (before, limit): (Option<Position>, usize),
+        with_changes: bool,
+    ) -> Result<History, CallFailure> {
+        self.stateful(&grain.kind).await?;
+        let (archive, began) = (self.archive_reader().await?, Instant::now());
+        // One more, which the last commit is compared with.
+        let listed = archive
+            .history(grain, before, limit + 1)
+            .await
+            .map_err(failure)?
+            .commits;
+        let (mut commits, mut known) = (Vec::new(), None);
+        for (at, commit) in listed.iter().enumerate().take(limit) {
+            if at > 0 && began.elapsed() > PAGE_TIME {
+                break;
+            }
+            let changes = match with_changes {
+                true => Some(
+                    self.changes(&archive, grain, (commit, listed.get(at + 1)), &mut known)
+                        .await,
+                ),
+                false => None,
+            };
+            commits.push((commit.clone(), changes));
+        }
+        let last = commits.last().filter(|_| commits.len() < listed.len());
+        Ok(History {
+            next: last.map(|(commit, _)| commit.position),
+            through_ms: archive.windows().last().map_or(0, |window| window.through_ms),
+            commits,
+        })
+    }
+
+    /// Compares the states after two commits. `known` has the newer one if it is at hand, and receives the older one.
+    async fn changes(
+        &self,
+        archive: &Archive,
+        grain: &GrainName,
+        (commit, previous): (&CommitInfo, Option<&CommitInfo>),
+        known: &mut Option<Shown>,
+    ) -> Result<Changes, String> {
+        if commit.is_system_only {
+            return Ok(Changes::default());
+        }
+        let after = match known.take() {
+            Some(after) => after?,
+            None => self.shown(archive, grain, commit).await?,
+        };
+        let before = match previous {
+            _ if commit.seq == Seq(1) => None,
+            Some(previous) => known.insert(self.shown(archive, grain, previous).await).clone()?,
+            None => return Err("the archive has no earlier state".to_owned()),
+        };
+        let compare = move || Changes::between(before.as_deref(), after.as_deref());
+        tokio::task::spawn_blocking(compare)
+            .await
+            .map_err(|error| error.to_string())
+    }
+
+    async fn shown(&self, archive: &Archive, grain: &GrainName, commit: &CommitInfo) -> Shown {
+        let save = async {
+            let rebuilt = archive
+                .rebuild(grain, At::Position(commit.position))
+                .await
+                .map_err(failure)?;
+            match rebuilt.filter(|rebuilt| rebuilt.stored.exists()) {
+                Some(rebuilt) => {
+                    self.save_image(grain, self.image_of(rebuilt).await?, StateFormat::Readable)
+                        .await
+                }
+                None => Ok(None),
+            }
+        };
+        match save.await.map_err(|failure: CallFailure| failure.detail)? {
+            Some(state) if state.bytes.len() > COMPARED_BYTES => Err("the state is too large to compare".to_owned()),
+            state => Ok(state.map(|state| state.bytes)),
+        }
+    }
+
+    /// A grain's memory at an earlier moment, with the number of its commit; `None` if the grain did not exist then.
+    pub async fn past_image(&self, grain: &GrainName, at: At) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
+        self.stateful(&grain.kind).await?;
+        let archive = self.archive_reader().await?;
+        if let At::Time(time_ms) = at {
+            check_covered(&archive, time_ms)?;
+        }
+        match (archive.rebuild(grain, at).await.map_err(failure)?, at) {
+            (Some(rebuilt), _) if rebuilt.stored.exists() => {
+                let seq = rebuilt.stored.head.seq;
+                Ok(Some((self.image_of(rebuilt).await?, seq)))
+            }
+            (Some(_), _) | (None, At::Time(_)) => Ok(None),
+            (None, _) => {
+                let detail = format!(
+                    "the archive has no such commit of `{grain}`: `granary history` lists those that it has, and new \
+                     ones arrive with its next recovery point"
+                );
+                Err(CallFailure::before(Code::NotFound, detail))
+            }
+        }
+    }
+
+    /// The memory of a grain that exists, with its module.
+    pub(crate) async fn image_of(&self, rebuilt: Rebuilt) -> Result<GrainImage, CallFailure> {
+        let (modules, head) = (&self.parts().modules, &rebuilt.stored.head);
+        let (revisions, bytes) = (modules.revisions(&rebuilt.grain.kind)?, self.module_bytes(head.module));
+        let deployment = modules
+            .of_image(&revisions, (head.revision, head.module), bytes)
+            .await?;
+        let memory = match <[Delta; 1]>::try_from(rebuilt.stored.parts) {
+            Ok([only]) => only,
+            Err(parts) => Delta::merge(&parts).unwrap_or_default(),
+        };
+        Ok(GrainImage { deployment, memory })
+    }
+
+    pub(crate) async fn archive_reader(&self) -> Result<Archive, CallFailure> {
+        let detail = match self.parts().shared_store() {
+            Some(_) => "a cluster with --storage keeps no history: use the database's point-in-time recovery",
+            None => {
+                "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \
+                 or set `url` under `[archive]` in granary.toml. History begins at that moment"
+            }
+        };
+        let opened = self
+            .archive()
+            .await
+            .ok_or_else(|| CallFailure::before(Code::NoArchive, detail))?;
+        opened.map_err(failure)
+    }
+
+    /// A module's bytes. Hosts forget old revisions sooner than the archive may.
+    pub(crate) async fn module_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
+        match self.parts().modules.bytes(&module).await {
+            Some(bytes) => Ok(bytes),
+            None => self.archive_reader().await?.module(&module).await.map_err(failure),
+        }
+    }
+}
+
+/// Refuses a time about which the archive knows nothing: a grain without commits up to it may still have existed.
+pub(crate) fn check_covered(archive: &Archive, time_ms: u64) -> Result<(), CallFailure> {
+    let (windows, time) = (archive.windows(), format_time(time_ms));
+    if windows
+        .iter()
+        .any(|window| (window.from_ms..=window.through_ms).contains(&time_ms))
+    {
+        return Ok(());
+    }
+    if time_ms > clock::wall_millis() {
+        return Err(CallFailure::before(
+            Code::BadArguments,
+            format!("{time} is in the future"),
+        ));
+    }
+    let periods = windows
+        .iter()
+        .map(|window| format!("{} to {}", format_time(window.from_ms), format_time(window.through_ms)));
+    let periods = periods.collect::<Vec<_>>().join(", and ");
+    Err(match windows.last().is_some_and(|last| time_ms > last.through_ms) {
+        true => CallFailure::before(
+            Code::Overloaded,
+            format!("the archive has not reached {time} yet; it covers {periods}"),
+        ),
+        false => CallFailure::before(
+            Code::NotFound,
+            format!("the archive does not cover {time}; it covers {periods}"),
+        ),
+    })
+}
+
+pub(crate) fn failure(error: ArchiveError) -> CallFailure {
+    let code = match error {
+        ArchiveError::NotFound(_) => Code::NotFound,
+        ArchiveError::Store(_) => Code::Overloaded,
+        _ => Code::Internal,
+    };
+    CallFailure::before(code, error.to_string())
+}

@@ -1,0 +1,138 @@
+//! Grains' memories as values: the steps of which export, import, restore and fork consist.
+//!
+//! Guest code runs on copies, on the host that was asked. A grain is paused only while its memory is copied or swapped.
+//!
+//! **Not here:** earlier states (`history`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::codec::{DecodeError, Reader, put_bytes};
+use granary_core::id::{GrainName, GrainType, RequestId, Seq};
+use granary_core::image::Image;
+use granary_runtime::activation::{
+    GrainImage, SavedState, StateFormat, load_image, read_image, save_image, upgrade_image,
+};
+use granary_runtime::modules::Deployment;
+
+use crate::Operations;
+
+/// Starts a bundle, which continues with a module's length, the module and an encoded [`Image`].
+const BUNDLE: &[u8] = b"granary image 1\n";
+
+impl Operations {
+    /// Copies a grain's current memory, with the number of its last commit; `None` if the grain does not exist.
+    pub async fn snapshot(&self, grain: &GrainName) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
+        self.stateful(&grain.kind).await?;
+        let Some((image, seq)) = self.calls.snapshot(grain).await? else {
+            return Ok(None);
+        };
+        let (modules, memory) = (&self.parts().modules, image.memory);
+        let revisions = modules.revisions(&grain.kind)?;
+        let deployment = modules.revision(&revisions, image.revision, image.module).await?;
+        Ok(Some((GrainImage { deployment, memory }, seq)))
+    }
+
+    /// Serializes an image's state; `None` if the guest never made one.
+    pub async fn save_image(
+        &self,
+        grain: &GrainName,
+        image: GrainImage,
+        format: StateFormat,
+    ) -> Result<Option<SavedState>, CallFailure> {
+        save_image(self.parts(), grain, image, format).await
+    }
+
+    /// Calls a read method of the image's revision, with its arguments by position.
+    pub async fn read_image(
+        &self,
+        request: (&GrainName, RequestId),
+        image: GrainImage,
+        call: (&str, &[u8]),
+        timeout: Duration,
+    ) -> Result<Vec<u8>, CallFailure> {
+        read_image(self.parts(), request, image, call, timeout).await
+    }
+
+    /// Makes an image of the current revision from a serialized state.
+    pub async fn load_image(&self, grain: &GrainName, state: SavedState) -> Result<GrainImage, CallFailure> {
+        load_image(self.parts(), grain, &self.stateful(&grain.kind).await?, state).await
+    }
+
+    /// Upgrades an image to the current revision, if it is of another module.
+    pub async fn upgrade_image(&self, grain: &GrainName, image: GrainImage) -> Result<GrainImage, CallFailure> {
+        upgrade_image(self.parts(), grain, &self.stateful(&grain.kind).await?, image).await
+    }
+
+    /// Commits an image as a grain's memory, after upgrading it, and returns the commit's number. The grain keeps its
+    /// system state. Unless `overwrites`, a grain that exists fails with [`Code::PreconditionFailed`].
+    pub async fn replace(&self, grain: &GrainName, image: GrainImage, overwrites: bool) -> Result<Seq, CallFailure> {
+        let mut encoded = Vec::new();
+        self.upgrade_image(grain, image).await?.encode(&mut encoded);
+        self.calls.replace(grain, encoded, overwrites).await
+    }
+
+    /// Packs an image with its module, for a host that has neither.
+    pub async fn bundle(&self, image: GrainImage) -> Result<Vec<u8>, CallFailure> {
+        let mut bundle = BUNDLE.to_vec();
+        put_bytes(&mut bundle, &self.module_bytes(image.deployment.module).await?);
+        image.encode(&mut bundle);
+        Ok(bundle)
+    }
+
+    /// Unpacks a bundle. If the type is not deployed, this deploys the bundle's module.
+    pub async fn unbundle(self: &Arc<Self>, kind: &GrainType, bundle: &[u8]) -> Result<GrainImage, CallFailure> {
+        let invalid =
+            |error| CallFailure::before(Code::BadArguments, format!("the body is not a grain image: {error}"));
+        let (module, image) = decode_bundle(bundle).map_err(invalid)?;
+        let modules = &self.parts().modules;
+        if self
+            .stateful(kind)
+            .await
+            .is_err_and(|failure| failure.code == Code::UnknownType)
+        {
+            self.finish_deletion(kind).await?;
+            modules.deploy(kind.clone(), module.to_vec(), false).await?;
+        }
+        let (revisions, bytes) = (modules.revisions(kind)?, async { Ok(module.to_vec()) });
+        let deployment = modules
+            .of_image(&revisions, (image.revision, image.module), bytes)
+            .await?;
+        let memory = image.memory;
+        Ok(GrainImage { deployment, memory })
+    }
+
+    /// The current revision of a type whose grains have state.
+    pub async fn stateful(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
+        let current = self.parts().modules.find(kind).await?.deployed()?;
+        if current.contract.description.stateless {
+            let detail = format!("`{kind}` is stateless: its grains have no state");
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
+        Ok(current)
+    }
+}
+
+fn decode_bundle(bundle: &[u8]) -> Result<(&[u8], Image), DecodeError> {
+    let mut reader = Reader::new(bundle);
+    if reader.take(BUNDLE.len()).ok() != Some(BUNDLE) {
+        return Err(reader.error("the header `granary image 1`"));
+    }
+    let (module, image) = (reader.bytes()?, Image::decode(reader.rest())?);
+    // Compiled code is cached by this hash, so a wrong one would put the module in the place of another.
+    if blake3::hash(module) != image.module.0 {
+        return Err(reader.error("the module that wrote the image"));
+    }
+    Ok((module, image))
+}
+
+/// Fuzz target: panics if an image or a bundle that decodes changes when it is encoded again.
+pub fn fuzz_bundle(bytes: &[u8]) {
+    let bundled = decode_bundle(bytes).map(|(_, image)| image);
+    if let Ok(image) = bundled.or_else(|_| Image::decode(bytes)) {
+        let mut encoded = Vec::new();
+        image.encode(&mut encoded);
+        assert_eq!(Image::decode(&encoded), Ok(image));
+    }
+}

@@ -1,0 +1,154 @@
+//! What all hosts do now: how long their calls take, which grains have the most work, who waits for whom.
+//!
+//! **Not here:** what guests log (`logs`), figures for a monitoring system (`telemetry`).
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::id::HostId;
+use granary_runtime::activation::{Catalog, Driver, GrainActivity};
+
+use crate::Operations;
+use crate::local_host::ask_all;
+use crate::views::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
+use crate::wire::{ViewRequest, ViewResponse};
+
+/// How long another host may take to answer.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Waits that a host tells of at most.
+const WAITS_MOST: usize = 200;
+
+impl Operations {
+    /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
+    pub async fn activity(&self, filter: &ActivityFilter) -> Activity {
+        let me = self.parts().storage.host();
+        let mut found = Activity::default();
+        if let Some(cluster) = self.cluster() {
+            let (there, away) = self.others(cluster);
+            found.silent = away;
+            let asked = ViewRequest::Activity {
+                kind: filter.kind.as_ref().map(|kind| kind.as_str().to_owned()),
+                order: filter.order,
+                most: filter.most,
+            };
+            let mut asking = ask_all(cluster, there.into_iter(), asked, PATIENCE);
+            while let Some(Ok((host, told))) = asking.join_next().await {
+                match told {
+                    Some(ViewResponse::Activity(activity)) => found.hosts.push((host, activity)),
+                    _ => found.silent.push(host),
+                }
+            }
+        }
+        found.hosts.push((me, self.activity_here(filter).await));
+        found.hosts.sort_unstable_by_key(|(host, _)| *host);
+        found
+    }
+
+    /// Returns this host's part of that.
+    pub(crate) async fn activity_here(&self, filter: &ActivityFilter) -> HostActivity {
+        let grains = match filter.most {
+            0 => Vec::new(),
+            _ => {
+                // There may be very many grains, and calls don't wait for those who look on.
+                let (catalog, filter) = (self.catalog().clone(), filter.clone());
+                let busiest = async move { busiest(&catalog, &filter).await };
+                self.background.run(busiest).await.unwrap_or_default()
+            }
+        };
+        HostActivity {
+            calls: self.calls().call_times.counts(),
+            grains,
+            waits: self.calls().waits(WAITS_MOST),
+        }
+    }
+}
+
+/// The grains of this host with the most work, the busiest first.
+async fn busiest(catalog: &Catalog, filter: &ActivityFilter) -> Vec<BusyGrain> {
+    let mut busiest: Vec<(Arc<Driver>, GrainActivity)> = Vec::new();
+    for shard in 0..catalog.shard_count() {
+        let drivers = catalog.shard_activations(shard).into_iter();
+        let asked = drivers.filter(|driver| filter.kind.as_ref().is_none_or(|kind| driver.name().kind == *kind));
+        busiest.extend(asked.map(|driver| {
+            let activity = driver.activity();
+            (driver, activity)
+        }));
+        busiest.retain(|(_, activity)| filter.order.amount(activity) > 0);
+        busiest.sort_unstable_by_key(|(_, activity)| Reverse(filter.order.amount(activity)));
+        busiest.truncate(filter.most);
+        tokio::task::yield_now().await;
+    }
+    let named = |(driver, activity): (Arc<Driver>, GrainActivity)| BusyGrain {
+        kind: driver.name().kind.as_str().to_owned(),
+        key: driver.name().key.as_str().to_owned(),
+        activity,
+    };
+    busiest.into_iter().map(named).collect()
+}
+
+impl WorkOrder {
+    /// Returns how much of this kind of work a grain has.
+    fn amount(self, activity: &GrainActivity) -> u64 {
+        match self {
+            WorkOrder::Cpu => activity.running_us_per_s,
+            WorkOrder::Turns => (activity.turns_per_s * 1000.0) as u64,
+            WorkOrder::Memory => activity.memory_bytes,
+            WorkOrder::Slowest => activity.slowest_us,
+            WorkOrder::Failed => activity.failed,
+        }
+    }
+}
+
+impl Activity {
+    /// Returns the `most` grains of all hosts with the most work of this kind, each with its host.
+    pub fn grains(&self, order: WorkOrder, most: usize) -> Vec<(HostId, &BusyGrain)> {
+        let mut grains: Vec<(HostId, &BusyGrain)> = Vec::new();
+        for (host, activity) in &self.hosts {
+            grains.extend(activity.grains.iter().map(|grain| (*host, grain)));
+        }
+        grains.sort_by_key(|(_, grain)| Reverse(order.amount(&grain.activity)));
+        grains.truncate(most);
+        grains
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_busiest_of_all_hosts_come_first() {
+        let busy = |key: &str, turns_per_s: f64, memory_bytes| BusyGrain {
+            kind: "a".into(),
+            key: key.into(),
+            activity: GrainActivity {
+                turns_per_s,
+                memory_bytes,
+                ..GrainActivity::default()
+            },
+        };
+        let on = |host: u8, grains| {
+            let activity = HostActivity {
+                grains,
+                ..HostActivity::default()
+            };
+            (HostId([host; 16]), activity)
+        };
+        let activity = Activity {
+            hosts: vec![
+                on(1, vec![busy("a", 0.5, 10), busy("b", 0.2, 40)]),
+                on(2, vec![busy("c", 0.3, 20)]),
+            ],
+            silent: Vec::new(),
+        };
+        let keys = |order| -> Vec<String> {
+            let grains = activity.grains(order, 2).into_iter();
+            grains
+                .map(|(host, grain)| format!("{}{}", grain.key, host.0[0]))
+                .collect()
+        };
+        assert_eq!(keys(WorkOrder::Turns), ["a1", "c2"]);
+        assert_eq!(keys(WorkOrder::Memory), ["b1", "c2"]);
+    }
+}

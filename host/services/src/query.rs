@@ -1,0 +1,435 @@
+//! Queries: one read of all grains of a type, on all hosts, folded into a result that says how complete it is.
+//!
+//! Core's [`query`](granary_protocol::query) decides who lists and who reads; this file carries that out. A query goes on
+//! only while somebody waits for its next part, and ends when it's dropped.
+//!
+//! **Not here:** how one grain is read (`batch`, `call`), and what becomes of its value (`folder`).
+
+mod batch;
+mod call;
+mod combine;
+mod condition;
+mod decimal;
+mod findings;
+mod folder;
+mod histogram;
+mod meaning;
+mod number;
+mod page;
+mod path;
+mod reduction;
+mod shape;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
+use granary_core::time::Time;
+use granary_protocol::query::plan::{Presence, Way};
+use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Listed, Output, Question};
+use granary_runtime::modules::{Deployment, Target};
+use tokio::task::JoinSet;
+
+pub use self::batch::GrainFailure;
+use self::batch::result_schema;
+pub(crate) use self::batch::{Batch, BatchResult, PlannedResult};
+use self::combine::Combiner;
+pub use self::condition::{Condition, fuzz_condition};
+use self::findings::Findings;
+pub use self::findings::Warning;
+use self::folder::Folder;
+pub(crate) use self::page::Page;
+pub use self::path::Path;
+use self::reduction::Partial;
+#[cfg(test)]
+pub(crate) use self::reduction::with_form;
+pub use self::reduction::{Fold, Reduction, Row};
+use crate::Operations;
+use crate::local_host::ask_within;
+use crate::wire::{ViewRequest, ViewResponse};
+
+/// Failures that a result tells of; the others are counted.
+const FAILURES: usize = 5;
+/// Bytes of hosts' values from which on a method makes one of them before the query's end.
+const COMBINED_BYTES: usize = 1 << 20;
+/// How long that method may take.
+const COMBINING_TIME: Duration = Duration::from_secs(1);
+/// The part of a query's time, in per cent, by which its calls end earlier, so that the result can name their grains.
+const CALL_MARGIN: u64 = 2;
+
+/// A query as its caller meant it.
+#[derive(Clone, Debug)]
+pub struct QueryOrder {
+    /// Names the request in logs.
+    pub id: RequestId,
+    /// The grains' type.
+    pub kind: GrainType,
+    /// Only grains whose keys start with this are asked.
+    pub prefix: String,
+    /// A `#[read]` method.
+    pub method: String,
+    /// A JSON array of arguments by position.
+    pub args: Vec<u8>,
+    /// How long the caller waits.
+    pub timeout: Duration,
+    /// The most lines that the result has.
+    pub limit: Option<usize>,
+    /// What is made of the values.
+    pub reduction: Reduction,
+}
+
+/// A part of a query's result.
+#[derive(Clone, Debug)]
+pub enum QueryResult {
+    /// Some lines; more parts follow.
+    Rows(Vec<Row>),
+    /// The end: how complete the result is, some of the grains that could not answer, and likely mistakes.
+    End(Completeness, Vec<GrainFailure>, Vec<Warning>),
+}
+
+/// A query that goes on.
+#[derive(Debug)]
+pub struct Query {
+    operations: Arc<Operations>,
+    order: QueryOrder,
+    target: Target,
+    /// The revision that was current when the query began, for its schemas.
+    deployment: Arc<Deployment>,
+    machine: query::Query,
+    /// Questions to hosts, and their answers.
+    asking: JoinSet<Answer>,
+    /// The answer that has just come, until the machine has said whether its values count.
+    arrived: Option<PlannedResult>,
+    partial: Partial,
+    findings: Findings,
+    /// Hosts that have answered as those of earlier releases do.
+    older: BTreeSet<HostId>,
+    /// How many more lines the result may have.
+    left: usize,
+    /// Whether lines beyond the limit were left out.
+    is_truncated: bool,
+    failures: Vec<GrainFailure>,
+    /// Parts that are ready.
+    ready: VecDeque<QueryResult>,
+    has_begun: bool,
+    /// How complete the result is, once no more comes.
+    ended: Option<Completeness>,
+}
+
+/// A host's answer.
+enum Answer {
+    Input(Input),
+    Read(BatchId, Box<PlannedResult>),
+    Called(GrainKey, Result<Option<Vec<u8>>, CallFailure>),
+}
+
+impl Operations {
+    /// Begins a query. The first part is asked for by [`Query::next`].
+    pub async fn query(self: &Arc<Self>, order: QueryOrder) -> Result<Query, CallFailure> {
+        let revisions = self.parts().modules.find(&order.kind).await?;
+        let target = revisions.method(&order.method)?;
+        if !target.read {
+            let detail = format!(
+                "`{}` is a write method: a query can only call read methods",
+                order.method
+            );
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
+        order.reduction.check()?;
+        // Otherwise the result would report hosts as missing that are not.
+        self.parts().check_available()?;
+        combine::check(&revisions, &order.reduction.fold)?;
+        let question = Question {
+            kind: order.kind.clone(),
+            nanos: order.timeout.as_nanos() as u64,
+        };
+        // A member without a configuration is not alone: its own grains are not all.
+        let joining = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet: retry later");
+        let config = self.cluster().map(|cluster| cluster.config().ok_or_else(joining));
+        let config = config.transpose()?;
+        let (now, me) = (self.parts().clock.time(), self.parts().storage.host());
+        Ok(Query {
+            operations: self.clone(),
+            target,
+            deployment: revisions.current(),
+            machine: query::Query::new(now, me, config, question),
+            asking: JoinSet::new(),
+            arrived: None,
+            partial: Partial::new(&order.reduction.fold),
+            findings: Findings::new(&order.reduction),
+            older: BTreeSet::new(),
+            left: order.limit.unwrap_or(usize::MAX),
+            is_truncated: false,
+            failures: Vec::new(),
+            ready: VecDeque::new(),
+            has_begun: false,
+            ended: None,
+            order,
+        })
+    }
+
+    /// Answers a query's question to this host, behind all other work; `None` when it doesn't know the type, or can't
+    /// read its grains.
+    pub(crate) async fn answer_query(self: &Arc<Self>, asked: ViewRequest) -> Option<ViewResponse> {
+        let operations = self.clone();
+        let answer = async move {
+            match asked {
+                ViewRequest::ListHeads { kind, prefix, after } => {
+                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
+                    Some(ViewResponse::Heads(page))
+                }
+                ViewRequest::ReadPlanned(batch, ways) => {
+                    Some(ViewResponse::ReadPlanned(operations.read_batch(&batch, &ways).await?))
+                }
+                ViewRequest::ListForQuery { kind, prefix, after } => {
+                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
+                    let grains = page.grains.into_iter().map(|(key, has)| (key, has.is_resident));
+                    Some(ViewResponse::ListedForQuery(grains.collect(), page.more))
+                }
+                ViewRequest::Read(batch) => Some(ViewResponse::Read(operations.call_batch(&batch).await?)),
+                _ => None,
+            }
+        };
+        self.background.run(answer).await?
+    }
+
+    /// Sends a query's request to a host, which may be this one.
+    async fn ask_for_query(
+        self: &Arc<Self>,
+        host: HostId,
+        asked: ViewRequest,
+        timeout: Duration,
+    ) -> Option<ViewResponse> {
+        match host == self.parts().storage.host() {
+            true => self.answer_query(asked).await,
+            false => ask_within(self.cluster()?, host, &asked, timeout).await,
+        }
+    }
+}
+
+impl Query {
+    /// Returns the next part of the result; `None` after the end. Fails when the result has become too large.
+    pub async fn next(&mut self) -> Result<Option<QueryResult>, CallFailure> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.step(Input::Wake)?;
+        }
+        while self.ready.is_empty() && !self.machine.is_over() {
+            let input = match self.next_answer().await {
+                Answer::Input(input) => input,
+                Answer::Read(batch, result) => {
+                    let tally = result.tally();
+                    self.arrived = Some(*result);
+                    Input::Read(batch, tally)
+                }
+                Answer::Called(key, outcome) => Input::Called(self.take_call(&key, outcome)?),
+            };
+            if let Input::Listed { host, lister: None, .. } = &input {
+                self.older.insert(*host);
+            }
+            self.step(input)?;
+            self.arrived = None;
+            if self.partial.list_bytes() >= COMBINED_BYTES {
+                self.combine().await?;
+            }
+        }
+        if let Some(completeness) = self.ended.take() {
+            self.combine().await?;
+            self.end(completeness);
+        }
+        Ok(self.ready.pop_front())
+    }
+
+    /// Makes one value of those that have come, if a method is to do that.
+    async fn combine(&mut self) -> Result<(), CallFailure> {
+        let by = Combiner {
+            id: self.order.id.0,
+            kind: &self.order.kind,
+            revision: self.target.revision,
+            fold: &self.order.reduction.fold,
+            time: COMBINING_TIME,
+        };
+        self.operations.combine(&by, &mut self.partial).await
+    }
+
+    fn folder(&self) -> Folder<'_> {
+        Folder::new(
+            &self.order.reduction,
+            result_schema(&self.deployment, &self.order.method),
+        )
+    }
+
+    fn end(&mut self, mut completeness: Completeness) {
+        let rows = std::mem::replace(&mut self.partial, Partial::new(&Fold::List));
+        self.send(self.folder().finish(rows));
+        if self.is_truncated {
+            completeness.cut.get_or_insert(Cut::Limit);
+        }
+        let failures = std::mem::take(&mut self.failures);
+        let warnings = self.findings.warnings(&self.order.reduction);
+        self.ready.push_back(QueryResult::End(completeness, failures, warnings));
+    }
+
+    /// Makes lines ready, as far as the limit allows.
+    fn send(&mut self, mut rows: Vec<Row>) {
+        self.is_truncated |= rows.len() > self.left;
+        rows.truncate(self.left);
+        self.left -= rows.len();
+        if !rows.is_empty() {
+            self.ready.push_back(QueryResult::Rows(rows));
+        }
+    }
+
+    /// Waits for an answer, as long as the machine wants to.
+    async fn next_answer(&mut self) -> Answer {
+        let now = self.operations.parts().clock.time();
+        let due = Duration::from_nanos(self.machine.deadline().nanos_since(now));
+        let answer = async {
+            match self.asking.join_next().await {
+                Some(Ok(answer)) => answer,
+                // An answer that was lost leaves its question open.
+                Some(Err(_)) => Answer::Input(Input::Wake),
+                None => std::future::pending().await,
+            }
+        };
+        let answer = tokio::time::timeout(due, answer).await;
+        answer.unwrap_or(Answer::Input(Input::Wake))
+    }
+
+    fn step(&mut self, input: Input) -> Result<(), CallFailure> {
+        let mut out = Vec::new();
+        let now = self.operations.parts().clock.time();
+        self.machine.handle(now, input, &mut out);
+        for output in out {
+            match output {
+                Output::List(host, after) => self.list(host, after),
+                Output::Read(batch, host, keys) => self.read(batch, host, &keys),
+                Output::Call(key) => self.call(key),
+                Output::Take(_) => {
+                    if let Some(result) = self.arrived.take() {
+                        self.take(result)?;
+                    }
+                }
+                Output::Done(completeness) => {
+                    self.ended = Some(completeness);
+                    self.asking = JoinSet::new();
+                }
+            }
+        }
+        if self.left == 0 && !self.machine.is_over() {
+            return self.step(Input::Enough);
+        }
+        Ok(())
+    }
+
+    /// Folds the values that have just come into the result. Those of a list leave at once.
+    fn take(&mut self, planned: PlannedResult) -> Result<(), CallFailure> {
+        let room = FAILURES.saturating_sub(self.failures.len());
+        self.failures.extend(planned.result.failures.into_iter().take(room));
+        self.findings.merge(&planned.findings);
+        self.partial.merge(&self.order.reduction.fold, planned.result.partial);
+        self.partial.check()?;
+        let rows = self.partial.take_list();
+        self.send(rows);
+        Ok(())
+    }
+
+    fn take_call(
+        &mut self,
+        key: &GrainKey,
+        outcome: Result<Option<Vec<u8>>, CallFailure>,
+    ) -> Result<Called, CallFailure> {
+        let called = match &outcome {
+            Ok(Some(_)) => Called::Answered,
+            Ok(None) => Called::Gone,
+            // These were retried for as long as there was time.
+            Err(failure) if failure.code.is_retryable() => Called::TimedOut,
+            Err(_) => Called::Failed,
+        };
+        let mut result = PlannedResult::new(&self.order.reduction);
+        result.add(&self.folder(), key, outcome);
+        self.take(result)?;
+        Ok(called)
+    }
+
+    fn list(&mut self, host: HostId, after: Option<GrainKey>) {
+        let (kind, prefix) = (self.order.kind.as_str().to_owned(), self.order.prefix.clone());
+        let after = after.map(|after| after.as_str().to_owned());
+        let heads = (!self.older.contains(&host)).then(|| ViewRequest::ListHeads {
+            kind: kind.clone(),
+            prefix: prefix.clone(),
+            after: after.clone(),
+        });
+        // A host of an earlier release rejects the first request. Its keys count, but it reads no grain.
+        let requests = heads
+            .into_iter()
+            .chain([ViewRequest::ListForQuery { kind, prefix, after }]);
+        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
+        self.asking.spawn(async move {
+            for asked in requests {
+                if let Some(told) = operations.ask_for_query(host, asked, timeout).await {
+                    return Answer::Input(listed(host, told));
+                }
+            }
+            Answer::Input(Input::Unlisted(host))
+        });
+    }
+
+    fn read(&mut self, id: BatchId, host: HostId, grains: &[(GrainKey, Way)]) {
+        let batch = Batch {
+            id: self.order.id.0,
+            kind: self.order.kind.as_str().to_owned(),
+            method: self.target.method.to_string(),
+            revision: self.target.revision.0,
+            args: self.order.args.clone(),
+            reduction: self.order.reduction.clone(),
+            millis: (self.order.timeout.as_millis() as u64 * BATCH_TIME).div_ceil(100),
+            keys: grains.iter().map(|(key, _)| key.as_str().to_owned()).collect(),
+        };
+        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
+        let asked = ViewRequest::ReadPlanned(batch, grains.iter().map(|(_, way)| *way).collect());
+        self.asking.spawn(async move {
+            match operations.ask_for_query(host, asked, timeout).await {
+                Some(ViewResponse::ReadPlanned(result)) => Answer::Read(id, Box::new(result)),
+                _ => Answer::Input(Input::Unread(host)),
+            }
+        });
+    }
+
+    fn call(&mut self, key: GrainKey) {
+        let (operations, id) = (self.operations.clone(), self.order.id);
+        let grain = GrainName::new(self.order.kind.clone(), key);
+        let work = self.target.work(self.order.args.clone());
+        let margin = self.order.timeout.as_nanos() as u64 / 100 * CALL_MARGIN;
+        let ends = Time(self.machine.ends().0.saturating_sub(margin));
+        self.asking.spawn(async move {
+            let outcome = operations.call_for_query(id, &grain, &work, ends).await;
+            Answer::Called(grain.key, outcome)
+        });
+    }
+}
+
+/// A host's list as the machine takes it.
+fn listed(host: HostId, told: ViewResponse) -> Input {
+    let (grains, more, lister) = match told {
+        ViewResponse::Heads(page) => (page.grains, page.more, Some(page.lister)),
+        // Whether the grain is in memory there doesn't matter: a call finds it, and a replica that a quorum vouches for
+        // has all of its commits.
+        ViewResponse::ListedForQuery(grains, more) => {
+            let grains = grains.into_iter().map(|(key, _)| (key, Presence::default()));
+            (grains.collect(), more, None)
+        }
+        _ => return Input::Unlisted(host),
+    };
+    let listed = |(key, presence): (String, Presence)| {
+        let key = GrainKey::new(&key).ok()?;
+        Some(Listed { key, presence })
+    };
+    Input::Listed {
+        host,
+        grains: grains.into_iter().filter_map(listed).collect(),
+        more,
+        lister,
+    }
+}

@@ -1,0 +1,234 @@
+//! Reads grains of one batch on this host, for a query that came in here or on another host.
+//!
+//! Calls go first. Reads have threads of their own, of low priority, and core's [`Pace`] says when they rest: a
+//! processor that's shared by many is slower also for those that go first.
+
+use std::sync::MutexGuard;
+use std::time::{Duration, Instant};
+
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
+use granary_protocol::query::plan::Way;
+use granary_protocol::query::{BATCH_TIME, Pace, Tally};
+use granary_runtime::activation::{CopyRead, read_commit};
+use granary_runtime::modules::{Deployment, Target};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::combine::Combiner;
+use super::findings::Findings;
+use super::folder::Folder;
+use super::reduction::{Partial, Reduction};
+use crate::Operations;
+
+/// Bytes of values after which a batch ends early: an answer is held as a whole, here and on the host that asked.
+const LIST_BYTES: usize = 1 << 20;
+/// Failures that an answer tells of; the others are counted.
+const FAILURES: usize = 5;
+
+/// Grains to read, and how.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Batch {
+    pub(super) id: [u8; 16],
+    pub(super) kind: String,
+    pub(super) method: String,
+    /// The revision of the method's parameters.
+    pub(super) revision: u32,
+    pub(super) args: Vec<u8>,
+    pub(super) reduction: Reduction,
+    /// After this time the batch ends early.
+    pub(super) millis: u64,
+    pub(super) keys: Vec<String>,
+}
+
+/// What has become of a batch.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct BatchResult {
+    answered: u64,
+    failed: u64,
+    gone: u64,
+    pub(super) partial: Partial,
+    pub(super) failures: Vec<GrainFailure>,
+}
+
+/// What has become of a batch whose grains each had a [`Way`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PlannedResult {
+    pub(super) result: BatchResult,
+    pub(super) findings: Findings,
+    /// The places of the grains that have to be called.
+    deferred: Vec<usize>,
+}
+
+/// A grain that could not answer a query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrainFailure {
+    /// The grain's key.
+    pub key: String,
+    /// The failure's code.
+    pub code: String,
+    /// What went wrong.
+    pub detail: String,
+}
+
+impl PlannedResult {
+    pub(super) fn new(reduction: &Reduction) -> PlannedResult {
+        let result = BatchResult {
+            answered: 0,
+            failed: 0,
+            gone: 0,
+            partial: Partial::new(&reduction.fold),
+            failures: Vec::new(),
+        };
+        PlannedResult {
+            result,
+            findings: Findings::new(reduction),
+            deferred: Vec::new(),
+        }
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        Tally {
+            answered: self.result.answered,
+            failed: self.result.failed,
+            deferred: self.deferred.clone(),
+        }
+    }
+
+    /// Adds the outcome of a grain's read; `Ok(None)` when the grain does not exist.
+    pub(super) fn add(&mut self, folder: &Folder<'_>, key: &GrainKey, outcome: Result<Option<Vec<u8>>, CallFailure>) {
+        let result = &mut self.result;
+        match outcome {
+            Ok(None) => result.gone += 1,
+            Ok(Some(value)) => {
+                result.answered += 1;
+                // A turn fails unless its value is JSON.
+                folder.add(
+                    &mut result.partial,
+                    &mut self.findings,
+                    key,
+                    &String::from_utf8_lossy(&value),
+                );
+            }
+            Err(failure) => {
+                result.failed += 1;
+                if result.failures.len() < FAILURES {
+                    result.failures.push(GrainFailure {
+                        key: key.as_str().to_owned(),
+                        code: failure.code.as_str().to_owned(),
+                        detail: failure.detail,
+                    });
+                }
+            }
+        }
+    }
+}
+
+/// The JSON Schema of a method's results.
+pub(super) fn result_schema<'a>(deployment: &'a Deployment, method: &str) -> &'a Value {
+    let method = deployment.contract.method(method);
+    method.map_or(&Value::Null, |(_, method)| &method.result)
+}
+
+impl Operations {
+    fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.query_pace.lock().expect("no panic under this lock")
+    }
+
+    /// Reads the grains of a batch from its beginning, as many as fit into its time. `None` when another host has sent
+    /// names that there can't be, or this host doesn't know the type.
+    pub(super) async fn read_batch(&self, batch: &Batch, ways: &[Way]) -> Option<PlannedResult> {
+        let (kind, grains) = names(batch)?;
+        let revisions = self.parts().modules.find(&kind).await.ok()?;
+        let (current, mut planned) = (revisions.current(), PlannedResult::new(&batch.reduction));
+        if current.revision.0 != batch.revision {
+            // During a deploy only a call can tell which code answers.
+            planned.deferred.extend(0..grains.len());
+            return Some(planned);
+        }
+        let folder = Folder::new(&batch.reduction, result_schema(&current, &batch.method));
+        let time = Duration::from_millis(batch.millis);
+        let residents = grains.iter().zip(ways).filter(|(_, way)| **way == Way::Resident);
+        let residents: Vec<_> = residents.map(|(grain, _)| grain.id()).collect();
+        let confirmed = self.calls().confirm_activations(residents.into_iter(), time).await;
+        let began = Instant::now();
+        for (at, (grain, way)) in grains.iter().zip(ways).enumerate() {
+            let turn = Instant::now();
+            let read = CopyRead {
+                id: RequestId(batch.id),
+                grain,
+                is_new: false,
+                target: Target::read(&batch.method, current.revision),
+                args: batch.args.clone(),
+                // The method must not notice the batch's short time. If it needs longer, the batch goes on without it.
+                timeout: time * (100 / BATCH_TIME) as u32,
+                restores: &self.parts().query_restores,
+            };
+            let reading = async {
+                match way {
+                    Way::Resident => Some(
+                        self.calls()
+                            .read_in_place(&read, *confirmed.get(&grain.id())?)
+                            .await?
+                            .result,
+                    ),
+                    Way::Stored(hash) => read_commit(self.parts(), &revisions, read, *hash).await,
+                }
+            };
+            match tokio::time::timeout(time, reading).await {
+                Ok(Some(result)) if !result.as_ref().is_err_and(|failure| failure.code.is_retryable()) => {
+                    planned.add(&folder, &grain.key, result.map(Some));
+                }
+                _ => planned.deferred.push(at),
+            }
+            if began.elapsed() >= time || planned.result.partial.list_bytes() >= LIST_BYTES {
+                break;
+            }
+            let rest = Duration::from_nanos(self.pace().rest_after(turn.elapsed().as_nanos() as u64));
+            if !rest.is_zero() {
+                tokio::time::sleep(rest.min(time.saturating_sub(began.elapsed()))).await;
+            }
+        }
+        let by = Combiner {
+            id: batch.id,
+            kind: &kind,
+            revision: current.revision,
+            fold: &batch.reduction.fold,
+            time: time.saturating_sub(began.elapsed()),
+        };
+        // Otherwise the values go as they are, and the host that asked hears why they can't be combined.
+        let _ = self.combine(&by, &mut planned.result.partial).await;
+        Some(planned)
+    }
+
+    /// Calls the grains of a batch for a host of an earlier release, which has not compared their replicas and cannot
+    /// decode decimals.
+    pub(super) async fn call_batch(&self, batch: &Batch) -> Option<BatchResult> {
+        let (_, grains) = names(batch)?;
+        let folder = Folder::new(&batch.reduction, &Value::Null);
+        let mut planned = PlannedResult::new(&batch.reduction);
+        let work = Target::read(&batch.method, Revision(batch.revision)).work(batch.args.clone());
+        let in_time = || {
+            self.parts()
+                .clock
+                .time()
+                .plus_nanos(batch.millis.saturating_mul(1_000_000))
+        };
+        let ends = in_time();
+        for grain in grains {
+            let outcome = self.call_for_query(RequestId(batch.id), &grain, &work, in_time()).await;
+            planned.add(&folder, &grain.key, outcome);
+            if self.parts().clock.time() >= ends || planned.result.partial.list_bytes() >= LIST_BYTES {
+                break;
+            }
+        }
+        Some(planned.result)
+    }
+}
+
+fn names(batch: &Batch) -> Option<(GrainType, Vec<GrainName>)> {
+    let kind = GrainType::new(&batch.kind).ok()?;
+    let name = |key: &String| Some(GrainName::new(kind.clone(), GrainKey::new(key).ok()?));
+    let grains = batch.keys.iter().map(name).collect::<Option<_>>()?;
+    Some((kind, grains))
+}

@@ -1,0 +1,125 @@
+//! What a method's result schema says about a part of its value: whether a string is a decimal or a timestamp, and
+//! whether a list is a set.
+//!
+//! **Not here:** validation. A value that does not fit its schema is taken as plain JSON.
+
+use granary_schema::description::is_decimal;
+use serde_json::Value;
+
+/// Subschemas that are followed for one part. Ends cycles of `$ref`.
+const MAX_NODES: usize = 1_000;
+
+/// The subschemas that may describe one part of a value: several if there are alternatives, none if nothing is known.
+#[derive(Clone, Debug)]
+pub(super) struct Shape<'a> {
+    root: &'a Value,
+    nodes: Vec<&'a Value>,
+}
+
+impl<'a> Shape<'a> {
+    /// The shape of a whole value.
+    pub(super) fn new(schema: &'a Value) -> Shape<'a> {
+        Shape::expand(schema, vec![schema])
+    }
+
+    fn expand(root: &'a Value, mut nodes: Vec<&'a Value>) -> Shape<'a> {
+        let mut at = 0;
+        while at < nodes.len() && nodes.len() < MAX_NODES {
+            let node = nodes[at];
+            let pointer = node["$ref"].as_str().and_then(|target| target.strip_prefix('#'));
+            nodes.extend(pointer.and_then(|pointer| root.pointer(pointer)));
+            for keyword in ["anyOf", "oneOf", "allOf"] {
+                nodes.extend(node[keyword].as_array().into_iter().flatten());
+            }
+            at += 1;
+        }
+        Shape { root, nodes }
+    }
+
+    /// The shape of an object's member or a list's item.
+    pub(super) fn child(&self, step: &str) -> Shape<'a> {
+        let index = step.parse::<usize>().ok();
+        let mut children = Vec::new();
+        for node in &self.nodes {
+            match node["properties"].get(step) {
+                Some(member) => children.push(member),
+                None => {
+                    children.extend(node.get("additionalProperties"));
+                    children.extend(
+                        node["patternProperties"]
+                            .as_object()
+                            .into_iter()
+                            .flat_map(|all| all.values()),
+                    );
+                }
+            }
+            children.extend(index.and_then(|index| node["prefixItems"].get(index).or(node.get("items"))));
+        }
+        Shape::expand(self.root, children)
+    }
+
+    pub(super) fn is_decimal(&self) -> bool {
+        self.is_always("string", is_decimal)
+    }
+
+    pub(super) fn is_timestamp(&self) -> bool {
+        self.is_always("string", |node| node["format"] == "date-time")
+    }
+
+    pub(super) fn is_set(&self) -> bool {
+        self.is_always("array", |node| node["uniqueItems"] == true)
+    }
+
+    /// Whether some alternative has the property, and no other alternative of the same JSON type lacks it. Fixed
+    /// words, such as an enum's unit variants, are no such alternative.
+    fn is_always(&self, kind: &str, has: impl Fn(&Value) -> bool) -> bool {
+        let is_rival = |node: &Value| {
+            let kinds = node["type"]
+                .as_array()
+                .map_or(std::slice::from_ref(&node["type"]), Vec::as_slice);
+            kinds.iter().any(|other| other == kind) && node.get("enum").or(node.get("const")).is_none()
+        };
+        self.nodes.iter().any(|node| has(node)) && self.nodes.iter().all(|node| has(node) || !is_rival(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Path;
+
+    #[test]
+    fn decimals_are_found_wherever_a_schema_puts_them() {
+        let decimal = json!({"type": "string", "pattern": r"^-?\d+(\.\d+)?$"});
+        let variant = |total: &Value| json!({"type": "object", "properties": {"total": total}});
+        let text = json!({"type": "string"});
+        let schema = json!({
+            "$defs": {"Money": {"type": "string", "format": "decimal"}, "Loop": {"$ref": "#/$defs/Loop"}},
+            "properties": {
+                "plain": decimal, "text": text, "loop": {"$ref": "#/$defs/Loop"}, "next": {"$ref": "#"},
+                "optional": {"anyOf": [{"$ref": "#/$defs/Money"}, {"type": "null"}]},
+                "list": {"items": decimal}, "pair": {"prefixItems": [text, decimal]},
+                "map": {"additionalProperties": decimal},
+                "status": {"oneOf": [{"type": "object"}, variant(&decimal)]},
+                "either": {"oneOf": [variant(&text), variant(&decimal)]},
+            },
+        });
+        let is_decimal = |path: &str| path.parse::<Path>().unwrap().shape(&Shape::new(&schema)).is_decimal();
+        for path in [
+            "/plain",
+            "/next/plain",
+            "/optional",
+            "/list/7",
+            "/pair/1",
+            "/map/a",
+            "/status/total",
+        ] {
+            assert!(is_decimal(path), "{path}");
+        }
+        for path in ["", "/text", "/loop", "/pair/0", "/list/a", "/either/total", "/none"] {
+            assert!(!is_decimal(path), "{path}");
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Wakes the grains whose schedules or messages are due, and drops the marks that they no longer need.
+//!
+//! The task sleeps until the first due time, so its cost does not depend on the number of sleeping grains.
+//!
+//! **Not here:** the index (`granary_core::system`), and what is really due, which the grain's activation decides.
+
+pub(crate) mod dead_letters;
+mod polling;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_base::clock::wall_millis;
+use granary_core::api::CallFailure;
+use granary_core::id::GrainName;
+use granary_core::system::{Agenda, Awake, Listing, Sender, SystemWork};
+use granary_protocol::slot::Slot;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use crate::Operations;
+
+/// Wake-ups in flight. A million schedules may be due at once, and calls must still be served.
+const PARALLEL: usize = 256;
+/// Probes in flight for one grain's marks.
+const PROBES: usize = 16;
+/// The longest sleep while anything is waiting. Timers do not notice when the wall clock is set.
+const SLEEP_MOST_MS: u64 = 1000;
+/// The pause after a failed wake-up.
+const RETRY_MS: u64 = 1000;
+/// How often a paused host looks whether it has been resumed.
+const PAUSE_POLL: Duration = Duration::from_millis(100);
+
+impl Operations {
+    /// Wakes due grains until the task is dropped. A cluster member must have joined its cluster before.
+    pub async fn wake_due_grains(self: Arc<Self>) {
+        tokio::join!(self.fill_due_index(), self.keep_waking());
+    }
+
+    /// Fills the index at the start, and again when the pause after a restore ends.
+    async fn fill_due_index(&self) {
+        loop {
+            let resumed = async {
+                self.woken_paused.notified().await;
+                while self.parts().configs.paused_since_ms().is_some() {
+                    tokio::time::sleep(PAUSE_POLL).await;
+                }
+            };
+            if let Some(store) = self.parts().shared_store() {
+                tokio::select! {
+                    () = self.poll_due_grains(&**store) => {}
+                    () = resumed => {}
+                }
+            } else {
+                self.rebuild_due_index().await;
+                resumed.await;
+            }
+        }
+    }
+
+    async fn rebuild_due_index(&self) {
+        loop {
+            let scan = self.parts().read(|storage| {
+                storage.each(&mut |grain, head| {
+                    head.agenda
+                        .iter()
+                        .for_each(|agenda| storage.due().hint(&grain, *agenda))
+                })
+            });
+            let Err(error) = scan.await else { return };
+            tracing::error!(%error, "cannot scan storage for schedules and messages; will retry");
+            tokio::time::sleep(Duration::from_secs(60)).await;
+        }
+    }
+
+    async fn keep_waking(self: &Arc<Self>) {
+        let (due, bell) = (self.parts().storage.due(), Arc::new(Notify::new()));
+        let rings = bell.clone();
+        due.listen(move || rings.notify_one());
+        let mut tasks = JoinSet::new();
+        // Grains with a wake-up in flight, and whether they have become due again since it was sent.
+        let mut waking: HashMap<GrainName, bool> = HashMap::new();
+        while !self.calls.has_stopped_effects() {
+            let (mut wait_ms, mut grain) = (None, None);
+            if tasks.len() < PARALLEL {
+                let mut index = due.lock();
+                let now_ms = wall_millis();
+                grain = index.pop(now_ms, |grain| self.rank(grain));
+                wait_ms = index.wait_ms(now_ms);
+            }
+            if let Some(grain) = grain {
+                if let Some(is_due_again) = waking.get_mut(&grain) {
+                    *is_due_again = true;
+                } else {
+                    waking.insert(grain.clone(), false);
+                    tasks.spawn(self.clone().wake(grain));
+                }
+            }
+            if wait_ms == Some(0) {
+                tokio::task::consume_budget().await;
+                continue;
+            }
+            let sleep = tokio::time::sleep(Duration::from_millis(wait_ms.unwrap_or(0).min(SLEEP_MOST_MS)));
+            tokio::select! {
+                () = bell.notified() => {}
+                () = sleep, if wait_ms.is_some() => {}
+                Some(done) = tasks.join_next() => {
+                    let grain = done.expect("a wake-up does not panic");
+                    if waking.remove(&grain) == Some(true) {
+                        due.hint(&grain, Agenda::at(0));
+                    }
+                }
+            }
+        }
+        // The host treats the end of one of its tasks as a fault.
+        std::future::pending().await
+    }
+
+    /// How many replicas should try to wake the grain before this host does.
+    fn rank(&self, grain: &GrainName) -> u64 {
+        let Some((cluster, config)) = self.cluster().and_then(|cluster| Some((cluster, cluster.config()?))) else {
+            return 0;
+        };
+        let (id, me, others) = (grain.id(), self.parts().storage.host(), cluster.others());
+        if self.catalog().find(id).is_some() {
+            return 0;
+        }
+        let earlier = config.replicas(Slot::of(id)).iter().take_while(|host| **host != me);
+        earlier.filter(|host| others.contains(host)).count() as u64
+    }
+
+    async fn wake(self: Arc<Self>, grain: GrainName) -> GrainName {
+        self.parts().metrics.wakeups.inc();
+        let awake: Result<Awake, CallFailure> = match self.parts().configs.paused_since_ms() {
+            None => self.calls.system(&grain, SystemWork::Wake).await,
+            Some(_) => self.wake_paused(&grain).await,
+        };
+        let Awake {
+            wait_ms,
+            marks,
+            fetches,
+            leases,
+        } = awake.unwrap_or_else(|failure| {
+            tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
+            Awake::after(RETRY_MS)
+        });
+        self.start_fetches(&grain, fetches);
+        self.streams.watch_leases(&grain, leases);
+        if let Some(wait_ms) = wait_ms {
+            let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
+            self.parts().storage.due().hint(&grain, agenda);
+        }
+        if !marks.is_empty() {
+            // Probing may take long, and must not keep the grain's schedules from being woken.
+            tokio::spawn(self.clone().sweep_marks(grain.clone(), marks));
+        }
+        grain
+    }
+
+    /// Activates a grain, which sends its pending messages, without running what is due.
+    async fn wake_paused(&self, grain: &GrainName) -> Result<Awake, CallFailure> {
+        self.woken_paused.notify_one();
+        let listing: Listing = self.calls.system(grain, SystemWork::List { after: u64::MAX }).await?;
+        let is_sending = listing.messages.iter().any(|(due_ms, _)| due_ms.is_none());
+        Ok(if is_sending {
+            Awake::after(RETRY_MS)
+        } else {
+            Awake::default()
+        })
+    }
+
+    /// Drops those of a grain's marks that their senders no longer need. The next sweep makes up for any failure.
+    async fn sweep_marks(self: Arc<Self>, grain: GrainName, mut marks: Vec<(Sender, u64)>) {
+        let (mut probes, mut unneeded) = (JoinSet::new(), Vec::new());
+        while !self.calls.has_stopped_effects() {
+            if let Some((sender, number)) = marks.pop() {
+                let (calls, target, generation) = (self.calls.clone(), grain.clone(), sender.generation);
+                probes.spawn(async move {
+                    let probe = SystemWork::Probe {
+                        target,
+                        generation,
+                        number,
+                    };
+                    (calls.peek(&sender.grain, probe).await == Ok(false)).then_some((sender, number))
+                });
+            }
+            if marks.is_empty() || probes.len() >= PROBES {
+                let Some(probed) = probes.join_next().await else { break };
+                unneeded.extend(probed.ok().flatten());
+            }
+        }
+        if !unneeded.is_empty() && !self.calls.has_stopped_effects() {
+            let _ = self.calls.system_request(&grain, SystemWork::Forget(unneeded)).await;
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Shows operators a grain's schedules and pending messages, and lets them list, retry and drop dead letters.
+
+use std::collections::BTreeSet;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_core::system::{DeadLetter, Listing, SystemWork};
+use granary_protocol::configuration::config::Config;
+use granary_protocol::format_level::FormatLevel;
+
+use crate::local_host::{PATIENCE, ask_all, silent};
+use crate::wire::{ViewRequest, ViewResponse};
+use crate::{Operations, unreadable};
+
+/// A page ends once it has this many dead letters, or has looked at this many grains.
+const PAGE: usize = 100;
+
+/// Which dead letters to list.
+#[derive(Clone, Debug, Default)]
+pub struct DeadLetterFilter {
+    /// Only those of this type.
+    pub kind: Option<GrainType>,
+    /// Only those of this key of that type.
+    pub key: Option<GrainKey>,
+    /// [`DeadLetterPage::next`] of the previous page.
+    pub after: Option<(GrainName, u64)>,
+}
+
+/// Dead letters, ordered by receiver and id.
+#[derive(Clone, Debug, Default)]
+pub struct DeadLetterPage {
+    /// Each with its id, which is unique within its receiver.
+    pub dead_letters: Vec<(u64, DeadLetter)>,
+    /// Set if there may be more.
+    pub next: Option<(GrainName, u64)>,
+}
+
+impl Operations {
+    /// Lists a grain's effects, with the dead letters whose ids are above `after`.
+    pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<Listing, CallFailure> {
+        if self.parts().format_level() < FormatLevel::EFFECTS {
+            return Ok(Listing::default());
+        }
+        self.calls.peek(grain, SystemWork::List { after }).await
+    }
+
+    /// Retries or drops one of a grain's dead letters, or all of them. Returns their count.
+    pub async fn resolve(&self, grain: &GrainName, id: Option<u64>, retries: bool) -> Result<u64, CallFailure> {
+        let level = self.parts().format_level();
+        level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
+        self.calls.system(grain, SystemWork::Resolve { id, retries }).await
+    }
+
+    /// Lists one page of dead letters.
+    pub async fn dead_letters(&self, filter: DeadLetterFilter) -> Result<DeadLetterPage, CallFailure> {
+        let DeadLetterFilter { kind, key, after } = filter;
+        let first_key = key.clone().or_else(|| GrainKey::new("\0").ok());
+        let first = kind.clone().zip(first_key).map(|(kind, key)| GrainName::new(kind, key));
+        let mut grains = match (&key, first) {
+            (Some(_), first) => first.into_iter().collect(),
+            (None, first) => {
+                let from = first.max(after.as_ref().map(|(grain, _)| grain.clone()));
+                self.dead_letter_grains(from.as_ref()).await?
+            }
+        };
+        grains.retain(|grain| kind.as_ref().is_none_or(|kind| grain.kind == *kind));
+        let mut page = DeadLetterPage::default();
+        for (looked_at, grain) in (1..).zip(grains) {
+            let after = after
+                .as_ref()
+                .filter(|(last, _)| *last == grain)
+                .map_or(0, |(_, id)| *id);
+            let dead_letters = self.effects(&grain, after).await?.dead_letters;
+            let last = dead_letters.last().map_or(after, |(id, _)| *id);
+            page.dead_letters.extend(dead_letters);
+            if page.dead_letters.len() >= PAGE || looked_at >= PAGE {
+                page.next = Some((grain, last));
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    pub(crate) async fn answer_dead_letter_grains(&self, from: Option<&(String, String)>) -> Option<ViewResponse> {
+        let grains = self.dead_letter_grains_here(from.and_then(received_name)).await.ok()?;
+        Some(ViewResponse::Grains(grains.iter().map(sent_name).collect()))
+    }
+
+    /// The first grains from `from` on that have dead letters, according to this host's replicas.
+    async fn dead_letter_grains_here(&self, from: Option<GrainName>) -> Result<Vec<GrainName>, CallFailure> {
+        let grains = self
+            .parts()
+            .read_grains(move |grains| grains.with_dead_letters(from.as_ref(), PAGE));
+        grains.await.map_err(|error| unreadable(&error))
+    }
+
+    /// The same for all hosts. Fails if those that answer may have missed a grain.
+    async fn dead_letter_grains(&self, from: Option<&GrainName>) -> Result<BTreeSet<GrainName>, CallFailure> {
+        let mut grains: BTreeSet<_> = self.dead_letter_grains_here(from.cloned()).await?.into_iter().collect();
+        let has_effects = self.parts().format_level() >= FormatLevel::EFFECTS;
+        let Some(cluster) = self.cluster().filter(|_| has_effects) else {
+            return Ok(grains);
+        };
+        let (config, me) = (cluster.config(), self.parts().storage.host());
+        let holders = config.as_deref().map(Config::holders).unwrap_or_default();
+        let asked = ViewRequest::DeadLetterGrains(from.map(sent_name));
+        let mut asking = ask_all(
+            cluster,
+            holders.iter().copied().filter(|host| *host != me),
+            asked,
+            PATIENCE,
+        );
+        let mut answering = BTreeSet::from([me]);
+        while let Some(Ok((host, told))) = asking.join_next().await {
+            if let Some(ViewResponse::Grains(names)) = told {
+                grains.extend(names.iter().filter_map(received_name));
+                answering.insert(host);
+            }
+        }
+        match holders.difference(&answering).next() {
+            Some(host) if config.is_some_and(|config| !config.is_covered_by(&answering)) => Err(silent(*host)),
+            _ => Ok(grains),
+        }
+    }
+}
+
+fn sent_name(grain: &GrainName) -> (String, String) {
+    (grain.kind.to_string(), grain.key.to_string())
+}
+
+fn received_name((kind, key): &(String, String)) -> Option<GrainName> {
+    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
+}

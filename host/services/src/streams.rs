@@ -1,0 +1,326 @@
+//! Follows grains for this host's clients: live reads, subscriptions to topics, and the presence of users.
+//!
+//! All clients of one grain share a `Feed`. `links` registers it with the hosts that may activate the grain and brings
+//! back their notices, which `topics`, `watches` and `presence` act on. Results go to each connection's [`Inbox`]. An idle
+//! feed has no task and keeps no grain in memory.
+//!
+//! **Not here:** the protocol (`granary_core::stream`), authorization and sockets (`granary_http`).
+
+mod inbox;
+mod links;
+mod presence;
+mod topics;
+mod watches;
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use granary_cluster::Handle;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainId, GrainName, HostId, Revision};
+use granary_core::identity::Identity;
+use granary_core::message::Reply;
+use granary_core::stream::{Input, Notice};
+use granary_core::system::{Claim, Cursor};
+use granary_runtime::activation::Parts;
+use granary_runtime::calls::{Calls, Invocation};
+use granary_runtime::modules::TypeRevisions;
+use tokio::sync::{Semaphore, watch};
+
+pub use self::inbox::{Inbox, Shared, Update};
+use self::links::Link;
+use self::presence::Users;
+use self::topics::Group;
+use self::watches::{Watch, WatchKey};
+use crate::claims::Claims;
+
+/// Requests in flight for all feeds. After a fail-over thousands are due at once, and calls must still be served.
+const PARALLEL: usize = 256;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const FIRST_RETRY: Duration = Duration::from_millis(50);
+const LONGEST_RETRY: Duration = Duration::from_secs(2);
+/// How often feeds are compared with the deployed revisions and the cluster's configuration.
+const MAINTENANCE: Duration = Duration::from_millis(250);
+/// What a new stream must find in the memory budget.
+const STREAM_BYTES: u64 = 32 << 10;
+
+/// This host's live reads and subscriptions.
+pub struct Streams {
+    calls: Arc<Calls>,
+    claims: Arc<Claims>,
+    requests: Semaphore,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    feeds: HashMap<GrainId, Box<Feed>>,
+    links: HashMap<HostId, Link>,
+    /// The leases of other hosts that this one is watching.
+    leases: BTreeSet<(GrainId, Claim)>,
+    last_id: u64,
+}
+
+/// All that this host's clients want of one grain.
+struct Feed {
+    grain: GrainName,
+    revisions: Arc<TypeRevisions>,
+    /// The revision that the clients were last told about.
+    revision: Revision,
+    /// The hosts where the feed is registered.
+    peers: Vec<HostId>,
+    /// Those that have yet to confirm it. Requests wait for them, or a commit could fall between request and notices.
+    unconfirmed: watch::Sender<Vec<HostId>>,
+    /// The commit that the last activation started from, unless there has been one since.
+    activated: Option<u64>,
+    topics: HashMap<Arc<str>, Vec<Group>>,
+    watches: HashMap<Arc<WatchKey>, Watch>,
+    users: Users,
+}
+
+/// An open live read or subscription. Dropping it ends it.
+pub struct Stream {
+    streams: Arc<Streams>,
+    grain: GrainId,
+    id: u64,
+    source: Source,
+    user: Option<Arc<str>>,
+}
+
+enum Source {
+    Topic(Arc<str>),
+    Watch(Arc<WatchKey>),
+}
+
+impl Streams {
+    pub(crate) fn new(calls: Arc<Calls>, claims: Arc<Claims>) -> Arc<Streams> {
+        Arc::new(Streams {
+            calls,
+            claims,
+            requests: Semaphore::new(PARALLEL),
+            state: Mutex::default(),
+        })
+    }
+
+    /// Sends a topic's events after `cursor`, or from now on, to `inbox`. The caller has authorized `identity`.
+    pub fn subscribe(
+        self: &Arc<Self>,
+        (grain, topic): (&GrainName, &str),
+        cursor: Option<Cursor>,
+        identity: &Identity,
+        inbox: &Arc<Inbox>,
+    ) -> Result<Stream, CallFailure> {
+        self.open(grain, identity, |feed, id| {
+            let topic = Arc::<str>::from(topic);
+            self.join_topic(feed, (&topic, cursor), id, inbox);
+            Source::Topic(topic)
+        })
+    }
+
+    /// Sends the value of a read to `inbox`, now and whenever it changes. The caller has authorized the call, and its
+    /// arguments are for `revision`.
+    pub fn watch(
+        self: &Arc<Self>,
+        call: &Invocation,
+        revision: Revision,
+        inbox: &Arc<Inbox>,
+    ) -> Result<Stream, CallFailure> {
+        self.open(&call.grain, &call.identity, |feed, id| {
+            Source::Watch(self.join_watch(feed, (call, revision), id, inbox))
+        })
+    }
+
+    /// Keeps up with deploys, reconfigurations and leases until the task is dropped.
+    pub async fn maintain(self: Arc<Self>) {
+        let mut known = None;
+        loop {
+            tokio::time::sleep(MAINTENANCE).await;
+            self.parts().hub.expire(self.parts().clock.time());
+            let config = self.parts().cluster().and_then(Handle::config);
+            let is_new = config.as_ref().map(Arc::as_ptr) != known.as_ref().map(Arc::as_ptr);
+            known = config;
+            let State { feeds, links, .. } = &mut *self.lock();
+            for feed in feeds.values_mut() {
+                if is_new {
+                    self.register(feed, links, known.as_deref(), false);
+                }
+                self.note_deploy(feed);
+            }
+        }
+    }
+
+    fn open(
+        self: &Arc<Self>,
+        grain: &GrainName,
+        identity: &Identity,
+        join: impl FnOnce(&mut Feed, u64) -> Source,
+    ) -> Result<Stream, CallFailure> {
+        let parts = self.parts();
+        let level = parts.format_level();
+        level.require_effects(Code::EffectNotAllowed, "a live read or subscription")?;
+        if parts.budget.take(STREAM_BYTES).is_none() {
+            let detail = "the host's memory budget has no room for another stream: retry later, or on another host";
+            return Err(CallFailure::before(Code::Overloaded, detail));
+        }
+        let (revisions, grain_id) = (parts.modules.revisions(&grain.kind)?, grain.id());
+        let State {
+            feeds, links, last_id, ..
+        } = &mut *self.lock();
+        let feed = feeds.entry(grain_id).or_insert_with(|| {
+            let mut feed = Feed::new(grain, revisions);
+            let config = parts.cluster().and_then(Handle::config);
+            self.register(&mut feed, links, config.as_deref(), true);
+            feed
+        });
+        *last_id += 1;
+        let user = identity.user().map(|user| user.subject.clone());
+        user.iter().for_each(|user| self.enter(feed, user));
+        Ok(Stream {
+            streams: self.clone(),
+            grain: grain_id,
+            id: *last_id,
+            source: join(feed, *last_id),
+            user,
+        })
+    }
+
+    fn notice(self: &Arc<Self>, feed: &mut Feed, notice: Notice) {
+        match notice {
+            Notice::Changed => {
+                feed.activated = None;
+                self.refresh_watches(feed);
+                self.declare_if_unrecorded(feed);
+            }
+            // Otherwise the requests that a doubt causes could activate the grain again, without end.
+            Notice::Activated(seq) if feed.activated.replace(seq) == Some(seq) => {}
+            Notice::Activated(_) | Notice::Displaced => self.doubt(feed),
+            Notice::Published(publication) => {
+                for (topic, run) in &publication.runs {
+                    self.follow_topic(feed, topic, || Input::Pushed(run.clone()));
+                }
+                self.pass_ephemeral(feed, &publication.ephemeral);
+                if publication.has_removed {
+                    self.doubt(feed);
+                }
+            }
+        }
+    }
+
+    /// Checks everything that the feed knows, because a notice may have been lost.
+    fn doubt(self: &Arc<Self>, feed: &mut Feed) {
+        for topic in feed.topics.keys().cloned().collect::<Vec<_>>() {
+            self.follow_topic(feed, &topic, || Input::Doubt);
+        }
+        self.refresh_watches(feed);
+        self.declare(feed);
+    }
+
+    fn note_deploy(self: &Arc<Self>, feed: &mut Feed) {
+        let revision = feed.revisions.current().revision;
+        if std::mem::replace(&mut feed.revision, revision) == revision {
+            return;
+        }
+        let groups = feed.topics.values().flatten().map(|group| &group.subscribers);
+        let watches = feed.watches.values().map(|watch| &watch.subscribers);
+        self.deliver(vec![Update::Deployed], groups.chain(watches).flatten());
+        self.declare(feed);
+    }
+
+    /// Makes a request of a feed until it has a result that retrying would not change. Returns `None` once the feed or
+    /// the host has ended.
+    async fn request<F: Future<Output = Reply>>(
+        self: &Arc<Self>,
+        grain: GrainId,
+        ask: impl Fn() -> F,
+    ) -> Option<Reply> {
+        self.until_registered(grain).await?;
+        let mut pause = FIRST_RETRY;
+        while !self.calls.has_stopped_effects() {
+            let permit = self.requests.acquire().await.ok()?;
+            let reply = Box::pin(ask()).await;
+            drop(permit);
+            if let Some(by) = reply.by {
+                self.register_at(grain, by.host);
+            }
+            if !reply.result.as_ref().is_err_and(|failure| failure.code.is_retryable()) {
+                return Some(reply);
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_RETRY);
+            self.lock().feeds.get(&grain)?;
+        }
+        None
+    }
+
+    fn parts(&self) -> &Arc<Parts> {
+        &self.calls.catalog.parts
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic under this lock")
+    }
+}
+
+impl State {
+    fn remove_if_unused(&mut self, grain: GrainId) {
+        let is_unused = |feed: &Feed| feed.topics.is_empty() && feed.watches.is_empty() && feed.users.is_unused();
+        if self.feeds.get(&grain).is_some_and(|feed| is_unused(feed)) {
+            for peer in self.feeds.remove(&grain).into_iter().flat_map(|feed| feed.peers) {
+                self.links
+                    .get_mut(&peer)
+                    .into_iter()
+                    .for_each(|link| link.set(grain, false));
+            }
+        }
+    }
+}
+
+impl Feed {
+    fn new(grain: &GrainName, revisions: Arc<TypeRevisions>) -> Box<Feed> {
+        Box::new(Feed {
+            grain: grain.clone(),
+            revision: revisions.current().revision,
+            revisions,
+            peers: Vec::new(),
+            unconfirmed: watch::Sender::default(),
+            activated: None,
+            topics: HashMap::new(),
+            watches: HashMap::new(),
+            users: Users::default(),
+        })
+    }
+}
+
+impl Stream {
+    /// Names the stream's updates in its [`Inbox`].
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        let (streams, mut state) = (&self.streams, self.streams.lock());
+        if let Some(feed) = state.feeds.get_mut(&self.grain) {
+            match &self.source {
+                Source::Topic(topic) => streams.leave_topic(feed, topic, self.id),
+                Source::Watch(key) => streams.leave_watch(feed, key, self.id),
+            }
+            self.user.take().into_iter().for_each(|user| streams.exit(feed, user));
+        }
+        state.remove_if_unused(self.grain);
+    }
+}
+
+impl std::fmt::Debug for Streams {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Streams").finish_non_exhaustive()
+    }
+}
+
+impl std::fmt::Debug for Stream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Stream({})", self.id)
+    }
+}

@@ -1,0 +1,220 @@
+//! Declares this host's users to their grains, and revokes the declarations of hosts that are gone.
+//!
+//! **Not here:** the protocol and the hooks' messages (`system/presence.rs` in `granary_core`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use granary_core::id::{GrainId, GrainName, RequestId};
+use granary_core::message::{Reply, Work};
+use granary_core::system::{Claim, Declaration, Encoding, Hook, SystemWork};
+use granary_runtime::modules::Deployment;
+use granary_schema::description::Presence;
+use serde_json::Value;
+
+use super::{Feed, LONGEST_RETRY, REQUEST_TIMEOUT, Streams};
+use crate::claims::Held;
+
+/// How long a user outlasts their last stream, so that reloading a page or reconnecting is not a leave and a join.
+const LINGER: Duration = Duration::from_secs(2);
+/// The shortest pause between declarations. Each lists all users, so a crowd is declared in batches.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// The users that have streams to one grain on this host.
+#[derive(Debug, Default)]
+pub(super) struct Users {
+    /// How many streams each has.
+    streams: BTreeMap<Arc<str>, usize>,
+    version: u64,
+    /// The version in which a user last came, until the grain has recorded that.
+    joined: Option<u64>,
+    /// Held while the grain may have a declaration of this host.
+    lease: Option<Held>,
+    /// The grain did not exist at the last declaration.
+    is_unrecorded: bool,
+    /// The grain has changed since the last declaration began.
+    has_changed: bool,
+    is_outdated: bool,
+    is_running: bool,
+}
+
+impl Users {
+    pub(super) fn is_unused(&self) -> bool {
+        self.streams.is_empty() && !self.is_running
+    }
+}
+
+impl Streams {
+    /// Watches the holders of the leases that a wake-up has listed.
+    pub(crate) fn watch_leases(self: &Arc<Self>, grain: &GrainName, leases: Vec<Claim>) {
+        for claim in leases.into_iter().filter(|claim| !self.claims.is_own(*claim)) {
+            if self.lock().leases.insert((grain.id(), claim)) {
+                tokio::spawn(self.clone().revoke(grain.clone(), claim));
+            }
+        }
+    }
+
+    pub(super) fn enter(self: &Arc<Self>, feed: &mut Feed, user: &Arc<str>) {
+        let users = &mut feed.users;
+        let count = users.streams.entry(user.clone()).or_default();
+        *count += 1;
+        if *count == 1 {
+            users.version += 1;
+            users.joined = Some(users.version);
+            self.declare(feed);
+        }
+    }
+
+    pub(super) fn exit(self: &Arc<Self>, feed: &mut Feed, user: Arc<str>) {
+        if feed.users.lease.is_none() {
+            return self.remove_stream(feed, &user);
+        }
+        let (this, grain) = (self.clone(), feed.grain.id());
+        self.parts().runtime.spawn(async move {
+            tokio::time::sleep(LINGER).await;
+            let mut state = this.lock();
+            if let Some(feed) = state.feeds.get_mut(&grain) {
+                this.remove_stream(feed, &user);
+            }
+            state.remove_if_unused(grain);
+        });
+    }
+
+    /// Brings the grain up to date with this host's users. Costs nothing for a type without hooks.
+    pub(super) fn declare(self: &Arc<Self>, feed: &mut Feed) {
+        let users = &mut feed.users;
+        if users.lease.is_none() && (users.streams.is_empty() || !has_hooks(&feed.revisions.current())) {
+            return;
+        }
+        users.is_outdated = true;
+        if !std::mem::replace(&mut users.is_running, true) {
+            self.parts().runtime.spawn(self.clone().keep_declaring(feed.grain.id()));
+        }
+    }
+
+    /// A change may have created the grain again.
+    pub(super) fn declare_if_unrecorded(self: &Arc<Self>, feed: &mut Feed) {
+        feed.users.has_changed = true;
+        if feed.users.is_unrecorded {
+            self.declare(feed);
+        }
+    }
+
+    fn remove_stream(self: &Arc<Self>, feed: &mut Feed, user: &str) {
+        let Some(count) = feed.users.streams.get_mut(user) else {
+            return;
+        };
+        *count -= 1;
+        if *count == 0 {
+            feed.users.streams.remove(user);
+            feed.users.version += 1;
+            self.declare(feed);
+        }
+    }
+
+    async fn keep_declaring(self: Arc<Self>, grain: GrainId) -> Option<()> {
+        loop {
+            let (declared, version) = self.next_declaration(grain)?;
+            let reply = self.request(grain, || self.send_declaration(declared.clone())).await?;
+            if let Err(failure) = &reply.result {
+                tracing::warn!(grain = %declared.grain, %failure, "cannot tell a grain about its users");
+            }
+            {
+                let mut state = self.lock();
+                let users = &mut state.feeds.get_mut(&grain)?.users;
+                users.is_unrecorded = reply.result == Ok(false.to_bytes());
+                // The grain may have been created just after it answered.
+                users.is_outdated |= users.is_unrecorded && users.has_changed;
+                users.joined.take_if(|joined| *joined <= version);
+                users.lease.take_if(|_| declared.users.is_empty());
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns `None` when the task must end.
+    fn next_declaration(&self, grain: GrainId) -> Option<(Declaration, u64)> {
+        let mut state = self.lock();
+        let feed = state.feeds.get_mut(&grain)?;
+        let (users, current) = (&mut feed.users, feed.revisions.current());
+        users.is_running = std::mem::take(&mut users.is_outdated);
+        if !users.is_running {
+            state.remove_if_unused(grain);
+            return None;
+        }
+        users.has_changed = false;
+        let lease = users
+            .lease
+            .get_or_insert_with(|| self.claims.hold(self.parts().storage.host()));
+        let mut declared = revocation(&feed.grain, lease.claim, &current);
+        if has_hooks(&current) && !users.streams.is_empty() {
+            declared.users = users.streams.keys().map(|user| json_string(user)).collect();
+            (declared.version, declared.may_create) = (users.version, users.joined.is_some());
+        }
+        Some((declared, users.version))
+    }
+
+    async fn revoke(self: Arc<Self>, grain: GrainName, claim: Claim) {
+        self.claims.until_released(self.parts(), claim).await;
+        // The holder's users may be reconnecting elsewhere.
+        tokio::time::sleep(LINGER).await;
+        while !self.calls.has_stopped_effects() {
+            let revoked = match self.parts().modules.find(&grain.kind).await {
+                Ok(revisions) => {
+                    let _permit = self.requests.acquire().await;
+                    let declared = revocation(&grain, claim, &revisions.current());
+                    Box::pin(self.send_declaration(declared)).await.result
+                }
+                Err(failure) => Err(failure),
+            };
+            if !revoked.is_err_and(|failure| failure.code.is_retryable()) {
+                break;
+            }
+            tokio::time::sleep(LONGEST_RETRY).await;
+        }
+        self.lock().leases.remove(&(grain.id(), claim));
+    }
+
+    async fn send_declaration(&self, declared: Declaration) -> Reply {
+        let (grain, work) = (
+            declared.grain.clone(),
+            Work::System(Arc::new(SystemWork::Declare(declared))),
+        );
+        let envelope = self
+            .calls
+            .envelope(RequestId([0; 16]), grain, work, None, REQUEST_TIMEOUT);
+        self.calls.serve(envelope).await
+    }
+}
+
+/// The declaration that a claim has no users.
+fn revocation(grain: &GrainName, claim: Claim, current: &Deployment) -> Declaration {
+    let hook = |presence| {
+        let mut methods = current.contract.description.methods.iter();
+        let method = methods.find(|method| method.presence == Some(presence))?;
+        Some(Hook {
+            method: method.name.as_str().into(),
+            param: json_string(&method.params.first()?.name),
+            revision: current.revision,
+        })
+    };
+    Declaration {
+        grain: grain.clone(),
+        claim,
+        version: u64::MAX,
+        users: Vec::new(),
+        may_create: false,
+        on_join: hook(Presence::Join),
+        on_leave: hook(Presence::Leave),
+    }
+}
+
+fn has_hooks(current: &Deployment) -> bool {
+    let mut methods = current.contract.description.methods.iter();
+    methods.any(|method| method.presence.is_some())
+}
+
+fn json_string(text: &str) -> Arc<str> {
+    Value::from(text).to_string().into()
+}

@@ -1,0 +1,134 @@
+//! The request and the report of a dry run, which also pass between hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use granary_runtime::activation::Trial;
+use serde::{Deserialize, Serialize};
+
+use crate::upgrade::bulk_upgrade::Division;
+
+/// The most failures, and the most dropped fields, in a report.
+const LISTED: usize = 100;
+/// The longest reason or field name in bytes: a guest wrote it.
+const TEXT_LIMIT: usize = 500;
+
+/// What a dry run tries.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DryRunOptions {
+    /// Whether the module may break callers of the current revision.
+    pub allow_breaking: bool,
+    /// How many grains to try, rounded up to a multiple of the hosts; `None` for all.
+    pub sample: Option<usize>,
+    /// When to stop starting on further grains, counted from when the module is compiled.
+    pub timeout: Duration,
+}
+
+/// What a deploy would do to the grains that were tried.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct DryRun {
+    /// Grains that were tried.
+    pub checked: u64,
+    /// Grains of `checked` that would stay on their revision.
+    pub failed: u64,
+    /// The first of them.
+    pub failures: Vec<DryRunFailure>,
+    /// The fields whose data would be dropped, by path.
+    pub drops: BTreeMap<String, DroppedField>,
+    /// Whether the module does not report dropped fields.
+    pub drops_unknown: bool,
+    /// Whether there were more grains than the sample.
+    pub sampled: bool,
+    /// Other reasons why grains were not tried.
+    pub skipped: BTreeSet<String>,
+}
+
+/// A grain that would stay on its revision.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DryRunFailure {
+    pub key: String,
+    pub revision: u32,
+    pub code: String,
+    pub reason: String,
+}
+
+/// A field whose data an upgrade would drop.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DroppedField {
+    /// Whether the module declares that it drops the field.
+    pub declared: bool,
+    /// How many grains have data in it.
+    pub grains: u64,
+    /// The key of one of them.
+    pub example: String,
+}
+
+/// Asks a host to try its share.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DryRunRequest {
+    pub(crate) kind: String,
+    pub(crate) module: Vec<u8>,
+    pub(crate) division: Division,
+    pub(crate) options: DryRunOptions,
+}
+
+impl DryRun {
+    pub(crate) fn record(&mut self, key: &str, trial: Trial) {
+        let mut one = DryRun {
+            checked: 1,
+            ..DryRun::default()
+        };
+        match trial {
+            Trial::Unneeded => return,
+            Trial::Upgraded(None) => one.drops_unknown = true,
+            Trial::Upgraded(Some((declared, undeclared))) => {
+                for (fields, declared) in [(declared, true), (undeclared, false)] {
+                    let dropped = DroppedField {
+                        declared,
+                        grains: 1,
+                        example: key.to_owned(),
+                    };
+                    let fields = fields.iter().take(LISTED);
+                    one.drops.extend(fields.map(|field| (bounded(field), dropped.clone())));
+                }
+            }
+            Trial::Failed(revision, failure) => {
+                one.failed = 1;
+                one.failures.push(DryRunFailure {
+                    key: key.to_owned(),
+                    revision: revision.0,
+                    code: failure.code.as_str().to_owned(),
+                    reason: bounded(&failure.detail),
+                });
+            }
+        }
+        self.add(one);
+    }
+
+    pub(crate) fn add(&mut self, other: DryRun) {
+        self.checked = self.checked.saturating_add(other.checked);
+        self.failed = self.failed.saturating_add(other.failed);
+        self.failures.extend(other.failures);
+        self.failures.truncate(LISTED);
+        self.drops_unknown |= other.drops_unknown;
+        for (field, dropped) in other.drops {
+            if let Some(known) = self.drops.get_mut(&field) {
+                known.grains = known.grains.saturating_add(dropped.grains);
+            } else if self.drops.len() < LISTED {
+                self.drops.insert(field, dropped);
+            }
+        }
+        self.sampled |= other.sampled;
+        other.skipped.iter().for_each(|why| self.skip(why));
+    }
+
+    pub(crate) fn skip(&mut self, why: &str) {
+        if self.skipped.len() < LISTED {
+            self.skipped.insert(bounded(why));
+        }
+    }
+}
+
+fn bounded(text: &str) -> String {
+    text[..text.floor_char_boundary(TEXT_LIMIT)].to_owned()
+}
