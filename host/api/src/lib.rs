@@ -1,0 +1,44 @@
+//! The JSON bodies of the HTTP API, shared by the routes and the command line. `docs/reference/http.md` specifies them.
+//!
+//! The command line also talks to hosts of other releases. So a response may lack any field or have unknown ones, and
+//! words such as states and codes are strings, not enums. A field that older hosts omit is an `Option` wherever its
+//! default value would mislead. A page is generic over its items, so that a client can keep fields that it does not know.
+//!
+//! **Not here:** query strings, headers, and the lines and events that hosts assemble from guests' JSON as text.
+
+/// Declares response bodies, whose missing fields take their default values.
+macro_rules! responses {
+    ($($item:item)*) => {$(
+        #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+        #[serde(default)]
+        $item
+    )*};
+}
+
+/// Declares request bodies, in which an unknown field is an error. They have no `Debug`, because some hold secrets.
+macro_rules! requests {
+    ($($item:item)*) => {$(
+        #[derive(Default, serde::Serialize, serde::Deserialize)]
+        #[serde(deny_unknown_fields)]
+        $item
+    )*};
+}
+
+pub mod activity;
+pub mod cluster;
+pub mod config;
+pub mod credentials;
+pub mod effects;
+pub mod grains;
+pub mod logs;
+pub mod modules;
+pub mod problem;
+pub mod queries;
+pub mod states;
+
+/// Encodes a body of this crate without spare capacity, which would count against the host's memory for responses.
+pub fn encode(body: &impl serde::Serialize) -> String {
+    let mut text = serde_json::to_string(body).expect("strings, numbers and valid JSON can be serialized");
+    text.shrink_to_fit();
+    text
+}

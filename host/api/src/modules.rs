@@ -1,0 +1,101 @@
+//! `/v1/modules`: deployed types, their upgrades, and dry runs of a deploy.
+
+responses! {
+    pub struct ModuleList {
+        pub modules: Vec<Module>,
+    }
+
+    /// A type's current revision.
+    pub struct Module<Methods = Vec<MethodSummary>> {
+        pub r#type: String,
+        pub revision: u32,
+        pub blake3: String,
+        pub deployed_at_ms: u64,
+        pub durability: String,
+        pub placement: String,
+        pub methods: Methods,
+        /// Absent after a deploy or a rollback, and null if a host did not respond.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub upgrade: Option<Option<UpgradeCounts>>,
+    }
+
+    pub struct MethodSummary {
+        pub name: String,
+        pub kind: String,
+        pub params: Vec<String>,
+    }
+
+    /// `GET /v1/modules/{type}`. The parameters are the lists in the guest's description.
+    pub struct ModuleDetails<Methods: Default, Topics> {
+        #[serde(flatten)]
+        pub module: Module<Methods>,
+        pub doc: String,
+        pub version: u32,
+        pub topics: Topics,
+        /// Oldest first.
+        pub revisions: Vec<Revision>,
+    }
+
+    pub struct Revision {
+        pub revision: u32,
+        pub blake3: String,
+        pub deployed_at_ms: u64,
+        pub current: bool,
+        pub follows: Option<u32>,
+    }
+
+    pub struct UpgradeCounts {
+        pub running: bool,
+        pub total: u64,
+        pub moved: u64,
+        pub failed: u64,
+        pub left: u64,
+        pub stuck: u64,
+    }
+
+    pub struct UpgradeStatus {
+        pub r#type: String,
+        pub revision: u32,
+        #[serde(flatten)]
+        pub counts: UpgradeCounts,
+        pub failures: Vec<UpgradeFailure>,
+    }
+
+    /// Why a grain stays on `revision`.
+    pub struct UpgradeFailure {
+        pub key: String,
+        pub revision: u32,
+        pub code: String,
+        pub reason: String,
+    }
+
+    pub struct DryRunReport {
+        pub r#type: String,
+        pub checked: u64,
+        pub complete: bool,
+        /// Why some grains were not checked.
+        pub skipped: Vec<String>,
+        pub failed: u64,
+        pub failures: Vec<UpgradeFailure>,
+        /// Null if the module's SDK does not report dropped fields.
+        pub drops: Option<Vec<DroppedField>>,
+    }
+
+    pub struct DroppedField {
+        pub field: String,
+        pub declared: bool,
+        pub grains: u64,
+        /// The key of one such grain.
+        pub example: String,
+    }
+
+    /// What a new grain of a type costs.
+    pub struct Footprint {
+        pub commit_bytes: u64,
+        pub resident_bytes: u64,
+        pub parked: bool,
+        pub base_bytes: u64,
+        pub clears_arguments: bool,
+        pub clears_stack: bool,
+    }
+}

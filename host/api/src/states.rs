@@ -1,0 +1,69 @@
+//! Whole states and their past: imports, `/v1/history` and `/v1/restore`.
+
+responses! {
+    pub struct ImportReport {
+        pub imported: u64,
+        pub skipped: u64,
+        pub failures: Vec<ImportFailure>,
+    }
+
+    pub struct ImportFailure {
+        /// Counted from 1 within the request.
+        pub line: u64,
+        #[serde(flatten)]
+        pub grain: GrainFailure,
+    }
+
+    /// The failure of one grain among many.
+    pub struct GrainFailure {
+        pub key: String,
+        pub code: String,
+        pub detail: String,
+        pub retryable: bool,
+    }
+
+    pub struct HistoryPage<C = Commit> {
+        pub commits: Vec<C>,
+        pub next: Option<String>,
+        /// The time up to which the archive has commits.
+        pub through_ms: u64,
+    }
+
+    pub struct Commit {
+        pub seq: u64,
+        pub position: String,
+        pub at_ms: u64,
+        pub revision: u32,
+        pub bytes: u64,
+        pub kind: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub changes: Option<Vec<Change>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub changes_omitted: Option<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub changes_error: Option<String>,
+    }
+
+    pub struct Change {
+        pub path: String,
+        pub before: Option<String>,
+        pub after: Option<String>,
+    }
+
+    pub struct RestorePage {
+        #[serde(flatten)]
+        pub summary: RestoreSummary,
+        pub failures: Vec<GrainFailure>,
+        pub next: Option<String>,
+    }
+
+    pub struct RestoreSummary {
+        pub replaced: u64,
+        pub recreated: u64,
+        pub kept: u64,
+        pub deleted: u64,
+        pub failed: u64,
+        /// The time of the recovery point.
+        pub point_ms: Option<u64>,
+    }
+}
