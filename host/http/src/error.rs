@@ -2,11 +2,10 @@
 
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use granary_api::problem::Problem;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::RequestId;
 use granary_core::message::Reply;
-use serde::Serialize;
-use serde_json::value::RawValue;
 
 use super::ReplyBody;
 use super::arguments::path;
@@ -202,20 +201,6 @@ fn retry_after_seconds(code: Code) -> Option<&'static str> {
     }
 }
 
-#[derive(Serialize)]
-struct Problem<'a> {
-    r#type: &'a str,
-    title: &'static str,
-    status: u16,
-    code: &'static str,
-    detail: &'a str,
-    request_id: String,
-    committed: &'static str,
-    retryable: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'a RawValue>,
-}
-
 /// The document's text.
 fn document(failure: &CallFailure, status: StatusCode, id: RequestId) -> Vec<u8> {
     let code = failure.code;
@@ -224,13 +209,13 @@ fn document(failure: &CallFailure, status: StatusCode, id: RequestId) -> Vec<u8>
         .as_deref()
         .and_then(|error| serde_json::from_slice(error).ok());
     let problem = Problem {
-        r#type: &format!("urn:granary:problem:{code}"),
-        title: title(code),
+        r#type: format!("urn:granary:problem:{code}").into(),
+        title: title(code).into(),
         status: status.as_u16(),
-        code: code.as_str(),
-        detail: &failure.detail,
+        code: code.as_str().into(),
+        detail: failure.detail.as_str().into(),
         request_id: id.to_string(),
-        committed: failure.committed.as_str(),
+        committed: failure.committed.as_str().into(),
         retryable: is_retryable(failure),
         error,
     };

@@ -1,5 +1,6 @@
 //! The parts of the document that are the same for all methods: headers, problem documents, and what every type has.
 
+use granary_api::grains::status_schema;
 use granary_core::api::Code;
 use serde_json::{Map, Value, json};
 
@@ -9,7 +10,7 @@ use super::schema::Schemas;
 pub(super) fn all(schemas: Schemas) -> Value {
     let mut schemas = schemas.0;
     schemas.insert("Problem".to_owned(), problem_document());
-    schemas.insert("Status".to_owned(), status());
+    schemas.insert("Status".to_owned(), status_schema());
     json!({
         "schemas": schemas,
         "parameters": parameters(),
@@ -192,35 +193,94 @@ fn answer(description: &str, schema: &Value) -> Value {
     })
 }
 
-fn status() -> Value {
-    let number = || json!({ "type": "integer" });
-    json!({
-        "type": "object",
-        "properties": {
-            "type": { "type": "string" },
-            "key": { "type": "string" },
-            "host": { "type": "string" },
-            "replicas": { "type": "array", "items": { "type": "string" } },
-            "exists": { "type": "boolean" },
-            "resident": { "type": "boolean", "description": "Whether the grain is in memory" },
-            "revision": number(),
-            "current_revision": number(),
-            "ballot": number(),
-            "seq": number(),
-            "memory_bytes": number(),
-            "parked_bytes": { "type": ["integer", "null"] },
-            "idle_ms": { "type": ["integer", "null"] },
-            "queued": number(),
-            "durability": { "type": "string", "enum": ["committed", "relaxed", "volatile"] },
-            "last_error": { "type": ["string", "null"] },
-            "upgrade_failure": { "type": ["object", "null"] },
-            "digest": { "type": ["string", "null"] },
-            "turns": { "type": "array", "items": { "type": "object" } },
-            "state": { "description": "The last committed state, as serialized by the grain" },
-        },
-        "required": [
-            "type", "key", "host", "replicas", "exists", "resident", "revision", "current_revision", "ballot", "seq", "memory_bytes",
-            "idle_ms", "queued", "durability", "last_error", "upgrade_failure",
-        ],
-    })
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use granary_api::grains::{GrainStatus, KeyPage};
+    use granary_api::problem::Problem;
+    use serde_json::value::RawValue;
+
+    use super::*;
+
+    /// Compares a schema with a struct. `empty` has `None` in every optional field, and `full` in none.
+    fn check(schema: &Value, empty: &Value, full: &Value) {
+        let names = |object: &Value| BTreeSet::from_iter(object.as_object().unwrap().keys().cloned());
+        assert_eq!(names(&schema["properties"]), names(full));
+        for name in schema["required"].as_array().unwrap() {
+            assert!(names(empty).contains(name.as_str().unwrap()), "{name} may be absent");
+        }
+        for (name, value) in [empty, full].into_iter().flat_map(|body| body.as_object().unwrap()) {
+            let found = match value {
+                Value::Null => "null",
+                Value::Bool(_) => "boolean",
+                Value::Number(number) if number.is_f64() => "number",
+                Value::Number(_) => "integer",
+                Value::String(_) => "string",
+                Value::Array(_) => "array",
+                Value::Object(_) => "object",
+            };
+            match &schema["properties"][name]["type"] {
+                Value::Null => {}
+                Value::Array(allowed) => assert!(allowed.contains(&found.into()), "{name} is {found}"),
+                allowed => assert_eq!(allowed, found, "{name}"),
+            }
+        }
+    }
+
+    #[test]
+    fn the_status_schema_matches_its_struct() {
+        // Every field is named, so that a new one does not compile until it is here.
+        let full = GrainStatus {
+            r#type: "counter".into(),
+            key: "a".into(),
+            host: "aa".into(),
+            replicas: vec![],
+            exists: true,
+            resident: true,
+            revision: 1,
+            current_revision: 1,
+            ballot: 1,
+            seq: 1,
+            memory_bytes: 1,
+            parked_bytes: Some(1),
+            idle_ms: Some(1),
+            queued: 1,
+            durability: "committed".into(),
+            last_error: Some("trap".into()),
+            upgrade_failure: Some(Default::default()),
+            digest: Some(Some("ab".into())),
+            turns: Some(vec![]),
+            // The document does not describe the option `effects`.
+            effects: None,
+            state: Some(RawValue::TRUE.to_owned()),
+        };
+        check(&status_schema(), &json!(GrainStatus::default()), &json!(full));
+    }
+
+    #[test]
+    fn the_problem_schema_matches_its_struct() {
+        let full = Problem {
+            r#type: "urn".into(),
+            title: "Trap".into(),
+            status: 500,
+            code: "trap".into(),
+            detail: "it trapped".into(),
+            request_id: "ab".into(),
+            committed: "no".into(),
+            retryable: false,
+            error: Some(RawValue::TRUE.to_owned()),
+        };
+        check(&problem_document(), &json!(Problem::default()), &json!(full));
+    }
+
+    #[test]
+    fn the_key_page_schema_matches_its_struct() {
+        let full = KeyPage {
+            keys: vec!["a".into()],
+            next: Some("61".into()),
+        };
+        let schema = &keys("counter")["get"]["responses"]["200"]["content"]["application/json"]["schema"];
+        check(schema, &json!(KeyPage::default()), &json!(full));
+    }
 }

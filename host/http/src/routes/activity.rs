@@ -5,11 +5,12 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Extension, RawQuery, State};
 use axum::response::{IntoResponse, Response};
+use granary_api::activity as body;
+use granary_api::grains::GrainAddress;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, HostId};
 use granary_runtime::calls::{CallCounts, Wait};
 use granary_runtime::operations::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
-use serde_json::{Value, json};
 
 use crate::api::{Api, Caller, refuse};
 use crate::arguments::query;
@@ -80,48 +81,47 @@ fn orders() -> String {
     format!("`by` must be one of {}", names.join(", "))
 }
 
-fn shown(activity: &Activity, filter: &ActivityFilter) -> Value {
+fn shown(activity: &Activity, filter: &ActivityFilter) -> body::Activity {
     let buckets = activity.hosts.iter().map(|(_, host)| host.calls.by_time.len()).max();
-    let bounds: Vec<u64> = (0..buckets.unwrap_or(0)).map(CallCounts::bound_us).collect();
     let grains = activity.grains(filter.order, filter.most);
-    json!({
-        "bounds_us": bounds,
-        "hosts": activity.hosts.iter().map(host).collect::<Vec<_>>(),
-        "grains": grains.into_iter().map(grain).collect::<Vec<_>>(),
-        "silent": activity.silent.iter().map(HostId::to_string).collect::<Vec<_>>(),
-    })
+    body::Activity {
+        bounds_us: (0..buckets.unwrap_or(0)).map(CallCounts::bound_us).collect(),
+        hosts: activity.hosts.iter().map(host).collect(),
+        grains: grains.into_iter().map(grain).collect(),
+        silent: activity.silent.iter().map(HostId::to_string).collect(),
+    }
 }
 
-fn host((id, activity): &(HostId, HostActivity)) -> Value {
-    json!({
-        "host": id.to_string(),
-        "calls": activity.calls.by_time,
-        "failed": activity.calls.failed,
-        "waits": activity.waits.iter().map(wait).collect::<Vec<_>>(),
-    })
+fn host((id, activity): &(HostId, HostActivity)) -> body::HostActivity {
+    body::HostActivity {
+        host: id.to_string(),
+        calls: activity.calls.by_time.clone(),
+        failed: activity.calls.failed,
+        waits: activity.waits.iter().map(wait).collect(),
+    }
 }
 
-fn wait(wait: &Wait) -> Value {
-    let name = |(kind, key): &(String, String)| json!({ "type": kind, "key": key });
-    json!({
-        "caller": name(&wait.caller),
-        "callee": name(&wait.callee),
-        "callee_host": wait.callee_host.to_string(),
-    })
+fn wait(wait: &Wait) -> body::Wait {
+    let name = |(r#type, key)| GrainAddress { r#type, key };
+    body::Wait {
+        caller: name(wait.caller.clone()),
+        callee: name(wait.callee.clone()),
+        callee_host: wait.callee_host.to_string(),
+    }
 }
 
-fn grain((host, grain): (HostId, &BusyGrain)) -> Value {
+fn grain((host, grain): (HostId, &BusyGrain)) -> body::BusyGrain {
     let activity = grain.activity;
-    json!({
-        "type": grain.kind,
-        "key": grain.key,
-        "host": host.to_string(),
-        "turns_per_s": activity.turns_per_s,
-        "running_us_per_s": activity.running_us_per_s,
-        "memory_bytes": activity.memory_bytes,
-        "slowest_us": activity.slowest_us,
-        "failed": activity.failed,
-    })
+    body::BusyGrain {
+        r#type: grain.kind.clone(),
+        key: grain.key.clone(),
+        host: host.to_string(),
+        turns_per_s: activity.turns_per_s,
+        running_us_per_s: activity.running_us_per_s,
+        memory_bytes: activity.memory_bytes,
+        slowest_us: activity.slowest_us,
+        failed: activity.failed,
+    }
 }
 
 #[cfg(test)]

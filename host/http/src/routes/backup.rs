@@ -7,10 +7,11 @@ use axum::body::Bytes;
 use axum::extract::{Extension, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use granary_api::cluster::{Archive, HostStatus, Paused, Resumed};
 use granary_archive::format_time;
 use granary_core::api::Code;
 use granary_runtime::operations::{BackupCursor, Operations};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::{Api, Caller, refuse};
 use crate::arguments::encoding;
@@ -49,24 +50,24 @@ pub(super) async fn resume<H: Backend>(
     Extension(caller): Extension<Caller>,
 ) -> Response {
     match api.backend.configs().resume().await {
-        Ok(was_paused) => Json(json!({ "was_paused": was_paused })).into_response(),
+        Ok(was_paused) => Json(Resumed { was_paused }).into_response(),
         Err(failure) => refuse(failure.into(), &caller),
     }
 }
 
 /// Adds `archive` and `paused` to the document of `GET /v1/cluster`.
-pub(super) fn add_status(operations: &Operations, shown: &mut Value) {
+pub(super) fn add_status(operations: &Operations, shown: &mut HostStatus) {
     let restored_ms = operations.parts().configs.paused_since_ms();
-    shown["paused"] = json!(restored_ms.map(|time_ms| json!({ "restored_to": format_time(time_ms) })));
-    shown["archive"] = json!(operations.archive_status().map(|status| json!({
-        "url": operations.archive_url(),
-        "writer": status.writer.map(|host| host.to_string()),
-        "recovery_point": status.newest_ms.map(format_time),
-        "recovery_point_age_ms": status.age_ms,
-        "oldest_recovery_point": status.oldest_ms.map(format_time),
-        "gaps": status.gaps,
-        "bytes": status.bytes,
-        "writing_images": status.is_imaging,
-        "error": status.error,
-    })));
+    shown.paused = restored_ms.map(format_time).map(|restored_to| Paused { restored_to });
+    shown.archive = operations.archive_status().map(|status| Archive {
+        url: operations.archive_url().map(str::to_owned),
+        writer: status.writer.map(|host| host.to_string()),
+        recovery_point: status.newest_ms.map(format_time),
+        recovery_point_age_ms: status.age_ms,
+        oldest_recovery_point: status.oldest_ms.map(format_time),
+        gaps: status.gaps,
+        bytes: status.bytes,
+        writing_images: status.is_imaging,
+        error: status.error,
+    });
 }

@@ -1,6 +1,5 @@
 //! The host and its cluster: their state, and the acts of an operator.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::{Extension, Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use granary_api::cluster::{self as body, HostStatus, JoinTokenRequest, MigrateRequest, RestartRequest};
 use granary_core::api::Code;
 use granary_core::format_level::FormatLevel;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
@@ -17,8 +17,7 @@ use granary_core::placement::Health;
 use granary_runtime::operations::{ClusterView, HostView, HttpAddress, MemoryStatus, Migration};
 use granary_runtime::restart::Checked;
 use rustix::time::{ClockId, clock_gettime};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::access::{About, Principal};
 use crate::api::{Api, Caller, refuse};
@@ -39,96 +38,103 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
     let wants_addresses = options.any(|(name, value)| name == "http_addresses" && value == "true");
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let facts = &api.facts;
-    let host = facts.host.to_string();
-    let mut shown = json!({
-        "host": host,
-        "address": facts.address.to_string(),
-        "url": api.config.url(facts.address).to_string(),
-        "version": env!("CARGO_PKG_VERSION"),
-        "uptime_ms": facts.started.elapsed().as_millis() as u64,
-        "cpu_ms": cpu.tv_sec * 1000 + cpu.tv_nsec / 1_000_000,
-        "processors": facts.processors,
-        "dirty_tracking": facts.dirty_tracking,
-        "dirty_tracking_reason": facts.dirty_tracking_reason,
-        "memory": memory(&api.backend.memory()),
-    });
+    let mut shown = HostStatus {
+        host: facts.host.to_string(),
+        address: facts.address.to_string(),
+        url: api.config.url(facts.address).to_string(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        uptime_ms: facts.started.elapsed().as_millis() as u64,
+        cpu_ms: cpu.tv_sec * 1000 + cpu.tv_nsec / 1_000_000,
+        processors: facts.processors,
+        dirty_tracking: facts.dirty_tracking.into(),
+        dirty_tracking_reason: facts.dirty_tracking_reason.clone(),
+        memory: memory(&api.backend.memory()),
+        ..HostStatus::default()
+    };
     if let Some(operations) = api.backend.operations() {
         super::backup::add_status(operations, &mut shown);
         if let Some(link) = operations.parts().cluster().and_then(|cluster| cluster.link()) {
-            shown["database"] = json!({
-                "url": link.store().location(),
-                "available": link.is_available(),
-                "error": link.last_error(),
+            shown.database = Some(body::Database {
+                url: link.store().location(),
+                available: link.is_available(),
+                error: link.last_error(),
             });
         }
     }
     match api.backend.cluster().await {
-        None => shown["members"] = json!([{ "host": host, "address": facts.address.to_string() }]),
+        None => shown.members.push(body::Member {
+            host: shown.host.clone(),
+            address: Some(shown.address.clone()),
+            ..Default::default()
+        }),
         Some(view) => {
-            shown["cluster"] = cluster(&view);
+            shown.cluster = Some(cluster(&view));
             let addresses = match wants_addresses {
                 true => Some(api.backend.http_addresses().await),
                 false => None,
             };
-            let members = view.hosts.iter().map(|host| {
-                let mut shown = member(host, api.backend.health(host.host));
-                if let Some(addresses) = &addresses {
+            let members = view.hosts.iter().map(|host| body::Member {
+                host: host.host.to_string(),
+                address: host.address.map(|address| address.to_string()),
+                status: Some(member(host, api.backend.health(host.host))),
+                http: addresses.as_ref().map(|addresses| {
                     let http = addresses.get(&host.host).map(|http| reachable(*http, host));
-                    shown["http_address"] = json!(http.map(|http| http.socket.to_string()));
-                    shown["url"] = json!(http.map(|http| http.to_string()));
-                }
-                shown
+                    body::MemberHttp {
+                        http_address: http.map(|http| http.socket.to_string()),
+                        url: http.map(|http| http.to_string()),
+                    }
+                }),
             });
-            shown["members"] = members.collect();
+            shown.members = members.collect();
         }
     }
     Json(shown).into_response()
 }
 
-fn memory(memory: &MemoryStatus) -> Value {
-    json!({
-        "budget_bytes": memory.budget_bytes,
-        "taken_bytes": memory.taken_bytes,
-        "private_bytes": memory.private_bytes,
-        "grain_bytes": memory.grain_bytes,
-        "table_bytes": memory.table_bytes,
-        "grains_in_memory": memory.grains,
-        "grains_waiting": memory.waiting,
-        "evicted_idle": memory.evicted_idle,
-        "evicted_for_memory": memory.evicted_for_memory,
-        "evicted_for_slots": memory.evicted_for_slots,
-    })
+fn memory(memory: &MemoryStatus) -> body::Memory {
+    body::Memory {
+        budget_bytes: memory.budget_bytes,
+        taken_bytes: memory.taken_bytes,
+        private_bytes: memory.private_bytes,
+        grain_bytes: memory.grain_bytes,
+        table_bytes: memory.table_bytes,
+        grains_in_memory: memory.grains,
+        grains_waiting: memory.waiting,
+        evicted_idle: memory.evicted_idle,
+        evicted_for_memory: memory.evicted_for_memory,
+        evicted_for_slots: memory.evicted_for_slots,
+    }
 }
 
-fn cluster(view: &ClusterView) -> Value {
-    json!({
-        "id": view.cluster.to_string(),
-        "configuration": view.configuration,
-        "format_level": view.format_level.0,
-        "format_level_supported": FormatLevel::NEWEST.0,
-        "slots_served": view.serving,
-        "slots_arriving": view.installing,
-        "slots_degraded": view.degraded,
-        "slots_without_quorum": view.without_quorum,
-        "copies": view.copies,
-        "activations": view.activations,
-        "activations_without_quorum": view.isolated,
-        "requests_served": view.requests.served,
-        "requests_forwarded": view.requests.forwarded,
-        "requests_strayed": view.requests.strayed,
-        "directory_questions": view.requests.asked,
-        "grains_remembered": view.remembered,
-        "connections_refused": view.refused,
-        "broken_links": view.broken_links.iter().map(broken_link).collect::<Vec<_>>(),
-    })
+fn cluster(view: &ClusterView) -> body::Cluster {
+    body::Cluster {
+        id: view.cluster.to_string(),
+        configuration: view.configuration,
+        format_level: Some(view.format_level.0),
+        format_level_supported: Some(FormatLevel::NEWEST.0),
+        slots_served: view.serving,
+        slots_arriving: view.installing,
+        slots_degraded: Some(view.degraded),
+        slots_without_quorum: view.without_quorum,
+        copies: view.copies,
+        activations: view.activations,
+        activations_without_quorum: view.isolated,
+        requests_served: view.requests.served,
+        requests_forwarded: view.requests.forwarded,
+        requests_strayed: view.requests.strayed,
+        directory_questions: view.requests.asked,
+        grains_remembered: view.remembered,
+        connections_refused: view.refused,
+        broken_links: view.broken_links.iter().map(broken_link).collect(),
+    }
 }
 
-fn broken_link(link: &BrokenLink) -> Value {
-    json!({
-        "from": link.from.to_string(),
-        "to": link.to.to_string(),
-        "via": link.via.map(|via| via.to_string()),
-    })
+fn broken_link(link: &BrokenLink) -> body::BrokenLink {
+    body::BrokenLink {
+        from: link.from.to_string(),
+        to: link.to.to_string(),
+        via: link.via.map(|via| via.to_string()),
+    }
 }
 
 /// Replaces the IP address of a listener on all interfaces with the one that the host advertises to its peers.
@@ -139,7 +145,7 @@ fn reachable(mut http: HttpAddress, host: &HostView) -> HttpAddress {
     http
 }
 
-fn member(host: &HostView, health: Health) -> Value {
+fn member(host: &HostView, health: Health) -> body::MemberStatus {
     let state = match host.status {
         MemberStatus::Alive if host.load_report.is_some_and(|load_report| load_report.draining) => "draining",
         MemberStatus::Alive => "alive",
@@ -147,24 +153,23 @@ fn member(host: &HostView, health: Health) -> Value {
         MemberStatus::Down => "down",
         MemberStatus::Left => "left",
     };
-    json!({
-        "host": host.host.to_string(),
-        "address": host.address.map(|address| address.to_string()),
-        "state": state,
-        "low_disk": health.low_disk,
-        "compiling": health.compiling,
-        "in_configuration": host.is_member,
-        "zone": host.share.as_ref().map(|share| &share.zone),
-        "weight": host.share.as_ref().map(|share| share.weight),
-        "slots": host.slots,
-        "cpu_permille": host.load_report.map(|load_report| load_report.cpu_permille),
-        "memory_permille": host.load_report.map(|load_report| load_report.memory_permille),
-        "queue_wait_ms": host.load_report.map(|load_report| load_report.queue_wait_ms),
-        "activations": host.load_report.map(|load_report| load_report.activations),
-        "processors": host.load_report.map(|load_report| f64::from(load_report.cpu_micros) / 1e6),
-        "memory_mib": host.load_report.map(|load_report| load_report.memory_mib),
-        "version": host.load_report.and_then(|load_report| load_report.release).map(|release| release.to_string()),
-    })
+    let load = host.load_report;
+    body::MemberStatus {
+        state: state.into(),
+        low_disk: health.low_disk,
+        compiling: health.compiling,
+        in_configuration: host.is_member,
+        zone: host.share.as_ref().map(|share| share.zone.clone()),
+        weight: host.share.as_ref().map(|share| share.weight),
+        slots: host.slots,
+        cpu_permille: load.map(|load| load.cpu_permille),
+        memory_permille: load.map(|load| load.memory_permille),
+        queue_wait_ms: load.map(|load| load.queue_wait_ms),
+        activations: load.map(|load| load.activations),
+        processors: load.map(|load| f64::from(load.cpu_micros) / 1e6),
+        memory_mib: load.map(|load| load.memory_mib),
+        version: load.and_then(|load| Some(load.release?.to_string())),
+    }
 }
 
 /// `POST /v1/cluster/token`: lets one more host join. The body may say for how long: `{"valid_s": 600}`.
@@ -179,28 +184,20 @@ pub(crate) async fn token<H: Backend>(
     };
     match token.await {
         Ok((token, holds)) => {
-            let about = About(json!({ "valid_s": holds.as_secs() }));
-            (
-                Extension(about),
-                Json(json!({ "token": token, "valid_s": holds.as_secs() })),
-            )
-                .into_response()
+            let valid_s = holds.as_secs();
+            let about = About(json!({ "valid_s": valid_s }));
+            (Extension(about), Json(body::JoinToken { token, valid_s })).into_response()
         }
         Err(refusal) => refuse(refusal, &caller),
     }
 }
 
 fn holds(body: &[u8]) -> Result<Duration, HttpError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Options {
-        valid_s: u64,
-    }
     if body.is_empty() {
         return Ok(TOKEN_HOLDS);
     }
     let bad = |why: String| HttpError::new(Code::BadArguments, why);
-    let options: Options = encoding::parse(body)
+    let options: JoinTokenRequest = encoding::parse(body)
         .map_err(|error| bad(format!("invalid body, expected {{\"valid_s\": SECONDS}}: {error}")))?;
     let holds = Duration::from_secs(options.valid_s);
     if holds.is_zero() || holds > TOKEN_HOLDS_MOST {
@@ -223,7 +220,7 @@ pub(crate) async fn drain<H: Backend>(State(api): Shared<H>, Extension(caller): 
 /// `POST /v1/cluster/rotate`: the cluster goes over to a new authority.
 pub(crate) async fn rotate<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>) -> Response {
     match api.backend.rotate().await {
-        Ok(hosts) => Json(json!({ "rotated": true, "hosts": hosts })).into_response(),
+        Ok(hosts) => Json(body::Rotated { rotated: true, hosts }).into_response(),
         Err(failure) => refuse(failure.into(), &caller),
     }
 }
@@ -239,7 +236,7 @@ pub(crate) async fn migrate<H: Backend>(
         Ok((grain, host, pause_us)) => {
             let about =
                 About(json!({ "type": grain.kind.as_str(), "key": grain.key.as_str(), "host": host.to_string() }));
-            (Extension(about), Json(json!({ "moved": true, "pause_us": pause_us }))).into_response()
+            (Extension(about), Json(body::Migrated { moved: true, pause_us })).into_response()
         }
         Err(refusal) => refuse(refusal, &caller),
     }
@@ -256,22 +253,17 @@ pub(crate) async fn balance<H: Backend>(
         Err(refusal) => return refuse(refusal.into(), &caller),
     };
     let found = api.backend.migrations(planned).await;
-    let grain = |(from, migration): &(HostId, Migration)| {
-        json!({
-            "type": migration.kind,
-            "key": migration.key,
-            "from": from.to_string(),
-            "to": migration.to.to_string(),
-            "why": migration.why,
-            "ago_ms": (!planned).then_some(migration.ago.as_millis() as u64),
-        })
+    let grain = |(from, migration): (HostId, Migration)| body::Migration {
+        r#type: migration.kind,
+        key: migration.key,
+        from: from.to_string(),
+        to: migration.to.to_string(),
+        why: migration.why,
+        ago_ms: (!planned).then_some(migration.ago.as_millis() as u64),
     };
-    let silent = found.silent.iter().map(HostId::to_string);
-    Json(json!({
-        "grains": found.grains.iter().map(grain).collect::<Vec<_>>(),
-        "silent": silent.collect::<Vec<_>>(),
-    }))
-    .into_response()
+    let grains = found.grains.into_iter().map(grain).collect();
+    let silent = found.silent.iter().map(HostId::to_string).collect();
+    Json(body::Balance { grains, silent }).into_response()
 }
 
 /// `GET /v1/cluster/hosts/{host}`: the program that a host runs, and whether it takes calls.
@@ -285,14 +277,14 @@ pub(crate) async fn host<H: Backend>(
         Ok::<_, HttpError>((host, api.backend.program(host).await?))
     };
     match found.await {
-        Ok((host, program)) => Json(json!({
-            "host": host.to_string(),
-            "version": program.release.to_string(),
-            "uptime_ms": program.uptime.as_millis() as u64,
-            "restart_failed": program.is_back,
-            "ready": program.not_ready.is_none(),
-            "not_ready": program.not_ready,
-        }))
+        Ok((host, program)) => Json(body::BinaryStatus {
+            host: host.to_string(),
+            version: program.release.to_string(),
+            uptime_ms: program.uptime.as_millis() as u64,
+            restart_failed: program.is_back,
+            ready: program.not_ready.is_none(),
+            not_ready: program.not_ready,
+        })
         .into_response(),
         Err(refusal) => refuse(refusal, &caller),
     }
@@ -314,7 +306,10 @@ pub(crate) async fn restart<H: Backend>(
         Ok((host, checked)) => {
             let program = checked.program.display().to_string();
             let about = About(json!({ "host": host.map(|host| host.to_string()), "binary": program }));
-            let shown = json!({ "binary": program, "keeps_memories": checked.keeps_memories });
+            let shown = body::Restarting {
+                binary: program,
+                keeps_memories: checked.keeps_memories,
+            };
             (StatusCode::ACCEPTED, Extension(about), Json(shown)).into_response()
         }
         Err(refusal) => refuse(refusal, &caller),
@@ -326,14 +321,8 @@ async fn restarted<H: Backend>(
     caller: &Caller,
     body: &[u8],
 ) -> Result<(Option<HostId>, Checked), HttpError> {
-    #[derive(Default, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Options {
-        host: Option<String>,
-        binary: Option<PathBuf>,
-    }
-    let options: Options = match body {
-        [] => Options::default(),
+    let options: RestartRequest = match body {
+        [] => RestartRequest::default(),
         body => encoding::parse(body).map_err(|error| {
             HttpError::new(
                 Code::BadArguments,
@@ -350,15 +339,8 @@ async fn restarted<H: Backend>(
 }
 
 async fn migrated<H: Backend>(api: &Api<H>, body: &[u8]) -> Result<(GrainName, HostId, u64), HttpError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Options {
-        r#type: String,
-        key: String,
-        host: String,
-    }
     let bad = |why: &dyn std::fmt::Display| HttpError::new(Code::BadArguments, why.to_string());
-    let options: Options = encoding::parse(body).map_err(|error| {
+    let options: MigrateRequest = encoding::parse(body).map_err(|error| {
         bad(&format!(
             "invalid body, expected {{\"type\", \"key\", \"host\"}}: {error}"
         ))

@@ -7,10 +7,11 @@ use axum::Json;
 use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use granary_api::credentials::{UserToken, UserTokenRequest};
 use granary_core::api::Code;
 use granary_runtime::operations::TICKET_LIFETIME;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::access::{Rights, bearer};
 use crate::api::{Api, Caller, refuse};
@@ -33,18 +34,9 @@ pub(super) async fn ticket<H: Backend>(
         .backend
         .issue_ticket(bearer(&headers).unwrap_or_default().to_owned())
     {
-        Ok(ticket) => issued("ticket", ticket, TICKET_LIFETIME),
+        Ok(ticket) => issued(json!({ "ticket": ticket, "expires_in": TICKET_LIFETIME.as_secs() })),
         Err(failure) => refuse(failure.into(), &caller),
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct TokenOrder {
-    subject: String,
-    #[serde(default)]
-    claims: Map<String, Value>,
-    valid: Option<String>,
 }
 
 /// `POST /v1/dev/token`: a token for any user.
@@ -73,7 +65,7 @@ async fn mint<H: Backend>(api: &Api<H>, caller: &Caller, request: Request) -> Re
         let detail = format!(r#"{why}; expected {{"subject": "alice"}}, optionally with `claims` and `valid`"#);
         HttpError::new(Code::BadArguments, detail)
     };
-    let mut order: TokenOrder = serde_json::from_slice(&read.bytes).map_err(|error| bad(&error.to_string()))?;
+    let mut order: UserTokenRequest = serde_json::from_slice(&read.bytes).map_err(|error| bad(&error.to_string()))?;
     if !(1..=1024).contains(&order.subject.len()) {
         return Err(bad("the subject must be 1 to 1024 bytes long"));
     }
@@ -81,10 +73,10 @@ async fn mint<H: Backend>(api: &Api<H>, caller: &Caller, request: Request) -> Re
     let lifetime = lifetime.ok_or_else(|| bad("`valid` must be a duration such as `10m`"))?;
     order.claims.insert("sub".to_owned(), order.subject.into());
     let token = api.security.users.mint(order.claims, lifetime).ok_or_else(absent)?;
-    Ok(issued("token", token, lifetime))
+    let expires_in = lifetime.as_secs();
+    Ok(issued(UserToken { token, expires_in }))
 }
 
-fn issued(name: &str, credential: String, lifetime: Duration) -> Response {
-    let document = json!({ name: credential, "expires_in": lifetime.as_secs() });
+fn issued(document: impl Serialize) -> Response {
     ([(header::CACHE_CONTROL, "no-store")], Json(document)).into_response()
 }

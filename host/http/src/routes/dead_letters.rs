@@ -6,13 +6,12 @@ use axum::Json;
 use axum::extract::{Extension, RawQuery, State};
 use axum::http::{Method, Uri, header};
 use axum::response::{IntoResponse, Response};
+use granary_api::effects::{DeadLetterPage, Resolved};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName};
 use granary_runtime::operations::DeadLetterFilter;
-use serde::Serialize;
-use serde_json::json;
 
-use super::effects::{Entry, dead_letter};
+use super::effects::dead_letter;
 use super::grains::{cursor, key_of};
 use super::invoke::deployed;
 use crate::access::Act;
@@ -20,12 +19,6 @@ use crate::api::{Api, Caller, refuse};
 use crate::arguments::{path, query};
 use crate::backend::Backend;
 use crate::error::HttpError;
-
-#[derive(Serialize)]
-struct Page<'a> {
-    dead_letters: Vec<Entry<'a>>,
-    next: Option<String>,
-}
 
 /// `GET /v1/dead-letters`.
 pub(super) async fn list<H: Backend>(
@@ -44,7 +37,7 @@ pub(super) async fn list<H: Backend>(
             .dead_letters
             .iter()
             .map(|(id, dead)| dead_letter(&caller, *id, dead));
-        let page = Page {
+        let page = DeadLetterPage {
             dead_letters: entries.collect(),
             next: (page.next.as_ref()).map(|(grain, id)| format!("{}.{}.{id}", grain.kind, cursor(&grain.key))),
         };
@@ -72,7 +65,7 @@ pub(super) async fn resolve<H: Backend>(
                 Code::NotFound,
                 format!("`{grain}` has no dead letter {id}"),
             )),
-            (count, _) => Ok(Json(json!({ "count": count })).into_response()),
+            (count, _) => Ok(Json(Resolved { count }).into_response()),
         }
     };
     resolved.await.unwrap_or_else(|refusal| refuse(refusal, &caller))

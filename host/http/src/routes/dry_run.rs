@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::{Extension, Path, Request, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use granary_api::modules::{DroppedField, DryRunReport, UpgradeFailure};
 use granary_core::api::{CallFailure, Code};
 use granary_runtime::operations::DryRunOptions;
 use serde_json::{Value, json};
@@ -48,17 +49,27 @@ async fn run<H: Backend>(api: &Api<H>, kind: &str, uri: &Uri, body: &mut Body) -
     let options = options(uri.query().unwrap_or_default())?;
     let read = read_module(api, body).await?;
     let report = api.backend.dry_run(kind.clone(), read.bytes.into(), options).await?;
-    let drops = report.drops.iter().map(|(field, dropped)| {
-        json!({ "field": field, "declared": dropped.declared, "grains": dropped.grains, "example": dropped.example })
+    let drops = report.drops.into_iter().map(|(field, dropped)| DroppedField {
+        field,
+        declared: dropped.declared,
+        grains: dropped.grains,
+        example: dropped.example,
     });
-    Ok(json!({
-        "type": kind.as_str(),
-        "checked": report.checked,
-        "complete": !report.sampled && report.skipped.is_empty(),
-        "skipped": report.skipped,
-        "failed": report.failed,
-        "failures": report.failures,
-        "drops": (!report.drops_unknown).then(|| drops.collect::<Vec<_>>()),
+    let failures = report.failures.into_iter().map(|failure| UpgradeFailure {
+        key: failure.key,
+        revision: failure.revision,
+        code: failure.code,
+        reason: failure.reason,
+    });
+    // A `Value` sorts the keys: `granary deploy --dry-run --json` prints this body verbatim.
+    Ok(json!(DryRunReport {
+        r#type: kind.as_str().into(),
+        checked: report.checked,
+        complete: !report.sampled && report.skipped.is_empty(),
+        skipped: report.skipped.into_iter().collect(),
+        failed: report.failed,
+        failures: failures.collect(),
+        drops: (!report.drops_unknown).then(|| drops.collect()),
     }))
 }
 

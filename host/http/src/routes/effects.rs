@@ -3,85 +3,75 @@
 //! Arguments are shown as they were sent, so that numbers keep all their digits. They may hold anything of a grain's
 //! state, so they are `null` for a caller who may not inspect the type.
 
+use granary_api::effects::{self as body, Effects};
+use granary_api::grains::GrainAddress;
 use granary_core::id::{GrainName, GrainType};
-use granary_core::system::{DeadLetter, Listing, Message};
-use granary_runtime::activation::schedule_json;
-use serde::Serialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use granary_core::system::{DeadLetter, Listing, Message, Repeat};
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::access::Act;
 use crate::api::Caller;
 
-/// Some fields, and a message's arguments.
-#[derive(Serialize)]
-pub(super) struct Entry<'a> {
-    #[serde(flatten)]
-    fields: Value,
-    args: Option<&'a RawValue>,
-}
-
-#[derive(Serialize)]
-struct Effects<'a> {
-    schedules: Vec<Entry<'a>>,
-    message_count: u64,
-    messages: Vec<Entry<'a>>,
-    dead_letter_count: u64,
-    dead_letters: Vec<Entry<'a>>,
-}
-
 /// The `effects` field of a grain's status.
-pub(super) fn listing(caller: &Caller, grain: &GrainName, listing: &Listing) -> String {
+pub(super) fn listing(caller: &Caller, grain: &GrainName, listing: &Listing) -> Box<RawValue> {
     let schedules = listing.schedules.iter().map(|(name, schedule)| {
-        let mut fields = schedule_json(name, schedule);
-        fields["traps"] = schedule.traps.into();
-        entry(caller, &grain.kind, fields, &schedule.message)
+        let (every_ms, cron, zone) = match &schedule.repeat {
+            Repeat::Never => (None, None, None),
+            Repeat::Every(ms) => (Some(*ms), None, None),
+            Repeat::Cron { expression, zone } => (None, Some(expression.to_string()), Some(zone.to_string())),
+        };
+        body::Schedule {
+            name: name.to_string(),
+            method: schedule.message.method.to_string(),
+            next_ms: schedule.next_ms,
+            every_ms,
+            cron,
+            zone,
+            traps: schedule.traps,
+            args: args(caller, &grain.kind, &schedule.message),
+        }
     });
-    let messages = listing.messages.iter().map(|(due_ms, message)| {
-        let mut fields = call(message);
-        fields["due_ms"] = json!(due_ms);
-        entry(caller, &grain.kind, fields, message)
+    let messages = listing.messages.iter().map(|(due_ms, message)| body::Message {
+        r#type: message.target.kind.as_str().into(),
+        key: message.target.key.as_str().into(),
+        method: message.method.to_string(),
+        request_id: message.request.to_string(),
+        due_ms: *due_ms,
+        args: args(caller, &grain.kind, message),
     });
-    let dead_letters = listing
-        .dead_letters
-        .iter()
-        .map(|(id, dead)| dead_letter(caller, *id, dead));
+    let dead_letters = listing.dead_letters.iter();
     let effects = Effects {
         schedules: schedules.collect(),
         message_count: listing.message_count,
         messages: messages.collect(),
         dead_letter_count: listing.dead_letter_count,
-        dead_letters: dead_letters.collect(),
+        dead_letters: dead_letters.map(|(id, dead)| dead_letter(caller, *id, dead)).collect(),
     };
-    serde_json::to_string(&effects).expect("texts, numbers and checked JSON have a JSON form")
+    to_raw_value(&effects).expect("texts, numbers and checked JSON have a JSON form")
 }
 
-pub(super) fn dead_letter<'a>(caller: &Caller, id: u64, dead: &'a DeadLetter) -> Entry<'a> {
-    let sender = dead.sender.as_ref();
-    let mut fields = call(&dead.message);
-    fields["id"] = id.into();
-    fields["sender"] = json!(sender.map(|sender| json!({ "type": sender.kind.as_str(), "key": sender.key.as_str() })));
-    fields["schedule"] = json!(dead.schedule);
-    fields["code"] = json!(dead.code);
-    fields["detail"] = json!(dead.detail);
-    fields["at_ms"] = dead.at_ms.into();
-    entry(caller, &dead.message.target.kind, fields, &dead.message)
-}
-
-fn call(message: &Message) -> Value {
-    json!({
-        "type": message.target.kind.as_str(),
-        "key": message.target.key.as_str(),
-        "method": message.method,
-        "request_id": message.request.to_string(),
-    })
+pub(super) fn dead_letter(caller: &Caller, id: u64, dead: &DeadLetter) -> body::DeadLetter {
+    let message = &dead.message;
+    body::DeadLetter {
+        r#type: message.target.kind.as_str().into(),
+        key: message.target.key.as_str().into(),
+        method: message.method.to_string(),
+        request_id: message.request.to_string(),
+        id,
+        sender: dead.sender.as_ref().map(|sender| GrainAddress {
+            r#type: sender.kind.as_str().into(),
+            key: sender.key.as_str().into(),
+        }),
+        schedule: dead.schedule.as_deref().map(str::to_owned),
+        code: dead.code.to_string(),
+        detail: dead.detail.to_string(),
+        at_ms: dead.at_ms,
+        args: args(caller, &message.target.kind, message),
+    }
 }
 
 /// `owner` is the type of the grain that stores the message.
-fn entry<'a>(caller: &Caller, owner: &GrainType, fields: Value, message: &'a Message) -> Entry<'a> {
+fn args(caller: &Caller, owner: &GrainType, message: &Message) -> Option<Box<RawValue>> {
     let args = serde_json::from_slice(&message.args).ok();
-    Entry {
-        fields,
-        args: args.filter(|_| caller.rights.allow(Act::Inspect(owner))),
-    }
+    args.filter(|_| caller.rights.allow(Act::Inspect(owner)))
 }

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::{Extension, Path, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use granary_api::modules::Footprint;
 
 use super::invoke::deployed_by;
 use crate::api::{Api, Caller, refuse};
@@ -24,7 +25,15 @@ pub(crate) async fn get<H: Backend>(
         Ok::<_, HttpError>(api.backend.footprint(&deployment.kind).await?)
     };
     match measure.await {
-        Ok(footprint) => Json(footprint).into_response(),
+        Ok(footprint) => Json(Footprint {
+            commit_bytes: footprint.commit_bytes,
+            resident_bytes: footprint.resident_bytes,
+            parked: footprint.parked,
+            base_bytes: footprint.base_bytes,
+            clears_arguments: footprint.clears_arguments,
+            clears_stack: footprint.clears_stack,
+        })
+        .into_response(),
         Err(refusal) => refuse(refusal, &caller),
     }
 }

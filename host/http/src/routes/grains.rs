@@ -5,12 +5,13 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{self, Method, StatusCode};
+use granary_api::encode;
+use granary_api::grains::{GrainStatus, KeyPage, Turn};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_runtime::calls::Deletion;
 use granary_runtime::operations::TurnRecord;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
+use serde_json::value::{RawValue, to_raw_value};
 
 use super::invoke::deployed;
 use super::{conditions, documents, effects};
@@ -69,43 +70,43 @@ async fn status<H: Backend>(
 ) -> Result<Response, HttpError> {
     let current = deployed(&api.backend, &grain.kind).await?.revision;
     let status = api.backend.status(&grain).await?;
-    let mut document = json!({
-        "type": grain.kind.as_str(),
-        "key": grain.key.as_str(),
-        "host": status.host.to_string(),
-        "replicas": api.backend.replicas(&grain).iter().map(HostId::to_string).collect::<Vec<_>>(),
-        "exists": status.exists,
-        "resident": status.resident,
-        "revision": status.revision.0,
-        "current_revision": current.0,
-        "ballot": status.ballot,
-        "seq": status.seq.0,
-        "memory_bytes": status.memory_bytes,
-        "parked_bytes": status.parked_bytes,
-        "idle_ms": status.idle_ms,
-        "queued": status.queued,
-        "durability": status.durability.as_str(),
-        "last_error": status.last_error,
-        "upgrade_failure": status.upgrade_failure.as_ref().map(documents::failure),
-    });
+    let mut document = GrainStatus {
+        r#type: grain.kind.as_str().into(),
+        key: grain.key.as_str().into(),
+        host: status.host.to_string(),
+        replicas: api.backend.replicas(&grain).iter().map(HostId::to_string).collect(),
+        exists: status.exists,
+        resident: status.resident,
+        revision: status.revision.0,
+        current_revision: current.0,
+        ballot: status.ballot,
+        seq: status.seq.0,
+        memory_bytes: status.memory_bytes,
+        parked_bytes: status.parked_bytes,
+        idle_ms: status.idle_ms,
+        queued: status.queued,
+        durability: status.durability.as_str().into(),
+        last_error: status.last_error,
+        upgrade_failure: status.upgrade_failure.as_ref().map(documents::failure),
+        ..GrainStatus::default()
+    };
     if with_digest {
-        document["digest"] = api.backend.digest(&grain).await?.into();
+        document.digest = Some(api.backend.digest(&grain).await?);
     }
     if with_turns {
         let turns = api.backend.last_turns(&grain).await?;
-        document["turns"] = turns.iter().map(turn).collect();
+        document.turns = Some(turns.into_iter().map(turn).collect());
     }
-    let mut document = document.to_string();
     if with_effects {
         let listing = api.backend.effects(&grain).await?;
-        document.pop();
-        document += &format!(r#","effects":{}}}"#, effects::listing(caller, &grain, &listing));
+        document.effects = Some(effects::listing(caller, &grain, &listing));
     }
     if with_state {
         let state = api.backend.state(&grain).await?;
-        document.pop();
-        document += &format!(r#","state":{}}}"#, state.map_or("null".into(), readable));
+        document.state = Some(state.map_or_else(|| RawValue::NULL.to_owned(), readable));
     }
+    // The state may be large: only its encoded copy is held while waiting for memory.
+    let document = encode(&{ document });
     let refusal = "the host has no memory available for the status response; retry later";
     let mut response = json_response(api.keep(document, refusal).await?);
     if status.exists {
@@ -115,23 +116,23 @@ async fn status<H: Backend>(
     Ok(response)
 }
 
-fn turn(turn: &TurnRecord) -> Value {
-    json!({
-        "ago_ms": turn.ago_ms,
-        "method": turn.method,
-        "took_us": turn.took_us,
-        "seq": turn.commit.map(|(seq, _)| seq),
-        "commit_bytes": turn.commit.map(|(_, bytes)| bytes),
-        "failure": turn.failure,
-    })
+fn turn(turn: TurnRecord) -> Turn {
+    Turn {
+        ago_ms: turn.ago_ms,
+        method: turn.method,
+        took_us: turn.took_us,
+        seq: turn.commit.map(|(seq, _)| seq),
+        commit_bytes: turn.commit.map(|(_, bytes)| bytes),
+        failure: turn.failure,
+    }
 }
 
 /// A saved state: its own text if that's JSON, so that numbers keep all their digits. Another form is told by its length.
-fn readable(state: Vec<u8>) -> String {
+fn readable(state: Vec<u8>) -> Box<RawValue> {
     let length = state.len();
     let text = String::from_utf8(state).ok();
-    let json = text.filter(|text| serde_json::from_str::<&RawValue>(text).is_ok());
-    json.unwrap_or_else(|| json!(format!("{length} bytes that are not JSON")).to_string())
+    let json = text.and_then(|text| RawValue::from_string(text).ok());
+    json.unwrap_or_else(|| to_raw_value(&format!("{length} bytes that are not JSON")).expect("a string is JSON"))
 }
 
 async fn delete<H: Backend>(
@@ -174,9 +175,9 @@ pub(crate) async fn list<H: Backend>(
     let options = ListOptions::read(parts.uri.query().unwrap_or_default())?;
     let ListOptions { prefix, after, limit } = options;
     let page = api.backend.list(&kind, &prefix, after.as_ref(), limit).await?;
-    let keys: Vec<&str> = page.keys.iter().map(GrainKey::as_str).collect();
+    let keys = page.keys.iter().map(|key| key.as_str().into()).collect();
     let next = page.next.as_ref().map(cursor);
-    let page = json!({ "keys": keys, "next": next }).to_string();
+    let page = encode(&KeyPage { keys, next });
     let refusal = "the host has no memory available for a page of keys; retry later";
     Ok(json_response(api.keep(page, refusal).await?))
 }

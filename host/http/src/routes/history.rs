@@ -6,11 +6,12 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
+use granary_api::encode;
+use granary_api::states::{Change, Commit, HistoryPage};
 use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_runtime::description::MethodKind;
 use granary_runtime::operations::{Changes, CommitInfo};
-use serde_json::{Value, json};
 
 use super::invoke::{deployed, method_of};
 use super::states::{existing, keep, operations, stamp};
@@ -60,16 +61,16 @@ async fn list<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Resul
     }
     let page = (options.position("cursor")?, limit as usize);
     let history = operations(api)?.history(grain, page, options.flag("changes")?).await?;
-    let document = json!({
-        "commits": history.commits.iter().map(commit).collect::<Value>(),
-        "next": history.next.map(|position| position.to_string()),
-        "through_ms": history.through_ms,
-    });
-    let document = keep(api, document.to_string().into()).await?;
+    let document = HistoryPage {
+        commits: history.commits.into_iter().map(commit).collect(),
+        next: history.next.map(|position| position.to_string()),
+        through_ms: history.through_ms,
+    };
+    let document = keep(api, encode(&document).into()).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], document).into_response())
 }
 
-fn commit((commit, changes): &(CommitInfo, Option<Result<Changes, String>>)) -> Value {
+fn commit((commit, changes): (CommitInfo, Option<Result<Changes, String>>)) -> Commit {
     let kind = match commit {
         CommitInfo { is_deletion: true, .. } => "deletion",
         CommitInfo { is_image: true, .. } => "image",
@@ -78,20 +79,26 @@ fn commit((commit, changes): &(CommitInfo, Option<Result<Changes, String>>)) -> 
         } => "effects",
         _ => "write",
     };
-    let mut shown = json!({
-        "seq": commit.seq.0,
-        "position": commit.position.to_string(),
-        "at_ms": commit.time_ms,
-        "revision": commit.revision.0,
-        "bytes": commit.bytes,
-        "kind": kind,
-    });
+    let mut shown = Commit {
+        seq: commit.seq.0,
+        position: commit.position.to_string(),
+        at_ms: commit.time_ms,
+        revision: commit.revision.0,
+        bytes: commit.bytes,
+        kind: kind.into(),
+        ..Commit::default()
+    };
     match changes {
         Some(Ok(changes)) => {
-            shown["changes"] = json!(changes.listed);
-            shown["changes_omitted"] = json!(changes.omitted);
+            let listed = changes.listed.into_iter().map(|it| Change {
+                path: it.path,
+                before: it.before,
+                after: it.after,
+            });
+            shown.changes = Some(listed.collect());
+            shown.changes_omitted = Some(changes.omitted);
         }
-        Some(Err(why)) => shown["changes_error"] = json!(why),
+        Some(Err(why)) => shown.changes_error = Some(why),
         None => {}
     }
     shown

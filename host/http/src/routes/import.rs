@@ -7,10 +7,11 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::Extension;
 use axum::response::{IntoResponse, Response};
+use granary_api::states::{GrainFailure, ImportFailure, ImportReport};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_runtime::operations::{Operations, SavedState};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::access::About;
@@ -62,23 +63,26 @@ pub(super) async fn import(
         "skipped": skipped,
         "failed": failures.len(),
     });
-    let failures = failures.iter().map(|(number, key, failure)| {
-        let mut shown = grain_failure(key, failure);
-        shown["line"] = json!(number);
-        shown
+    let failures = failures.iter().map(|(number, key, failure)| ImportFailure {
+        line: *number as u64,
+        grain: grain_failure(key, failure),
     });
-    let report = json!({ "imported": imported, "skipped": skipped, "failures": failures.collect::<Value>() });
+    let report = ImportReport {
+        imported,
+        skipped,
+        failures: failures.collect(),
+    };
     Ok((Extension(About(about)), Json(report)).into_response())
 }
 
 /// The failure of one grain among many.
-pub(super) fn grain_failure(key: &GrainKey, failure: &CallFailure) -> Value {
-    json!({
-        "key": key.as_str(),
-        "code": failure.code.as_str(),
-        "detail": failure.detail,
-        "retryable": failure.code.is_retryable(),
-    })
+pub(super) fn grain_failure(key: &GrainKey, failure: &CallFailure) -> GrainFailure {
+    GrainFailure {
+        key: key.as_str().into(),
+        code: failure.code.as_str().into(),
+        detail: failure.detail.clone(),
+        retryable: failure.code.is_retryable(),
+    }
 }
 
 /// Returns each line's number, key and state. `version` is for lines that name none.

@@ -13,10 +13,11 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
+use granary_api::encode;
+use granary_api::logs::{self as body, LostRecords, SilentHosts};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId, RequestId};
 use granary_runtime::operations::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
-use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -96,8 +97,10 @@ async fn answer<H: Backend>(
 
 async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, HttpError> {
     let page = recent(api, options).await;
-    let records: Vec<Value> = page.records.iter().map(|(host, record)| shown(*host, record)).collect();
-    let document = json!({ "records": records, "silent": silent(&page.silent) }).to_string();
+    let document = encode(&body::LogPage {
+        records: page.records.iter().map(|(host, record)| shown(*host, record)).collect(),
+        silent: silent(&page.silent),
+    });
     let refusal = "the host has no memory available for the log records; retry later";
     let document = api.keep(document, refusal).await?;
     let json = HeaderValue::from_static("application/json");
@@ -217,15 +220,16 @@ impl<H: Backend> Following<H> {
     async fn take(&mut self, mut page: LogPage) -> Option<()> {
         let mut told: Vec<(&str, String)> = Vec::new();
         if page.lost > 0 {
-            told.push(("lost", json!({ "records": page.lost }).to_string()));
+            told.push(("lost", encode(&LostRecords { records: page.lost })));
         }
         page.silent.sort_unstable();
         if page.silent != self.silent {
-            told.push(("silent", json!({ "hosts": silent(&page.silent) }).to_string()));
+            let hosts = silent(&page.silent);
+            told.push(("silent", encode(&SilentHosts { hosts })));
             self.silent = page.silent;
         }
         let records = page.records.iter();
-        told.extend(records.map(|(host, record)| ("record", shown(*host, record).to_string())));
+        told.extend(records.map(|(host, record)| ("record", encode(&shown(*host, record)))));
         let bytes = told.iter().map(|(_, data)| data.len()).sum();
         if bytes > SMALL {
             self.room.grow(bytes).await.ok()?;
@@ -245,18 +249,18 @@ impl<H: Backend> Following<H> {
     }
 }
 
-fn shown(host: HostId, record: &LogRecord) -> Value {
+fn shown(host: HostId, record: &LogRecord) -> body::LogRecord {
     let request = RequestId(record.request);
-    json!({
-        "at_ms": record.at_ms,
-        "host": host.to_string(),
-        "type": record.kind,
-        "key": record.key,
-        "level": record.level,
-        "source": record.source,
-        "request_id": (record.request != [0; 16]).then(|| request.to_string()),
-        "message": record.message,
-    })
+    body::LogRecord {
+        at_ms: record.at_ms,
+        host: host.to_string(),
+        r#type: record.kind.clone(),
+        key: record.key.clone(),
+        level: record.level.to_string(),
+        source: record.source.to_string(),
+        request_id: (record.request != [0; 16]).then(|| request.to_string()),
+        message: record.message.clone(),
+    }
 }
 
 fn silent(hosts: &[HostId]) -> Vec<String> {

@@ -7,9 +7,9 @@ use axum::body::Body;
 use axum::extract::{Extension, Path, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use granary_api::modules::{Module, ModuleDetails, ModuleList};
 use granary_core::api::Code;
 use granary_core::id::GrainType;
-use serde_json::{Value, json};
 
 use super::documents::{self, about, summary};
 use super::invoke::deployed_by;
@@ -35,13 +35,12 @@ pub(crate) async fn list<H: Backend>(
     let all = api.types_for(&caller);
     let kinds: Vec<GrainType> = all.iter().map(|deployment| deployment.kind.clone()).collect();
     let figures = documents::upgrades(&api.backend, &kinds).await;
-    let one = |(deployment, figures): (&Deployed, Value)| {
-        let mut shown = summary(deployment);
-        shown["upgrade"] = figures;
-        shown
+    let one = |(deployment, figures)| Module {
+        upgrade: Some(figures),
+        ..summary(deployment)
     };
-    let modules: Vec<Value> = all.iter().zip(figures).map(one).collect();
-    Json(json!({ "modules": modules })).into_response()
+    let modules = all.iter().zip(figures).map(one).collect();
+    Json(ModuleList { modules }).into_response()
 }
 
 /// `GET /v1/modules/{type}`.
@@ -54,15 +53,17 @@ pub(crate) async fn one<H: Backend>(
     match deployed_by(&api.backend, &kind, &uri).await {
         Ok(deployment) => {
             let description = &deployment.contract.description;
-            let mut shown = summary(&deployment);
-            shown["doc"] = json!(description.doc);
-            shown["version"] = json!(description.version);
-            shown["methods"] = json!(description.methods);
-            shown["topics"] = json!(description.topics);
-            shown["upgrade"] = documents::upgrades(&api.backend, std::slice::from_ref(&deployment.kind))
+            let mut module = documents::module(&deployment, description.methods.as_slice());
+            module.upgrade = documents::upgrades(&api.backend, std::slice::from_ref(&deployment.kind))
                 .await
-                .remove(0);
-            shown["revisions"] = documents::history(&api.backend, &deployment.kind);
+                .pop();
+            let shown = ModuleDetails {
+                module,
+                doc: description.doc.clone(),
+                version: description.version,
+                topics: description.topics.as_slice(),
+                revisions: documents::history(&api.backend, &deployment.kind),
+            };
             Json(shown).into_response()
         }
         Err(refusal) => refuse(refusal, &caller),

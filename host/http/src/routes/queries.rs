@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
+use granary_api::queries::{self as result, GrainCounts, HostCounts, QueryFailure};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_core::query::{Completeness, Cut};
@@ -137,7 +138,7 @@ impl Answering {
         match result {
             QueryResult::Rows(rows) => rows.iter().for_each(|row| write(row, &mut lines)),
             QueryResult::End(completeness, failures, warnings) => {
-                lines = json!({ "completeness": shown(&completeness, &failures, &warnings) }).to_string();
+                lines = json!({ "completeness": shown(&completeness, failures, warnings) }).to_string();
                 lines.push('\n');
             }
         }
@@ -161,31 +162,34 @@ fn write(row: &Row, lines: &mut String) {
     };
 }
 
-fn shown(completeness: &Completeness, failures: &[GrainFailure], warnings: &[Warning]) -> Value {
-    let warning = |it: &Warning| json!({ "code": it.code, "option": it.option, "path": it.path, "detail": it.detail });
-    let failure =
-        |failure: &GrainFailure| json!({ "key": failure.key, "code": failure.code, "detail": failure.detail });
-    let silent: Vec<String> = completeness.silent.iter().map(HostId::to_string).collect();
-    json!({
-        "per_cent": completeness.share().map(|share| f64::from(share) / 100.0),
-        "grains": {
-            "expected": completeness.expected,
-            "answered": completeness.answered,
-            "failed": completeness.failed,
+fn shown(completeness: &Completeness, failures: Vec<GrainFailure>, warnings: Vec<Warning>) -> result::Completeness {
+    let warning = |it: Warning| result::Warning {
+        code: it.code.into(),
+        option: it.option.into(),
+        path: it.path,
+        detail: it.detail,
+    };
+    let failure = |GrainFailure { key, code, detail }| QueryFailure { key, code, detail };
+    result::Completeness {
+        per_cent: completeness.share().map(|share| f64::from(share) / 100.0),
+        grains: GrainCounts {
+            expected: completeness.expected,
+            answered: completeness.answered,
+            failed: completeness.failed,
         },
-        "hosts": {
-            "expected": completeness.hosts,
-            "answered": completeness.hosts - silent.len(),
-            "silent": silent,
+        hosts: HostCounts {
+            expected: completeness.hosts,
+            answered: completeness.hosts - completeness.silent.len(),
+            silent: completeness.silent.iter().map(HostId::to_string).collect(),
         },
-        "cut": completeness.cut.map(|cut| match cut {
-            Cut::Deadline => "deadline",
-            Cut::Limit => "limit",
+        cut: completeness.cut.map(|cut| match cut {
+            Cut::Deadline => "deadline".into(),
+            Cut::Limit => "limit".into(),
         }),
-        "oldest_ms": completeness.oldest_nanos.div_ceil(1_000_000),
-        "failures": failures.iter().map(failure).collect::<Vec<Value>>(),
-        "warnings": warnings.iter().map(warning).collect::<Vec<Value>>(),
-    })
+        oldest_ms: completeness.oldest_nanos.div_ceil(1_000_000),
+        failures: failures.into_iter().map(failure).collect(),
+        warnings: warnings.into_iter().map(warning).collect(),
+    }
 }
 
 #[derive(Debug, Default, PartialEq)]

@@ -6,9 +6,10 @@ use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
+use granary_api::states::{RestorePage, RestoreSummary};
 use granary_core::api::Code;
 use granary_runtime::operations::RestoreOptions;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::grains::{cursor, key_of};
 use super::import::grain_failure;
@@ -70,18 +71,21 @@ async fn restore<H: Backend>(api: &Api<H>, caller: &Caller, uri: &Uri) -> Result
         }
         Target::Method(..) => return Err(HttpError::new(Code::NotFound, "encode a `/` in a key as %2F")),
     };
-    let mut shown = json!({
-        "replaced": report.replaced,
-        "recreated": report.recreated,
-        "kept": report.kept,
-        "deleted": report.deleted,
-        "failed": report.failures.len(),
-        "point_ms": report.point_ms,
-    });
-    let mut about = shown.clone();
+    let summary = RestoreSummary {
+        replaced: report.replaced,
+        recreated: report.recreated,
+        kept: report.kept,
+        deleted: report.deleted,
+        failed: report.failures.len() as u64,
+        point_ms: report.point_ms,
+    };
+    let mut about = json!(summary);
     about["query"] = json!(query.chars().take(256).collect::<String>());
     let failures = report.failures.iter().map(|(key, failure)| grain_failure(key, failure));
-    shown["failures"] = failures.collect::<Value>();
-    shown["next"] = json!(report.next.as_ref().map(cursor));
+    let shown = RestorePage {
+        summary,
+        failures: failures.collect(),
+        next: report.next.as_ref().map(cursor),
+    };
     Ok((Extension(About(about)), Json(shown)).into_response())
 }

@@ -8,12 +8,12 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
+use granary_api::config::{AllowedOrigin, OriginRequest, Secret, SecretRequest, TypeConfig, ValueRequest};
 use granary_core::api::Code;
 use granary_core::id::GrainType;
 use granary_runtime::type_config::{Change, Origin, Section, TypeConfigs};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::access::{About, Act};
 use crate::api::{Api, Caller, refuse};
@@ -25,28 +25,6 @@ use crate::error::HttpError;
 type Shared<H> = State<Arc<Api<H>>>;
 /// The type, the section and the name or origin.
 type EntryPath = Path<(String, String, String)>;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ValueBody {
-    value: String,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SecretBody {
-    value: String,
-    origin: String,
-    #[serde(default)]
-    new_key: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct OriginBody {
-    #[serde(default)]
-    private: bool,
-}
 
 /// `GET /v1/config/{type}`. Whoever can deploy the type's code could make it return the values anyway.
 pub(crate) async fn show<H: Backend>(
@@ -104,11 +82,12 @@ async fn apply<H: Backend>(api: &Api<H>, kind: &str, change: Change, about: Valu
 fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Value), HttpError> {
     Ok(match section {
         Section::Values => {
-            let ValueBody { value } = parse(body, r#"{"value": "TEXT"}"#)?;
+            let ValueRequest { value } = parse(body, r#"{"value": "TEXT"}"#)?;
             (Change::SetValue { name, value }, Value::Null)
         }
         Section::Secrets => {
-            let SecretBody { value, origin, new_key } = parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
+            let SecretRequest { value, origin, new_key } =
+                parse(body, r#"{"value": "TEXT", "origin": "https://HOST"}"#)?;
             let origin = origin_of(&origin)?;
             let about = json!({ "origin": origin.as_str() });
             let change = Change::SetSecret {
@@ -121,7 +100,7 @@ fn change_of(section: Section, name: String, body: &[u8]) -> Result<(Change, Val
         }
         Section::Origins => {
             let body = if body.is_empty() { b"{}" } else { body };
-            let OriginBody { private } = parse(body, r#"{"private": BOOLEAN}"#)?;
+            let OriginRequest { private } = parse(body, r#"{"private": BOOLEAN}"#)?;
             let origin = origin_of(&name)?;
             (Change::AllowOrigin { origin, private }, json!({ "private": private }))
         }
@@ -153,18 +132,18 @@ fn origin_of(text: &str) -> Result<Origin, HttpError> {
     Origin::parse(text).map_err(|why| HttpError::new(Code::BadArguments, format!("invalid origin: {why}")))
 }
 
-fn document(configs: &TypeConfigs, kind: &GrainType) -> Value {
+fn document(configs: &TypeConfigs, kind: &GrainType) -> TypeConfig {
     let config = configs.of(kind);
     let secrets = configs.secrets(kind, &config).into_iter().map(|secret| {
-        let shown = json!({ "origin": secret.origin, "problem": secret.problem });
-        (secret.name.to_owned(), shown)
+        let (origin, problem) = (secret.origin.into(), secret.problem.map(str::to_owned));
+        (secret.name.to_owned(), Secret { origin, problem })
     });
     let origins = config.origins.iter();
-    let origins = origins.map(|(origin, private)| (origin.clone(), json!({ "private": private })));
-    json!({
-        "type": kind.as_str(),
-        "values": config.values,
-        "secrets": secrets.collect::<Map<_, _>>(),
-        "origins": origins.collect::<Map<_, _>>(),
-    })
+    let origins = origins.map(|(origin, &private)| (origin.clone(), AllowedOrigin { private }));
+    TypeConfig {
+        r#type: kind.as_str().into(),
+        values: config.values.clone(),
+        secrets: secrets.collect(),
+        origins: origins.collect(),
+    }
 }
