@@ -1,6 +1,7 @@
 //! `granary authority`: who can let hosts into a cluster.
 
 use clap::{Args, Subcommand};
+use granary_api::cluster::Rotated;
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -30,7 +31,7 @@ impl Authority {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let Verb::Rotate(Rotate { target }) = self.verb;
         let answer = Client::new(&target).send(Method::POST, "/v1/cluster/rotate", Vec::new())?;
-        let hosts = answer.value()?["hosts"].as_u64().unwrap_or_default();
+        let hosts = answer.read::<Rotated>()?.hosts;
         out!("rotated the certificate authority; hosts that trust it: {hosts}");
         Ok(())
     }

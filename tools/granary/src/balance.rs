@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::cluster::{self, Migration};
 
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, units};
 
@@ -24,14 +25,11 @@ pub(crate) struct Balance {
 impl Balance {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let path = format!("/v1/cluster/balance?planned={}", self.dry_run);
-        let found = Client::new(&self.target).value(&path)?;
-        for host in found["silent"].as_array().into_iter().flatten() {
-            note!(
-                "host {} did not respond: its migrations are not shown",
-                host.as_str().unwrap_or("-")
-            );
+        let found: cluster::Balance<Document<Migration>> = Client::new(&self.target).get(&path)?;
+        for host in &found.silent {
+            note!("host {host} did not respond: its migrations are not shown");
         }
-        let grains = found["grains"].as_array().into_iter().flatten();
+        let grains = found.grains.iter();
         if self.format.is_json() {
             grains.for_each(|grain| out!("{grain}"));
             return Ok(());
@@ -46,24 +44,25 @@ impl Balance {
     }
 }
 
-fn line(grain: &Value, is_planned: bool) -> String {
-    let word = |name: &str| grain[name].as_str().unwrap_or("-");
-    let when = match grain["ago_ms"].as_u64() {
+fn line(grain: &Migration, is_planned: bool) -> String {
+    let when = match grain.ago_ms {
         Some(ago) if !is_planned => format!("{} ago", units::span(Duration::from_millis(ago))),
         _ => "now".to_owned(),
     };
-    let [kind, key, from, to, why] = ["type", "key", "from", "to", "why"].map(word);
+    let [kind, key, from, to, why] = [&grain.r#type, &grain.key, &grain.from, &grain.to, &grain.why];
     format!("{when:<12} {kind}/{key}  {from} -> {to}  {why}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::line;
+    use crate::document::parsed;
     use serde_json::json;
 
     #[test]
     fn a_grain_has_a_line() {
         let grain = json!({ "type": "room", "key": "a b", "from": "aa", "to": "bb", "why": "cpu", "ago_ms": 90_000 });
+        let grain = parsed(grain);
         assert_eq!(line(&grain, false), "1 min ago    room/a b  aa -> bb  cpu");
         assert_eq!(line(&grain, true), "now          room/a b  aa -> bb  cpu");
     }

@@ -4,12 +4,13 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use granary_api::modules::{UpgradeCounts, UpgradeFailure, UpgradeStatus};
 use ureq::http::Method;
 
 use crate::Failure;
 use crate::address::segment;
 use crate::client::Client;
+use crate::document::Document;
 use crate::interrupt::Interrupt;
 use crate::output::{Format, out};
 use crate::progress::Progress;
@@ -23,12 +24,13 @@ const FAILURES_SHOWN: usize = 10;
 const BAR_WIDTH: u64 = 30;
 
 /// Upgrades all grains of a type and waits until each is upgraded or has failed. Returns the upgrade's last status.
-pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Value, Failure> {
+pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Document<UpgradeStatus>, Failure> {
     let path = format!("/v1/modules/{}/upgrade", segment(kind));
     let interrupt = Interrupt::listen();
     let progress = Progress::new(format!("upgrading grains of {kind}"));
-    let mut status = patiently(&interrupt, || client.send(Method::POST, &path, Vec::new())?.value())?;
-    while status["running"] == true {
+    let mut status: Document<UpgradeStatus> =
+        patiently(&interrupt, || client.send(Method::POST, &path, Vec::new())?.read())?;
+    while status.counts.running {
         if interrupt.is_heard() {
             return Err(Failure::Interrupted(format!(
                 "the upgrade of `{kind}` continues on the host; run `granary status` to see its progress"
@@ -36,7 +38,7 @@ pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Value, 
         }
         progress.say(bar(&status));
         std::thread::sleep(INTERVAL);
-        status = patiently(&interrupt, || client.value(&path))?;
+        status = patiently(&interrupt, || client.get(&path))?;
     }
     drop(progress);
     if !format.is_json() {
@@ -47,17 +49,15 @@ pub(crate) fn run(client: &Client, kind: &str, format: Format) -> Result<Value, 
 }
 
 /// Asks again while the hosts can't answer. No request has its effect twice.
-fn patiently(interrupt: &Interrupt, ask: impl FnMut() -> Result<Value, Failure>) -> Result<Value, Failure> {
+fn patiently<T>(interrupt: &Interrupt, ask: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     retry_while(ask, |result| {
         matches!(result, Err(Failure::NotNow(_))) && !interrupt.is_heard()
     })
 }
 
 /// Fails, with exit code 1, if a finished bulk upgrade has left grains behind.
-pub(crate) fn verdict(status: &Value) -> Result<(), Failure> {
-    let count = |name: &str| status[name].as_u64().unwrap_or(0);
-    let kind = status["type"].as_str().unwrap_or_default();
-    let (failed, left) = (count("failed"), count("left"));
+pub(crate) fn verdict(status: &UpgradeStatus) -> Result<(), Failure> {
+    let (kind, failed, left) = (&status.r#type, status.counts.failed, status.counts.left);
     if failed > 0 {
         let stay = if failed == 1 {
             "grain failed to upgrade and still runs its previous revision"
@@ -77,58 +77,50 @@ pub(crate) fn verdict(status: &Value) -> Result<(), Failure> {
 }
 
 /// A bulk upgrade's figures in one line.
-fn line(status: &Value) -> String {
-    format!(
-        "moved {}, failed {}, left {}",
-        status["moved"], status["failed"], status["left"]
-    )
+fn line(status: &UpgradeStatus) -> String {
+    let UpgradeCounts {
+        moved, failed, left, ..
+    } = status.counts;
+    format!("moved {moved}, failed {failed}, left {left}")
 }
 
 /// The failures, a line each, with a last line for those that aren't shown.
-fn failures(status: &Value) -> Vec<String> {
-    let word = |of: &Value| of.as_str().unwrap_or_default().to_owned();
-    let all = status["failures"].as_array().map_or(&[][..], Vec::as_slice);
-    let shown = all.iter().take(FAILURES_SHOWN).map(|failure| {
-        let (key, code, reason) = (word(&failure["key"]), word(&failure["code"]), word(&failure["reason"]));
-        let revision = &failure["revision"];
-        format!(
-            "  {}/{key} stays on revision {revision}: {code}: {reason}",
-            word(&status["type"])
-        )
+fn failures(status: &UpgradeStatus) -> Vec<String> {
+    let shown = status.failures.iter().take(FAILURES_SHOWN).map(|failure| {
+        let UpgradeFailure { key, code, reason, .. } = failure;
+        let (kind, revision) = (&status.r#type, failure.revision);
+        format!("  {kind}/{key} stays on revision {revision}: {code}: {reason}")
     });
     let mut lines: Vec<String> = shown.collect();
-    let more = status["failed"]
-        .as_u64()
-        .unwrap_or(0)
-        .saturating_sub(lines.len() as u64);
+    let more = status.counts.failed.saturating_sub(lines.len() as u64);
     if more > 0 {
         lines.push(format!("  and {more} more"));
     }
     lines
 }
 
-fn bar(status: &Value) -> String {
-    let count = |name: &str| status[name].as_u64().unwrap_or(0);
-    let total = count("total").max(1);
-    let done = (count("moved") + count("failed")).min(total);
+fn bar(status: &UpgradeStatus) -> String {
+    let total = status.counts.total.max(1);
+    let done = (status.counts.moved + status.counts.failed).min(total);
     let full = (BAR_WIDTH * done / total) as usize;
     format!("[{:.<30}] {}", "#".repeat(full), line(status))
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+    use crate::document::parsed;
 
-    fn status(moved: u64, failed: u64, left: u64) -> Value {
+    fn status(moved: u64, failed: u64, left: u64) -> UpgradeStatus {
         let failures: Vec<Value> = (0..failed.min(100))
             .map(|n| json!({ "key": format!("k{n}"), "revision": 1, "code": "trap", "reason": "it trapped" }))
             .collect();
-        json!({
+        parsed(json!({
             "type": "counter", "revision": 2, "total": moved + failed + left, "moved": moved, "failed": failed,
             "left": left, "running": left > 0, "failures": failures,
-        })
+        }))
     }
 
     #[test]

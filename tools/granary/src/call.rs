@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use clap::Args;
+use granary_api::modules::Module;
 use granary_host::description::spelling::{Form, Reading, reading};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -67,10 +68,10 @@ impl Call {
 
 /// A method's description; null if it cannot be fetched, in which case the call itself reports why.
 pub(crate) fn described(client: &Client, kind: &str, method: &str) -> Value {
-    let about = client
-        .value(&format!("/v1/modules/{}", segment(kind)))
-        .unwrap_or_default();
-    by_name(&about["methods"], method).cloned().unwrap_or_default()
+    let about = client.get::<Module<Value>>(&format!("/v1/modules/{}", segment(kind)));
+    by_name(&about.unwrap_or_default().methods, method)
+        .cloned()
+        .unwrap_or_default()
 }
 
 fn by_name<'a>(list: &'a Value, name: &str) -> Option<&'a Value> {

@@ -5,7 +5,9 @@ use std::io::{ErrorKind, Read};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use serde::Deserialize;
+use granary_api::problem::Problem;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use ureq::config::Config;
 use ureq::http::{Method, Request, Response, StatusCode};
@@ -178,10 +180,20 @@ impl Client {
         }
     }
 
-    /// The JSON value at a path.
-    pub(crate) fn value(&self, path: &str) -> Result<Value, Failure> {
-        let answer = self.send(Method::GET, path, Vec::new())?;
-        answer.value()
+    /// The JSON document at a path.
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.send(Method::GET, path, Vec::new())?.read()
+    }
+
+    /// Sends a JSON body and reads the JSON response.
+    pub(crate) fn submit<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Failure> {
+        let body = serde_json::to_vec(body).map_err(|error| Failure::Usage(format!("invalid argument: {error}")))?;
+        self.send(method, path, body)?.read()
     }
 
     /// Waits until the host answers.
@@ -235,20 +247,17 @@ fn config(tls: TlsConfig) -> Config {
 }
 
 impl Answer {
-    pub(crate) fn value(&self) -> Result<Value, Failure> {
-        self.read()
-    }
-
     /// Reads the answer as some type.
     pub(crate) fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Failure> {
-        serde_json::from_str(&self.text)
-            .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))
+        parse(&self.text)
     }
 
     /// The code of an answer that is an error.
     pub(crate) fn code(&self) -> String {
-        let problem: Value = serde_json::from_str(&self.text).unwrap_or_default();
-        problem["code"].as_str().unwrap_or(self.status.as_str()).to_owned()
+        match self.read::<Problem<'_>>() {
+            Ok(problem) if !problem.code.is_empty() => problem.code.into_owned(),
+            _ => self.status.as_str().to_owned(),
+        }
     }
 
     /// The failure for an answer that is an error, in the host's own words.
@@ -262,32 +271,41 @@ impl Answer {
     }
 }
 
+/// Reads JSON that a host sent.
+pub(crate) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Failure> {
+    serde_json::from_str(text)
+        .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))
+}
+
 /// A problem document in words for a person.
 fn problem(status: StatusCode, text: &str) -> String {
-    let Ok(problem) = serde_json::from_str::<Value>(text) else {
+    let Ok(problem) = parse::<Problem<'_>>(text) else {
         return format!("the host returned {status}: {text}");
     };
-    let field = |name: &str| problem[name].as_str().unwrap_or_default().to_owned();
-    if problem["code"] == "breaking_change" {
-        return breaking(&problem);
+    let error: Value = problem
+        .error
+        .and_then(|error| parse(error.get()).ok())
+        .unwrap_or_default();
+    if problem.code == "breaking_change" {
+        return breaking(&error);
     }
-    let mut said = format!("{} ({})", field("detail"), field("code"));
-    if problem["code"] == "unauthenticated" {
+    let mut said = format!("{} ({})", problem.detail, problem.code);
+    if problem.code == "unauthenticated" {
         said += "\n  pass --token TOKEN or set GRANARY_TOKEN";
     }
-    if !problem["error"].is_null() {
-        said += &format!("\n  error: {}", problem["error"]);
+    if !error.is_null() {
+        said += &format!("\n  error: {error}");
     }
-    if problem["committed"] == "unknown" {
+    if problem.committed == "unknown" {
         said += "\n  the request may or may not have taken effect";
     }
-    said + &format!("\n  request: {}", field("request_id"))
+    said + &format!("\n  request: {}", problem.request_id)
 }
 
 /// A refused deploy in words: what the module would take from callers, a line each.
-fn breaking(problem: &Value) -> String {
+fn breaking(differences: &Value) -> String {
     let mut said = "the module would break callers of the current revision (breaking_change):".to_owned();
-    for difference in problem["error"].as_array().into_iter().flatten() {
+    for difference in differences.as_array().into_iter().flatten() {
         said += &format!("\n  {}", difference.as_str().unwrap_or_default());
     }
     said + "\nNothing was deployed. Pass `--allow-breaking` to deploy anyway"

@@ -1,6 +1,7 @@
 //! `granary config`: the values that a type's guests read with `ctx.config`.
 
 use clap::Subcommand;
+use granary_api::config::ValueRequest;
 use serde_json::json;
 
 use crate::Failure;
@@ -46,17 +47,20 @@ impl Config {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Config::Set { of, name, value } => {
-                of.put("values", &name, &json!({ "value": value }))?;
+                of.put("values", &name, &ValueRequest { value })?;
                 out!("set {name}");
                 Ok(())
             }
             Config::Get { of, name } => {
-                let values = of.section("values")?;
+                let config = of.get()?;
                 let missing = || Failure::Refused(format!("`{}` has no configuration value `{name}`", of.kind));
-                out!("{}", values[&name].as_str().ok_or_else(missing)?);
+                out!("{}", config.values.get(&name).ok_or_else(missing)?);
                 Ok(())
             }
-            Config::Ls { of, format } => of.list("values", format, |name, value| format!("{name} = {value}")),
+            Config::Ls { of, format } => of.list("values", format, |config| {
+                let line = |(name, value)| format!("{name} = {}", json!(value));
+                config.values.iter().map(line).collect()
+            }),
             Config::Rm { of, name } => of.remove("values", &name),
         }
     }

@@ -1,14 +1,14 @@
 //! `granary dead-letters`: lists, retries and drops the messages that their receivers gave up on.
 
 use clap::{Args, Subcommand};
-use serde::Deserialize;
-use serde_json::Value;
+use granary_api::effects::{DeadLetter, DeadLetterPage, Resolved};
+use serde_json::json;
 use serde_json::value::RawValue;
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
-use crate::client::Client;
-use crate::output::{Format, out};
+use crate::client::{Client, parse};
+use crate::output::{Format, counted, out};
 use crate::{Failure, Target};
 
 /// List, retry or drop messages that kept failing
@@ -55,14 +55,6 @@ struct Selection {
     target: Target,
 }
 
-/// Dead letters stay in the host's own text, so that numbers in their arguments keep all their digits.
-#[derive(Deserialize)]
-struct Page<'a> {
-    #[serde(borrow)]
-    dead_letters: Vec<&'a RawValue>,
-    next: Option<String>,
-}
-
 impl DeadLetters {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self.action.unwrap_or(Action::List(self.list)) {
@@ -82,11 +74,11 @@ impl List {
         };
         let (client, mut cursor) = (Client::new(&self.target), String::new());
         loop {
-            let answer = client.send(Method::GET, &format!("/v1/dead-letters?{filter}{cursor}"), Vec::new())?;
-            let page: Page<'_> = answer.read()?;
-            for dead in page.dead_letters {
-                let words = || line(&serde_json::from_str(dead.get()).unwrap_or_default());
-                self.format.print(dead, words);
+            // They stay in the host's own text, so that numbers in their arguments keep all their digits.
+            let page: DeadLetterPage<Box<RawValue>> = client.get(&format!("/v1/dead-letters?{filter}{cursor}"))?;
+            for text in &page.dead_letters {
+                let dead = parse(text.get())?;
+                self.format.print(text, || line(&dead));
             }
             let Some(next) = page.next else { return Ok(()) };
             cursor = format!("&cursor={}", segment(&next));
@@ -98,29 +90,24 @@ impl Selection {
     fn run(self, verb: Method, suffix: &str, done: &str) -> Result<(), Failure> {
         let query = self.id.map_or_else(String::new, |id| format!("?id={id}"));
         let path = format!("/v1/dead-letters/{}{suffix}{query}", self.grain.segments());
-        let answer = Client::new(&self.target).send(verb, &path, Vec::new())?.value()?;
-        let plural = if answer["count"] == 1 { "" } else { "s" };
-        out!("{done} {} dead letter{plural}", answer["count"]);
+        let Resolved { count } = Client::new(&self.target).send(verb, &path, Vec::new())?.read()?;
+        out!("{done} {}", counted(count, "dead letter"));
         Ok(())
     }
 }
 
 /// One dead letter, with the first line of its failure.
-pub(crate) fn line(dead: &Value) -> String {
-    let origin = match &dead["sender"] {
-        Value::Null => format!("schedule {}", dead["schedule"]),
-        sender => address(sender),
+pub(crate) fn line(dead: &DeadLetter) -> String {
+    let origin = match &dead.sender {
+        None => format!("schedule {}", json!(dead.schedule)),
+        Some(sender) => address(&sender.r#type, &sender.key),
     };
-    let detail = text(&dead["detail"]).lines().next().unwrap_or_default().escape_debug();
-    let (id, method, code) = (&dead["id"], text(&dead["method"]).escape_debug(), text(&dead["code"]));
-    format!("{} {id} {method} from {origin}: {code}: {detail}", address(dead))
+    let detail = dead.detail.lines().next().unwrap_or_default().escape_debug();
+    let (receiver, method) = (address(&dead.r#type, &dead.key), dead.method.escape_debug());
+    format!("{receiver} {} {method} from {origin}: {}: {detail}", dead.id, dead.code)
 }
 
-/// `TYPE/KEY` of a document that has both, with control characters escaped.
-pub(crate) fn address(grain: &Value) -> String {
-    format!("{}/{}", text(&grain["type"]), text(&grain["key"]).escape_debug())
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+/// `TYPE/KEY`, with control characters escaped.
+pub(crate) fn address(kind: &str, key: &str) -> String {
+    format!("{kind}/{}", key.escape_debug())
 }

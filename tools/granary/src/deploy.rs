@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use granary_api::modules::{Footprint, Module};
 use granary_host::wasm::debug_remedy;
-use serde_json::Value;
 use ureq::http::Method;
 
 use crate::address::segment;
 use crate::client::{Answer, Client};
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::progress::Progress;
 use crate::{Failure, Target, build, bulk_upgrade, dry_run, footprint, init_hook, type_name, units, workspace};
@@ -161,14 +162,23 @@ impl Deploy {
         if !answer.status.is_success() {
             return Err(refusal(&answer, debug));
         }
-        let mut deployed = answer.value()?;
-        deployed["footprint"] = footprint::measure(&client, &kind).unwrap_or_default();
+        let mut deployed: Document<Module> = answer.read()?;
+        let footprint = footprint::measure(&client, &kind);
+        deployed.json["footprint"] = footprint.as_ref().map(|it| it.json.clone()).into();
         let was = if answer.status == 201 {
             "deployed"
         } else {
             "is already current"
         };
-        finish(&client, &kind, deployed, was, self.now, self.format)
+        finish(
+            &client,
+            &kind,
+            deployed,
+            footprint.as_deref(),
+            was,
+            self.now,
+            self.format,
+        )
     }
 }
 
@@ -187,34 +197,31 @@ fn refusal(answer: &Answer, debug: Option<String>) -> Failure {
 pub(crate) fn finish(
     client: &Client,
     kind: &str,
-    mut current: Value,
+    mut current: Document<Module>,
+    footprint: Option<&Footprint>,
     was: &str,
     now: bool,
     format: Format,
 ) -> Result<(), Failure> {
-    let hash = current["blake3"].as_str().unwrap_or_default();
+    let hash = &current.blake3;
     let line = format!(
         "{kind} revision {} {was} ({})",
-        current["revision"],
+        current.revision,
         hash.get(..12).unwrap_or(hash)
     );
     if !format.is_json() {
         out!("{line}");
-        if current["footprint"].is_object() {
-            out!("{}", footprint::line(&current["footprint"]));
+        if let Some(footprint) = footprint {
+            out!("{}", footprint::line(footprint));
         }
-        if let Some(note) = footprint::garbage_note(&current["footprint"]) {
+        if let Some(note) = footprint.and_then(footprint::garbage_note) {
             out!("{note}");
         }
     }
-    let upgrade = if now {
-        bulk_upgrade::run(client, kind, format)?
-    } else {
-        Value::Null
-    };
-    let verdict = if now { bulk_upgrade::verdict(&upgrade) } else { Ok(()) };
+    let upgrade = now.then(|| bulk_upgrade::run(client, kind, format)).transpose()?;
+    let verdict = upgrade.as_deref().map_or(Ok(()), bulk_upgrade::verdict);
     if format.is_json() {
-        current["upgrade"] = upgrade;
+        current.json["upgrade"] = upgrade.map(|upgrade| upgrade.json).into();
         out!("{current}");
     }
     verdict

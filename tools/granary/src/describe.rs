@@ -1,11 +1,12 @@
 //! `granary describe`: a type's methods and topics, and who may use them.
 
 use clap::Args;
+use granary_api::modules::ModuleDetails;
 use granary_host::description::{Method, MethodKind, Topic, UserRule};
-use serde::Deserialize;
 
 use crate::address::segment;
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::Format;
 use crate::{Failure, Target};
 
@@ -21,19 +22,13 @@ pub(crate) struct Describe {
     target: Target,
 }
 
-#[derive(Deserialize)]
-struct Described {
-    methods: Vec<Method>,
-    #[serde(default)]
-    topics: Vec<Topic>,
-}
+type Described = ModuleDetails<Vec<Method>, Vec<Topic>>;
 
 impl Describe {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let path = format!("/v1/modules/{}", segment(&self.kind));
-        let answer = Client::new(&self.target).send(ureq::http::Method::GET, &path, Vec::new())?;
-        let described: Described = answer.read()?;
-        self.format.print(&answer.value()?, || table(&described));
+        let described: Document<Described> = Client::new(&self.target).get(&path)?;
+        self.format.print(&described, || table(&described));
         Ok(())
     }
 }
@@ -43,7 +38,7 @@ fn table(described: &Described) -> String {
         Some(rule) => format!("services, and {rule}"),
         None => "services".to_owned(),
     };
-    let methods = described.methods.iter().map(|method| {
+    let methods = described.module.methods.iter().map(|method| {
         let kind = if method.kind == MethodKind::Read {
             "read"
         } else {

@@ -14,8 +14,9 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use granary_api::cluster::HostStatus;
 use granary_host::config::HostConfig;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::finding::{Finding, State};
 use self::scratch::Scratch;
@@ -109,8 +110,7 @@ fn examine(config: HostConfig) -> Vec<Finding> {
 
 /// The host that serves on a data folder already. That is no fault of the machine's.
 fn host_on(data: &Path) -> Option<Finding> {
-    let view: Value = Client::new(&Target::of_folder(data)).value("/v1/cluster").ok()?;
-    let address = view["address"].as_str().unwrap_or("another address");
+    let HostStatus { address, .. } = Client::new(&Target::of_folder(data)).get("/v1/cluster").ok()?;
     let found = format!("a host is already running on {}, at {address}", data.display());
     let advice = "to run a second host, give it a different --data and --listen";
     Some(Finding::fair("running host", found, advice))

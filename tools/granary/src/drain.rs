@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::cluster::HostStatus;
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -32,18 +32,15 @@ impl Drain {
         let limit = Instant::now() + wait;
         let progress = Progress::new("draining");
         while Instant::now() < limit {
-            let view = client.value("/v1/cluster")?;
-            let left = (view["cluster"]["activations"].clone(), own_slots(&view));
-            if left.1 == Some(0) && left.0 == 0 {
+            let view: HostStatus = client.get("/v1/cluster")?;
+            let (grains, slots) = (view.cluster.as_ref().map(|it| it.activations), own_slots(&view));
+            if (grains, slots) == (Some(0), Some(0)) {
                 drop(progress);
                 out!("drained: the host can be stopped");
                 return Ok(());
             }
-            progress.say(format!(
-                "draining: {} grains and {} slots left",
-                left.0,
-                left.1.unwrap_or(0)
-            ));
+            let (grains, slots) = (grains.unwrap_or(0), slots.unwrap_or(0));
+            progress.say(format!("draining: {grains} grains and {slots} slots left"));
             std::thread::sleep(PAUSE);
         }
         Err(Failure::Refused(
@@ -53,8 +50,7 @@ impl Drain {
 }
 
 /// Slots of which the host still has copies.
-fn own_slots(view: &Value) -> Option<u64> {
-    let members = view["members"].as_array()?;
-    let own = members.iter().find(|member| member["host"] == view["host"])?;
-    own["slots"].as_u64()
+fn own_slots(view: &HostStatus) -> Option<usize> {
+    let own = view.members.iter().find(|member| member.host == view.host)?;
+    Some(own.status.as_ref()?.slots)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
+use granary_api::modules::{DroppedField, DryRunReport};
 use ureq::http::Method;
 
 use crate::address::segment;
@@ -31,31 +31,6 @@ pub(crate) struct DryRun {
     timeout: Option<Duration>,
 }
 
-#[derive(Deserialize)]
-struct Report {
-    checked: u64,
-    skipped: Vec<String>,
-    failed: u64,
-    failures: Vec<Stuck>,
-    drops: Option<Vec<Dropped>>,
-}
-
-#[derive(Deserialize)]
-struct Stuck {
-    key: String,
-    revision: u32,
-    code: String,
-    reason: String,
-}
-
-#[derive(Deserialize)]
-struct Dropped {
-    field: String,
-    declared: bool,
-    grains: u64,
-    example: String,
-}
-
 impl DryRun {
     /// Prints the report. Fails if a grain would stay behind or lose undeclared data, or requested grains were not tried.
     pub(crate) fn run(
@@ -73,9 +48,9 @@ impl DryRun {
         if !answer.status.is_success() {
             return Err(answer.refusal());
         }
-        let report: Report = answer.read()?;
-        format.print(&answer.text, || report.lines(kind).join("\n"));
-        if report.has_problems() {
+        let report: DryRunReport = answer.read()?;
+        format.print(&answer.text, || lines(&report, kind).join("\n"));
+        if has_problems(&report) {
             let what = "the deploy would leave grains behind or drop undeclared data; nothing was deployed";
             return Err(Failure::Refused(what.to_owned()));
         }
@@ -100,10 +75,10 @@ pub(crate) fn warn(client: &Client, kind: &str, module: &[u8], allow_breaking: b
         Err(_) => return Ok(()),
     };
     // An older host has no dry run, and the deploy repeats any other refusal.
-    if let Ok(report) = answer.read::<Report>()
-        && report.has_problems()
+    if let Ok(report) = answer.read::<DryRunReport>()
+        && has_problems(&report)
     {
-        note!("granary: warning: {}", report.lines(kind).join("\n"));
+        note!("granary: warning: {}", lines(&report, kind).join("\n"));
         note!(
             "  deploying anyway; `granary rollback {kind}` restores grains that have had no write since their upgrade"
         );
@@ -120,49 +95,46 @@ fn request(client: &Client, kind: &str, module: Vec<u8>, allow_breaking: bool, q
     client.answer(Method::POST, &path, module)
 }
 
-impl Report {
-    fn has_problems(&self) -> bool {
-        self.failed > 0 || self.drops.iter().flatten().any(|dropped| !dropped.declared)
-    }
+fn has_problems(report: &DryRunReport) -> bool {
+    report.failed > 0 || report.drops.iter().flatten().any(|dropped| !dropped.declared)
+}
 
-    fn lines(&self, kind: &str) -> Vec<String> {
-        let Report { checked, failed, .. } = self;
-        let mut lines = vec![format!("{kind}: checked {checked}, {failed} would fail to upgrade")];
-        if *checked == 0 {
-            lines[0] += " (no grain has a state on another module)";
-        }
-        let shown = self.failures.iter().take(FAILURES_SHOWN);
-        let more = failed.saturating_sub(shown.len() as u64);
-        lines.extend(shown.map(
-            |Stuck {
-                 key,
-                 revision,
-                 code,
-                 reason,
-             }| { format!("  {kind}/{key} would stay on revision {revision}: {code}: {reason}") },
-        ));
-        lines.extend((more > 0).then(|| format!("  and {more} more")));
-        for Dropped {
-            field,
-            declared,
-            grains,
-            example,
-        } in self.drops.iter().flatten()
-        {
-            let declared = if *declared { " (declared)" } else { "" };
-            lines.push(format!(
-                "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{example}",
-                field.escape_debug()
-            ));
-        }
-        if self.drops.is_none() {
-            lines.push("  dropped fields are unknown: the module's SDK does not report them".to_owned());
-        }
-        lines.extend(
-            self.skipped
-                .iter()
-                .map(|why| format!("  not all grains were checked: {why}")),
-        );
-        lines
+fn lines(report: &DryRunReport, kind: &str) -> Vec<String> {
+    let DryRunReport { checked, failed, .. } = report;
+    let mut lines = vec![format!("{kind}: checked {checked}, {failed} would fail to upgrade")];
+    if *checked == 0 {
+        lines[0] += " (no grain has a state on another module)";
     }
+    let shown = report.failures.iter().take(FAILURES_SHOWN);
+    let more = failed.saturating_sub(shown.len() as u64);
+    for failure in shown {
+        let (key, revision, code, reason) = (&failure.key, failure.revision, &failure.code, &failure.reason);
+        lines.push(format!(
+            "  {kind}/{key} would stay on revision {revision}: {code}: {reason}"
+        ));
+    }
+    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    for DroppedField {
+        field,
+        declared,
+        grains,
+        example,
+    } in report.drops.iter().flatten()
+    {
+        let declared = if *declared { " (declared)" } else { "" };
+        lines.push(format!(
+            "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{example}",
+            field.escape_debug()
+        ));
+    }
+    if report.drops.is_none() {
+        lines.push("  dropped fields are unknown: the module's SDK does not report them".to_owned());
+    }
+    lines.extend(
+        report
+            .skipped
+            .iter()
+            .map(|why| format!("  not all grains were checked: {why}")),
+    );
+    lines
 }

@@ -8,6 +8,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use granary_api::grains::KeyPage;
 use serde_json::Value;
 
 use crate::address::segment;
@@ -135,21 +136,18 @@ fn keys(client: &Client, kind: &str, prefix: &str) -> impl Iterator<Item = Resul
     let pages = std::iter::from_fn(move || {
         let path = next.take()?;
         // A wrong --host should fail at once.
-        let fetch = || client.value(&path);
+        let fetch = || client.get::<KeyPage>(&path);
         let page = if path == first {
             when_ready(fetch)
         } else {
             retrying(fetch)
         };
-        let cursor = page.as_ref().ok().and_then(|page| page["next"].as_str());
+        let cursor = page.as_ref().ok().and_then(|page| page.next.as_deref());
         next = cursor.map(|cursor| format!("{first}&cursor={}", segment(cursor)));
         Some(page)
     });
     pages.flat_map(|page| match page {
-        Ok(page) => {
-            let keys = page["keys"].as_array().into_iter().flatten();
-            keys.filter_map(|key| Some(Ok(key.as_str()?.to_owned()))).collect()
-        }
+        Ok(page) => page.keys.into_iter().map(Ok).collect(),
         Err(failure) => vec![Err(failure)],
     })
 }

@@ -1,12 +1,14 @@
 //! `granary history`: a grain's archived commits.
 
 use clap::Args;
+use granary_api::problem::Problem;
+use granary_api::states::{Commit, HistoryPage};
 use granary_host::archive::format_time;
-use serde_json::Value;
 use ureq::http::Method;
 
 use crate::address::Address;
 use crate::client::{Answer, Client};
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::when::position;
 use crate::workers::retry_while;
@@ -34,8 +36,8 @@ pub(crate) struct History {
 
 /// Repeats a request while the host is not ready for it, as when the archive has not yet reached a recent time.
 pub(crate) fn patiently(client: &Client, method: &Method, path: &str, body: &[u8]) -> Result<Answer, Failure> {
-    let is_early =
-        |answer: &Answer| answer.status == 503 && answer.value().is_ok_and(|problem| problem["committed"] == "no");
+    let did_nothing = |problem: Problem<'_>| problem.committed == "no";
+    let is_early = |answer: &Answer| answer.status == 503 && answer.read().is_ok_and(did_nothing);
     retry_while(
         || client.answer(method.clone(), path, body.to_vec()),
         |result| result.as_ref().is_ok_and(is_early),
@@ -49,8 +51,9 @@ impl History {
         while left > 0 {
             let from = cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();
             let (limit, changes) = (left.min(1000), !self.no_changes);
-            let mut page = client.value(&format!("/v1/history/{grain}?limit={limit}&changes={changes}{from}"))?;
-            for commit in page["commits"].as_array().into_iter().flatten() {
+            let path = format!("/v1/history/{grain}?limit={limit}&changes={changes}{from}");
+            let page: HistoryPage<Document<Commit>> = client.get(&path)?;
+            for commit in &page.commits {
                 if left == self.limit && !self.format.is_json() {
                     out!(
                         "{:>8}  {:<12}  {:<24}  {:>8}  {:>9}  KIND",
@@ -67,10 +70,10 @@ impl History {
             if left == self.limit {
                 note!(
                     "granary: the archive has no commits of this grain up to {}",
-                    time(&page["through_ms"])
+                    format_time(page.through_ms)
                 );
             }
-            let Value::String(next) = page["next"].take() else {
+            let Some(next) = page.next else {
                 return Ok(());
             };
             cursor = Some(next);
@@ -82,33 +85,26 @@ impl History {
     }
 }
 
-pub(crate) fn time(at_ms: &Value) -> String {
-    format_time(at_ms.as_u64().unwrap_or(0))
-}
-
 /// A commit's row, and a line for each change.
-fn lines(commit: &Value) -> String {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), printable);
-    let [seq, position, revision, bytes, kind] =
-        ["seq", "position", "revision", "bytes", "kind"].map(|name| text(&commit[name]));
-    let mut lines = format!(
-        "{seq:>8}  {position:<12}  {:<24}  {revision:>8}  {bytes:>9}  {kind}",
-        time(&commit["at_ms"])
-    );
+fn lines(commit: &Commit) -> String {
+    let (seq, position, time) = (commit.seq, printable(&commit.position), format_time(commit.at_ms));
+    let (revision, bytes, kind) = (commit.revision, commit.bytes, printable(&commit.kind));
+    let mut lines = format!("{seq:>8}  {position:<12}  {time:<24}  {revision:>8}  {bytes:>9}  {kind}");
+    let text = |value: &Option<String>| printable(value.as_deref().unwrap_or("null"));
     let mut add = |line: String| lines += &format!("\n{:12}{line}", "");
-    for change in commit["changes"].as_array().into_iter().flatten() {
-        let path = Some(text(&change["path"])).filter(|path| !path.is_empty());
+    for change in commit.changes.iter().flatten() {
+        let path = Some(printable(&change.path)).filter(|path| !path.is_empty());
         let path = path.unwrap_or_else(|| "(state)".to_owned());
-        add(match (&change["before"], &change["after"]) {
-            (Value::Null, after) => format!("+ {path}: {}", text(after)),
-            (before, Value::Null) => format!("- {path}: {}", text(before)),
+        add(match (&change.before, &change.after) {
+            (None, after) => format!("+ {path}: {}", text(after)),
+            (before, None) => format!("- {path}: {}", text(before)),
             (before, after) => format!("~ {path}: {} -> {}", text(before), text(after)),
         });
     }
-    if let Some(omitted @ 1..) = commit["changes_omitted"].as_u64() {
+    if let Some(omitted @ 1..) = commit.changes_omitted {
         add(format!("and {omitted} more changes"));
     }
-    if let Some(why) = commit["changes_error"].as_str() {
+    if let Some(why) = &commit.changes_error {
         add(format!("changes unknown: {}", printable(why)));
     }
     lines

@@ -7,8 +7,8 @@ mod input;
 use std::path::PathBuf;
 
 use clap::Args;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use granary_api::states::{ImportFailure, ImportReport};
+use serde_json::json;
 use ureq::http::Method;
 
 use self::input::{Input, Line};
@@ -49,23 +49,6 @@ pub(crate) struct Import {
     target: Target,
 }
 
-/// What became of a batch.
-#[derive(Default, Deserialize)]
-struct Report {
-    imported: u64,
-    skipped: u64,
-    failures: Vec<Refused>,
-}
-
-#[derive(Deserialize)]
-struct Refused {
-    line: u64,
-    key: Value,
-    code: String,
-    detail: String,
-    retryable: bool,
-}
-
 impl Import {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (kind, overwrite, dry_run) = (segment(&self.kind), self.overwrite, self.dry_run);
@@ -76,18 +59,12 @@ impl Import {
         let progress = Progress::new("checking the input");
         let total = input.check(self.partial)?;
         let (mut imported, mut skipped, mut failed) = (0, 0, 0_u64);
-        let consume = |report: Result<Report, Failure>| {
+        let consume = |report: Result<ImportReport, Failure>| {
             let report = report?;
             (imported, skipped) = (imported + report.imported, skipped + report.skipped);
-            for Refused {
-                line,
-                key,
-                code,
-                detail,
-                ..
-            } in report.failures
-            {
+            for ImportFailure { line, grain } in report.failures {
                 failed += 1;
+                let (key, detail, code) = (json!(grain.key), grain.detail, grain.code);
                 progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
             }
             let done = imported + skipped + failed;
@@ -138,24 +115,24 @@ fn batches(lines: impl Iterator<Item = Result<Line, Failure>>) -> impl Iterator<
 }
 
 /// Sends a batch, and again those of its lines that failed for a passing reason. The report has the file's line numbers.
-fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<Report, Failure> {
-    let (mut whole, mut backoff) = (Report::default(), Backoff::new());
+fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportReport, Failure> {
+    let (mut whole, mut backoff) = (ImportReport::default(), Backoff::new());
     while let Some(first) = batch.first() {
         let body = || batch.iter().map(|line| &line.text[..]).collect::<Vec<_>>().join(&b'\n');
         let answer = retrying(|| client.send(Method::POST, path, body())).map_err(|failure| match failure {
             Failure::Refused(why) => Failure::Refused(format!("stopped at line {}: {why}", first.number)),
             failure => failure,
         })?;
-        let mut report: Report = answer.read()?;
+        let mut report: ImportReport = answer.read()?;
         for refused in &mut report.failures {
             let line = batch.get((refused.line as usize).wrapping_sub(1));
             refused.line = line.map_or(0, |line| line.number);
         }
-        let retries = report.failures.iter().any(|refused| refused.retryable) && backoff.wait();
+        let retries = report.failures.iter().any(|refused| refused.grain.retryable) && backoff.wait();
         let (again, failures): (Vec<_>, Vec<_>) = report
             .failures
             .into_iter()
-            .partition(|refused| retries && refused.retryable);
+            .partition(|refused| retries && refused.grain.retryable);
         batch.retain(|line| again.iter().any(|refused| refused.line == line.number));
         whole.imported += report.imported;
         whole.skipped += report.skipped;

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
+use granary_api::effects::Effects;
+use granary_api::grains::GrainStatus;
 use granary_host::clock;
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use ureq::http::Method;
 
 use crate::address::Address;
-use crate::client::Client;
+use crate::client::{Client, parse};
+use crate::document::Document;
 use crate::output::{Format, out};
 use crate::when::When;
 use crate::workers::when_ready;
@@ -42,12 +45,6 @@ struct Shown<'a> {
     state: &'a RawValue,
 }
 
-#[derive(Deserialize)]
-struct WithEffects<'a> {
-    #[serde(borrow)]
-    effects: &'a RawValue,
-}
-
 impl Inspect {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
@@ -75,67 +72,56 @@ impl Inspect {
             return Ok(());
         }
         if self.effects {
-            let answer = client.send(Method::GET, &format!("{}?effects=true", self.grain.path()), Vec::new())?;
-            let shown: WithEffects<'_> = answer.read()?;
-            let status = answer.value()?;
-            self.format.print(shown.effects, || effects(&status["effects"]));
+            let status: GrainStatus = client.get(&format!("{}?effects=true", self.grain.path()))?;
+            let missing = || Failure::Refused("the host's response has no `effects`".to_owned());
+            let text = status.effects.ok_or_else(missing)?;
+            let listed = parse(text.get())?;
+            self.format.print(text, || effects(&listed));
             return Ok(());
         }
-        let status = client.value(&self.grain.path())?;
+        let status = client.get(&self.grain.path())?;
         self.format.print(&status, || lines(&status));
         Ok(())
     }
 }
 
 /// A heading and a line for each schedule, pending message and dead letter. Names are quoted as in JSON.
-fn effects(effects: &Value) -> String {
-    let all = |name: &str| effects[name].as_array().map_or(&[][..], Vec::as_slice);
-    let until = |at: &Value| {
-        let wait_ms = at.as_u64().unwrap_or(0).saturating_sub(clock::wall_millis());
-        units::span(Duration::from_millis(wait_ms))
-    };
-    let mut lines = vec![format!("schedules: {}", all("schedules").len())];
-    for schedule in all("schedules") {
-        let repeats = match (&schedule["every_ms"], &schedule["cron"]) {
-            (Value::Null, Value::Null) => String::new(),
-            (Value::Null, cron) => format!(", then at {cron} in {}", schedule["zone"]),
-            (every_ms, _) => format!(", then every {every_ms} ms"),
+fn effects(effects: &Effects) -> String {
+    let until = |at_ms: u64| units::span(Duration::from_millis(at_ms.saturating_sub(clock::wall_millis())));
+    let mut lines = vec![format!("schedules: {}", effects.schedules.len())];
+    for schedule in &effects.schedules {
+        let repeats = match (schedule.every_ms, &schedule.cron) {
+            (None, None) => String::new(),
+            (None, Some(cron)) => format!(", then at {} in {}", json!(cron), json!(schedule.zone)),
+            (Some(every_ms), _) => format!(", then every {every_ms} ms"),
         };
-        let (name, method, wait) = (&schedule["name"], &schedule["method"], until(&schedule["next_ms"]));
+        let (name, method, wait) = (json!(schedule.name), json!(schedule.method), until(schedule.next_ms));
         lines.push(format!("  {name} calls {method} in {wait}{repeats}"));
     }
-    lines.push(format!("pending messages: {}", effects["message_count"]));
-    for message in all("messages") {
-        let when = match &message["due_ms"] {
-            Value::Null => "now".to_owned(),
-            due_ms => format!("in {}", until(due_ms)),
+    lines.push(format!("pending messages: {}", effects.message_count));
+    for message in &effects.messages {
+        let when = match message.due_ms {
+            None => "now".to_owned(),
+            Some(due_ms) => format!("in {}", until(due_ms)),
         };
-        lines.push(format!(
-            "  {} {} {when}",
-            dead_letters::address(message),
-            message["method"]
-        ));
+        let receiver = dead_letters::address(&message.r#type, &message.key);
+        lines.push(format!("  {receiver} {} {when}", json!(message.method)));
     }
-    lines.push(format!("dead letters: {}", effects["dead_letter_count"]));
-    lines.extend(
-        all("dead_letters")
-            .iter()
-            .map(|dead| format!("  {}", dead_letters::line(dead))),
-    );
+    lines.push(format!("dead letters: {}", effects.dead_letter_count));
+    for dead in &effects.dead_letters {
+        lines.push(format!("  {}", dead_letters::line(dead)));
+    }
     lines.join("\n")
 }
 
-/// A line for each field.
-fn lines(status: &Value) -> String {
-    let line = |(name, value): (&String, &Value)| match value {
-        Value::Object(_) if name == "upgrade_failure" => {
-            let word = |name: &str| value[name].as_str().unwrap_or_default();
-            format!("{name:<24} {}: {}", word("code"), word("reason"))
-        }
-        Value::String(text) => format!("{name:<24} {text}"),
-        Value::Null => format!("{name:<24} -"),
-        other => format!("{name:<24} {other}"),
+/// A line for each field, also for those that this release does not know.
+fn lines(status: &Document<GrainStatus>) -> String {
+    let line = |(name, value): (&String, &Value)| match (value, &status.upgrade_failure) {
+        (_, Some(failure)) if name == "upgrade_failure" => format!("{name:<24} {}: {}", failure.code, failure.reason),
+        (Value::String(text), _) => format!("{name:<24} {text}"),
+        (Value::Null, _) => format!("{name:<24} -"),
+        (other, _) => format!("{name:<24} {other}"),
     };
-    let lines: Vec<String> = status.as_object().into_iter().flatten().map(line).collect();
+    let lines: Vec<String> = status.json.as_object().into_iter().flatten().map(line).collect();
     lines.join("\n")
 }

@@ -4,12 +4,13 @@ use std::io::{BufRead, BufReader};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::logs::{LogPage, LogRecord, LostRecords, SilentHosts};
 use time::format_description::well_known::iso8601::{Config, EncodedConfig, Iso8601, TimePrecision};
 use time::{OffsetDateTime, UtcDateTime};
 
 use crate::address::segment;
-use crate::client::Client;
+use crate::client::{Client, parse};
+use crate::document::Document;
 use crate::output::{Format, note};
 use crate::{Failure, Target};
 
@@ -60,11 +61,11 @@ impl Logs {
         if self.follow {
             return Following::new(&client, path + "&follow=true", self.format).run();
         }
-        let page = client.value(&path)?;
-        for host in page["silent"].as_array().into_iter().flatten() {
+        let page: LogPage<Document<LogRecord>> = client.get(&path)?;
+        for host in &page.silent {
             away(host);
         }
-        for record in page["records"].as_array().into_iter().flatten() {
+        for record in &page.records {
             self.format.print(record, || line(record));
         }
         Ok(())
@@ -141,32 +142,28 @@ impl Following<'_> {
 }
 
 fn show(name: &str, data: &str, format: Format) {
-    let Ok(value) = serde_json::from_str::<Value>(data) else {
-        return;
+    let shown = match name {
+        "record" => parse(data).map(|record: Document<LogRecord>| format.print(&record, || line(&record))),
+        "lost" => parse(data).map(|LostRecords { records }| {
+            note!("granary: {records} records were discarded before they could be read");
+        }),
+        "silent" => parse(data).map(|SilentHosts { hosts }| hosts.iter().for_each(|host| away(host))),
+        _ => Ok(()),
     };
-    match name {
-        "record" => format.print(&value, || line(&value)),
-        "lost" => note!(
-            "granary: {} records were discarded before they could be read",
-            value["records"]
-        ),
-        "silent" => value["hosts"].as_array().into_iter().flatten().for_each(away),
-        _ => {}
+    if let Err(failure) = shown {
+        note!("granary: skipped an event: {failure}");
     }
 }
 
-fn away(host: &Value) {
-    let host = host.as_str().unwrap_or_default();
+fn away(host: &str) {
     note!("granary: host {host} did not respond: its records are not shown");
 }
 
 /// A record in a line for people: time, level, grain, message.
-fn line(record: &Value) -> String {
-    let word = |name: &str| record[name].as_str().unwrap_or_default();
-    let at = record["at_ms"].as_u64().map(moment).unwrap_or_default();
-    let level = word("level").to_uppercase();
-    let grain = shown(&format!("{}/{}", word("type"), word("key")));
-    format!("{at} {level:<5} {grain}  {}", shown(word("message")))
+fn line(record: &LogRecord) -> String {
+    let (at, level) = (moment(record.at_ms), record.level.to_uppercase());
+    let grain = shown(&format!("{}/{}", record.r#type, record.key));
+    format!("{at} {level:<5} {grain}  {}", shown(&record.message))
 }
 
 /// A text that does nothing to a terminal: a guest may write anything.
@@ -199,6 +196,7 @@ fn moment(millis: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::document::parsed;
     use serde_json::json;
 
     #[test]
@@ -208,7 +206,7 @@ mod tests {
             "message": "two\nlines, \u{1b}[31mred\u{1b}[0m and grün",
         });
         let says = r"2025-11-24T17:32:43.007Z WARN  counter/a/b  two\nlines, \u{1b}[31mred\u{1b}[0m and grün";
-        assert_eq!(line(&record), says);
+        assert_eq!(line(&parsed(record)), says);
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! `granary ls`: types, or a type's keys.
 
 use clap::Args;
-use serde_json::{Value, json};
+use granary_api::grains::KeyPage;
+use granary_api::modules::{Module, ModuleList};
+use serde_json::json;
 
 use crate::address::segment;
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, query};
 
@@ -40,40 +43,33 @@ impl Ls {
 }
 
 fn types(client: &Client, format: Format) -> Result<(), Failure> {
-    let modules = client.value("/v1/modules")?;
+    let list: Document<ModuleList> = client.get("/v1/modules")?;
     if format.is_json() {
-        out!("{modules}");
+        out!("{list}");
         return Ok(());
     }
-    let modules = modules["modules"].as_array().map_or(&[][..], Vec::as_slice);
-    if modules.is_empty() {
+    if list.modules.is_empty() {
         note!(
             "granary: no type is deployed: run `granary deploy` in a guest directory, or create one with `granary new NAME`"
         );
     }
-    for module in modules {
-        let word = |name: &str| module[name].as_str().unwrap_or_default().to_owned();
-        out!(
-            "{:<24} revision {:<4} {:<10} {}",
-            word("type"),
-            module["revision"],
-            word("durability"),
-            upgrading(module)
-        );
+    for module in &list.modules {
+        let (kind, revision, durability) = (&module.r#type, module.revision, &module.durability);
+        out!("{kind:<24} revision {revision} {durability:<10} {}", upgrading(module));
     }
     Ok(())
 }
 
 /// How many grains are not on the type's current revision, as far as somebody has tried to upgrade them. Empty for
 /// none.
-pub(crate) fn upgrading(module: &Value) -> String {
-    let upgrade = &module["upgrade"];
-    let stuck = match upgrade["stuck"].as_u64().unwrap_or(0) {
+pub(crate) fn upgrading(module: &Module) -> String {
+    let upgrade = module.upgrade.clone().flatten().unwrap_or_default();
+    let stuck = match upgrade.stuck {
         0 => None,
         1 => Some("1 grain failed to upgrade".to_owned()),
         more => Some(format!("{more} grains failed to upgrade")),
     };
-    let upgrading = (upgrade["running"] == true).then(|| format!("upgrading, {} left", upgrade["left"]));
+    let upgrading = upgrade.running.then(|| format!("upgrading, {} left", upgrade.left));
     let parts: Vec<String> = upgrading.into_iter().chain(stuck).collect();
     parts.join("; ")
 }
@@ -83,16 +79,11 @@ fn keys(client: &Client, kind: &str, prefix: &str, format: Format) -> Result<(),
     let mut cursor = String::new();
     loop {
         let query = format!("?limit=1000&prefix={}{cursor}", segment(prefix));
-        let page = client.value(&format!("/v1/grains/{}{query}", segment(kind)))?;
-        for key in page["keys"].as_array().into_iter().flatten() {
-            match key.as_str() {
-                Some(text) if !format.is_json() => out!("{text}"),
-                _ => out!("{}", json!({ "type": kind, "key": key })),
-            }
+        let page: KeyPage = client.get(&format!("/v1/grains/{}{query}", segment(kind)))?;
+        for key in &page.keys {
+            format.print(json!({ "type": kind, "key": key }), || key.clone());
         }
-        match &page["next"] {
-            Value::String(next) => cursor = format!("&cursor={}", segment(next)),
-            _ => return Ok(()),
-        }
+        let Some(next) = page.next else { return Ok(()) };
+        cursor = format!("&cursor={}", segment(&next));
     }
 }

@@ -23,6 +23,7 @@ mod deploy;
 mod describe;
 mod dev;
 mod doctor;
+mod document;
 mod drain;
 mod dry_run;
 mod early_answer;

@@ -1,7 +1,7 @@
 //! `granary migrate`: migrates a grain to another host.
 
 use clap::Args;
-use serde_json::json;
+use granary_api::cluster::{MigrateRequest, Migrated};
 use ureq::http::Method;
 
 use crate::address::Address;
@@ -24,12 +24,16 @@ pub(crate) struct Migrate {
 impl Migrate {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (kind, key) = self.grain.parts();
-        let body = json!({ "type": kind, "key": key, "host": self.to })
-            .to_string()
-            .into_bytes();
-        let answer = Client::new(&self.target).send(Method::POST, "/v1/cluster/migrate", body)?;
-        let pause = answer.value()?["pause_us"].as_u64().unwrap_or(0);
-        out!("moved; the grain was paused for {:.1} ms", pause as f64 / 1000.0);
+        let request = MigrateRequest {
+            r#type: kind.to_owned(),
+            key: key.to_owned(),
+            host: self.to,
+        };
+        let moved: Migrated = Client::new(&self.target).submit(Method::POST, "/v1/cluster/migrate", &request)?;
+        out!(
+            "moved; the grain was paused for {:.1} ms",
+            moved.pause_us as f64 / 1000.0
+        );
         Ok(())
     }
 }

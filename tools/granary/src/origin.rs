@@ -1,7 +1,7 @@
 //! `granary origin`: where a type's guests may send HTTP requests.
 
 use clap::Subcommand;
-use serde_json::json;
+use granary_api::config::{AllowedOrigin, OriginRequest};
 
 use crate::Failure;
 use crate::output::{Format, out};
@@ -39,15 +39,19 @@ impl Origin {
     pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Origin::Allow { of, origin, private } => {
-                of.put("origins", &origin, &json!({ "private": private }))?;
+                of.put("origins", &origin, &OriginRequest { private })?;
                 out!("allowed {origin}");
                 Ok(())
             }
-            Origin::Ls { of, format } => of.list("origins", format, |origin, entry| match entry["private"] == true {
-                true => format!("{origin}  (private addresses allowed)"),
-                false => origin.to_owned(),
-            }),
+            Origin::Ls { of, format } => of.list("origins", format, |config| config.origins.iter().map(line).collect()),
             Origin::Rm { of, origin } => of.remove("origins", &origin),
         }
+    }
+}
+
+fn line((origin, entry): (&String, &AllowedOrigin)) -> String {
+    match entry.private {
+        true => format!("{origin}  (private addresses allowed)"),
+        false => origin.clone(),
     }
 }

@@ -3,13 +3,13 @@
 use std::io::{BufRead, BufReader};
 
 use clap::Args;
+use granary_api::queries::Completeness;
 use serde::{Deserialize, Deserializer};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::address::segment;
 use crate::call::{body, described};
-use crate::client::Client;
+use crate::client::{Client, parse};
 use crate::output::{Format, note};
 use crate::{Failure, Target};
 
@@ -66,7 +66,7 @@ struct Line<'a> {
     #[serde(borrow)]
     to: Option<&'a RawValue>,
     count: Option<u64>,
-    completeness: Option<Value>,
+    completeness: Option<Completeness>,
 }
 
 /// Keeps a `null`, which is a value and a group's name like any other.
@@ -82,7 +82,7 @@ impl Query {
         let mut is_complete = false;
         ask(&Client::new(&self.target), &self.url(), arguments, |text, line| {
             if let Some(completeness) = &line.completeness {
-                is_complete = completeness["per_cent"] == 100.0 && completeness["cut"].is_null();
+                is_complete = completeness.per_cent == Some(100.0) && completeness.cut.is_none();
             }
             if format.is_json() || line.completeness.is_none() {
                 format.print(text, || shown(&line));
@@ -153,8 +153,7 @@ fn ask(client: &Client, url: &str, arguments: Vec<u8>, mut take: impl FnMut(&str
     let mut is_whole = false;
     for text in BufReader::new(client.lines(url, arguments)?).lines() {
         let text = text.map_err(|error| Failure::Unreachable(format!("the response was interrupted: {error}")))?;
-        let line: Line<'_> = serde_json::from_str(&text)
-            .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))?;
+        let line: Line<'_> = parse(&text)?;
         if let Some(completeness) = &line.completeness {
             is_whole = true;
             missing(completeness)
@@ -181,35 +180,32 @@ fn shown(line: &Line<'_>) -> String {
 }
 
 /// What an answer lacks, in words.
-fn missing(completeness: &Value) -> Vec<String> {
+fn missing(completeness: &Completeness) -> Vec<String> {
     let mut said = Vec::new();
-    let grains = &completeness["grains"];
-    let count = |name: &str| grains[name].as_u64();
-    match (completeness["per_cent"].as_f64(), count("expected"), count("answered")) {
-        _ if completeness["cut"] == "limit" => said.push("the result was cut off at --limit".to_owned()),
-        (Some(share), Some(expected), Some(answered)) if share < 100.0 => {
+    let (cut, answered) = (completeness.cut.as_deref(), completeness.grains.answered);
+    match (completeness.per_cent, completeness.grains.expected) {
+        _ if cut == Some("limit") => said.push("the result was cut off at --limit".to_owned()),
+        (Some(share), Some(expected)) if share < 100.0 => {
             said.push(format!("{answered} of {expected} grains responded ({share} %)"));
         }
-        (None, _, Some(answered)) => {
+        (None, _) => {
             said.push(format!(
                 "{answered} grains responded; the hosts could not list all grains, and values may be stale"
             ));
         }
         _ => {}
     }
-    if completeness["cut"] == "deadline" {
+    if cut == Some("deadline") {
         said.push("the deadline passed before the query finished: allow more time with --deadline".to_owned());
     }
-    for failure in completeness["failures"].as_array().into_iter().flatten() {
-        let word = |name: &str| failure[name].as_str().unwrap_or_default().to_owned();
-        said.push(format!("{}: {} ({})", word("key"), word("detail"), word("code")));
+    for failure in &completeness.failures {
+        said.push(format!("{}: {} ({})", failure.key, failure.detail, failure.code));
     }
-    for host in completeness["hosts"]["silent"].as_array().into_iter().flatten() {
-        said.push(format!("host {} did not respond", host.as_str().unwrap_or_default()));
+    for host in &completeness.hosts.silent {
+        said.push(format!("host {host} did not respond"));
     }
-    for warning in completeness["warnings"].as_array().into_iter().flatten() {
-        let word = |name: &str| warning[name].as_str().unwrap_or_default();
-        said.push(format!("--{}: {}", word("option"), word("detail")));
+    for warning in &completeness.warnings {
+        said.push(format!("--{}: {}", warning.option, warning.detail));
     }
     said
 }
@@ -217,7 +213,8 @@ fn missing(completeness: &Value) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use crate::document::parsed;
+    use serde_json::{Value, json};
 
     #[test]
     fn lines_are_columns() {
@@ -235,7 +232,7 @@ mod tests {
             "per_cent": 100.0, "grains": {"expected": 4, "answered": 4, "failed": 0},
             "hosts": {"expected": 3, "answered": 3, "silent": []}, "cut": null, "failures": [],
         });
-        assert!(missing(&completeness).is_empty());
+        assert!(missing(&parsed(completeness.clone())).is_empty());
         completeness["per_cent"] = json!(75.0);
         completeness["grains"]["answered"] = json!(3);
         completeness["failures"] = json!([{"key": "a", "code": "trap", "detail": "it trapped"}]);
@@ -245,14 +242,14 @@ mod tests {
             "a: it trapped (trap)",
             "host ab did not respond",
         ];
-        assert_eq!(missing(&completeness), said);
+        assert_eq!(missing(&parsed(completeness.clone())), said);
     }
 
     #[test]
     fn a_passed_deadline_is_named() {
         let grains = json!({"expected": 20_000, "answered": 1414});
         for share in [json!(7.07), Value::Null] {
-            let said = missing(&json!({"per_cent": share, "grains": grains, "cut": "deadline"}));
+            let said = missing(&parsed(json!({"per_cent": share, "grains": grains, "cut": "deadline"})));
             assert!(
                 said[0].starts_with("1414 ") && said[1].contains("--deadline"),
                 "{said:?}"

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::json;
+use granary_api::cluster::{BinaryStatus, HostStatus, RestartRequest, Restarting};
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -30,21 +30,22 @@ impl Restart {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let binary = absolute(self.binary)?;
         let client = Client::new(&self.target);
-        let body = json!({ "binary": binary }).to_string().into_bytes();
+        let request = RestartRequest { host: None, binary };
         let progress = Progress::new("checking the new binary and restarting");
         let requested = Instant::now();
-        let begun = client.send(Method::POST, "/v1/cluster/restart", body)?.value()?;
+        let begun: Restarting = client.submit(Method::POST, "/v1/cluster/restart", &request)?;
         let accepted = Instant::now();
         let host = until_restarted(&client, requested)?;
         let took_ms = accepted.elapsed().as_millis();
-        if client.value(&format!("/v1/cluster/hosts/{host}"))?["restart_failed"] == true {
+        let running: BinaryStatus = client.get(&format!("/v1/cluster/hosts/{host}"))?;
+        if running.restart_failed {
             let why = "the new binary failed to start, and the host continues with the previous binary and settings; see \
                  the host's log";
             return Err(Failure::Refused(why.to_owned()));
         }
-        let memories = match begun["keeps_memories"].as_bool() {
-            Some(true) => "grains stayed in memory",
-            _ => "grains will be loaded from disk on their next call",
+        let memories = match begun.keeps_memories {
+            true => "grains stayed in memory",
+            false => "grains will be loaded from disk on their next call",
         };
         drop(progress);
         out!("restarted in {took_ms} ms: {memories}");
@@ -59,11 +60,10 @@ fn until_restarted(client: &Client, requested: Instant) -> Result<String, Failur
         // Measured before asking, so that a slow response of the old binary cannot make its uptime look shorter.
         let elapsed = requested.elapsed();
         // The host's sockets stay open: whoever asks meanwhile waits for the new program.
-        if let Ok(view) = client.value("/v1/cluster")
-            && let (Some(uptime), Some(host)) = (view["uptime_ms"].as_u64(), view["host"].as_str())
-            && Duration::from_millis(uptime) < elapsed
+        if let Ok(view) = client.get::<HostStatus>("/v1/cluster")
+            && Duration::from_millis(view.uptime_ms) < elapsed
         {
-            return Ok(host.to_owned());
+            return Ok(view.host);
         }
         std::thread::sleep(PAUSE);
     }

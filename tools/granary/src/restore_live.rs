@@ -3,25 +3,18 @@
 use std::io::{IsTerminal, stdin};
 
 use clap::Args;
-use serde_json::{Value, json};
+use granary_api::states::{RestorePage, RestoreSummary};
+use granary_host::archive::format_time;
+use serde_json::json;
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::history::{self, patiently};
+use crate::history::patiently;
 use crate::output::{Format, note, note_part};
 use crate::progress::Progress;
 use crate::when::{moment, position};
 use crate::{Failure, Target};
-
-/// The counts of a report, and what each means.
-const COUNTS: [(&str, &str); 5] = [
-    ("replaced", "overwritten with their earlier state"),
-    ("recreated", "deleted since, and created again"),
-    ("kept", "created since, and kept (--delete-new deletes them)"),
-    ("deleted", "created since, and deleted"),
-    ("failed", "failed"),
-];
 
 /// The flags of `granary restore` for a running cluster.
 #[derive(Args, Debug)]
@@ -66,9 +59,9 @@ impl Live {
             confirm(kind, || restore(&client, &path, true))?;
         }
         let report = restore(&client, &path, self.dry_run)?;
-        format.print(&report, || summary(&report, self.dry_run));
-        match (report["failed"].as_u64(), self.dry_run) {
-            (Some(0), _) => Ok(()),
+        format.print(json!(report), || summary(&report, self.dry_run));
+        match (report.failed, self.dry_run) {
+            (0, _) => Ok(()),
             (_, true) => Err(Failure::Refused("some grains cannot be restored".to_owned())),
             (_, false) => Err(Failure::Refused(
                 "some grains were not restored: retry them with --grain".to_owned(),
@@ -77,7 +70,7 @@ impl Live {
     }
 }
 
-fn confirm(kind: &str, plan: impl FnOnce() -> Result<Value, Failure>) -> Result<(), Failure> {
+fn confirm(kind: &str, plan: impl FnOnce() -> Result<RestoreSummary, Failure>) -> Result<(), Failure> {
     let warning = format!("this overwrites the grains of `{kind}`");
     if !stdin().is_terminal() {
         return Err(Failure::Usage(format!(
@@ -94,13 +87,13 @@ fn confirm(kind: &str, plan: impl FnOnce() -> Result<Value, Failure>) -> Result<
 }
 
 /// Requests page after page, and adds up their counts.
-fn restore(client: &Client, path: &str, is_dry: bool) -> Result<Value, Failure> {
+fn restore(client: &Client, path: &str, is_dry: bool) -> Result<RestoreSummary, Failure> {
     let work = if is_dry { "checking" } else { "restoring" };
-    let (progress, mut counts, mut cursor) = (Progress::new(work), [0; COUNTS.len()], String::new());
+    let (progress, mut total, mut cursor) = (Progress::new(work), RestoreSummary::default(), String::new());
     loop {
         let answer = patiently(client, &Method::POST, &format!("{path}&dry_run={is_dry}{cursor}"), &[]);
         let page = answer.and_then(|answer| match answer.status.is_success() {
-            true => answer.value(),
+            true => answer.read::<RestorePage>(),
             false => Err(answer.refusal()),
         });
         let page = page.inspect_err(|_| {
@@ -110,35 +103,45 @@ fn restore(client: &Client, path: &str, is_dry: bool) -> Result<Value, Failure> 
                 ));
             }
         })?;
-        for (count, (name, _)) in counts.iter_mut().zip(COUNTS) {
-            *count += page[name].as_u64().unwrap_or(0);
+        total.replaced += page.summary.replaced;
+        total.recreated += page.summary.recreated;
+        total.kept += page.summary.kept;
+        total.deleted += page.summary.deleted;
+        total.failed += page.summary.failed;
+        total.point_ms = page.summary.point_ms;
+        for failure in &page.failures {
+            progress.note(format_args!("granary: key {}: {}", json!(failure.key), failure.detail));
         }
-        for failure in page["failures"].as_array().into_iter().flatten() {
-            let detail = failure["detail"].as_str().unwrap_or_default();
-            progress.note(format_args!("granary: key {}: {detail}", failure["key"]));
-        }
-        progress.say(format!("{work}: {} grains", counts.iter().sum::<u64>()));
-        let Some(next) = page["next"].as_str() else {
-            let mut report: Value = COUNTS.iter().map(|(name, _)| *name).zip(counts).collect();
-            report["point_ms"] = json!(page["point_ms"]);
-            return Ok(report);
-        };
-        cursor = format!("&cursor={}", segment(next));
+        let done: u64 = counts(&total).iter().map(|(count, _)| count).sum();
+        progress.say(format!("{work}: {done} grains"));
+        let Some(next) = page.next else { return Ok(total) };
+        cursor = format!("&cursor={}", segment(&next));
     }
 }
 
-fn summary(report: &Value, is_dry: bool) -> String {
+/// The counts of a report, and what each means.
+fn counts(report: &RestoreSummary) -> [(u64, &'static str); 5] {
+    [
+        (report.replaced, "overwritten with their earlier state"),
+        (report.recreated, "deleted since, and created again"),
+        (report.kept, "created since, and kept (--delete-new deletes them)"),
+        (report.deleted, "created since, and deleted"),
+        (report.failed, "failed"),
+    ]
+}
+
+fn summary(report: &RestoreSummary, is_dry: bool) -> String {
     let mut lines = if is_dry {
         "dry run; a restore would have these results"
     } else {
         "restored"
     }
     .to_owned();
-    if !report["point_ms"].is_null() {
-        lines += &format!(" (recovery point {})", history::time(&report["point_ms"]));
+    if let Some(point_ms) = report.point_ms {
+        lines += &format!(" (recovery point {})", format_time(point_ms));
     }
-    for (name, meaning) in COUNTS {
-        if let Some(count @ 1..) = report[name].as_u64() {
+    for (count, meaning) in counts(report) {
+        if count > 0 {
             lines += &format!("\n{count:>9}  {meaning}");
         }
     }

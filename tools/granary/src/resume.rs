@@ -1,6 +1,7 @@
 //! `granary resume`: ends the pause of a restored cluster.
 
 use clap::Args;
+use granary_api::cluster::Resumed;
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -17,7 +18,7 @@ pub(crate) struct Resume {
 impl Resume {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let answer = Client::new(&self.target).send(Method::POST, "/v1/cluster/resume", Vec::new())?;
-        match answer.value()?["was_paused"] == true {
+        match answer.read::<Resumed>()?.was_paused {
             true => out!("resumed schedules and outgoing HTTP"),
             false => out!("nothing was paused"),
         }

@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, stdin};
 
 use clap::Args;
+use granary_api::grains::GrainStatus;
 use ureq::http::{Method, StatusCode};
 
 use crate::address::{Address, segment};
@@ -56,7 +57,7 @@ fn delete_grain(client: &Client, grain: &Address) -> Result<(), Failure> {
 /// Whether the host says that the grain does not exist.
 fn is_absent(client: &Client, grain: &Address) -> Result<bool, Failure> {
     let answer = client.answer(Method::GET, &grain.path(), Vec::new())?;
-    Ok(answer.status.is_success() && answer.value()?["exists"] == false)
+    Ok(answer.status.is_success() && !answer.read::<GrainStatus>()?.exists)
 }
 
 fn confirm(kind: &str) -> Result<(), Failure> {

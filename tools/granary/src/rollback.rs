@@ -27,7 +27,15 @@ impl Rollback {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
         let path = format!("/v1/modules/{}/rollback", segment(&self.kind));
-        let current = client.send(Method::POST, &path, Vec::new())?.value()?;
-        deploy::finish(&client, &self.kind, current, "is current again", self.now, self.format)
+        let current = client.send(Method::POST, &path, Vec::new())?.read()?;
+        deploy::finish(
+            &client,
+            &self.kind,
+            current,
+            None,
+            "is current again",
+            self.now,
+            self.format,
+        )
     }
 }

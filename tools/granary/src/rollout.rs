@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde_json::{Value, json};
+use granary_api::cluster::{BinaryStatus, HostStatus, Member, RestartRequest, Restarting};
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -48,8 +48,11 @@ impl Rollout {
             if done > 0 {
                 std::thread::sleep(BETWEEN);
             }
-            let order = json!({ "host": host, "binary": binary }).to_string().into_bytes();
-            let ordered = client.send(Method::POST, "/v1/cluster/restart", order);
+            let request = RestartRequest {
+                host: Some(host.clone()),
+                binary: binary.clone(),
+            };
+            let ordered = client.submit::<Restarting>(Method::POST, "/v1/cluster/restart", &request);
             let begun = Instant::now();
             let back = ordered.and_then(|_| {
                 let version = until(wait, |since| is_back(&client, host, since))?;
@@ -70,11 +73,9 @@ impl Rollout {
 }
 
 /// The hosts in the order in which they restart: the one that is asked comes last.
-fn in_turn(view: &Value) -> Vec<String> {
-    let members = view["members"].as_array().into_iter().flatten();
-    let hosts = members.filter_map(|member| member["host"].as_str());
-    let mut hosts: Vec<String> = hosts.map(str::to_owned).collect();
-    hosts.sort_by_key(|host| view["host"] == host.as_str());
+fn in_turn(view: &HostStatus) -> Vec<String> {
+    let mut hosts: Vec<String> = view.members.iter().map(|member| member.host.clone()).collect();
+    hosts.sort_by_key(|host| *host == view.host);
     hosts
 }
 
@@ -97,27 +98,23 @@ fn until<T>(wait: Duration, look: impl Fn(Duration) -> Result<Result<T, String>,
 /// since the order.
 fn is_back(client: &Client, host: &str, since: Duration) -> Result<Result<String, String>, Failure> {
     // The host that is asked may be the one that restarts.
-    let program = match client.value(&format!("/v1/cluster/hosts/{host}")) {
+    let program: BinaryStatus = match client.get(&format!("/v1/cluster/hosts/{host}")) {
         Ok(program) => program,
         Err(failure) => return Ok(Err(failure.to_string())),
     };
-    let up = program["uptime_ms"].as_u64().map(Duration::from_millis);
-    if up.is_none_or(|up| up > since) {
+    if Duration::from_millis(program.uptime_ms) > since {
         return Ok(Err("the previous binary is still running".to_owned()));
     }
-    if program["restart_failed"] == true {
+    if program.restart_failed {
         let why = "the new binary failed to start and the previous one is still running; see the host's log";
         return Err(Failure::Refused(why.to_owned()));
     }
-    Ok(match program["not_ready"].as_str() {
-        Some(why) => Err(why.to_owned()),
-        None => Ok(program["version"].as_str().unwrap_or("?").to_owned()),
-    })
+    Ok(program.not_ready.map_or(Ok(program.version), Err))
 }
 
 /// Whether all hosts are there and have all their copies: only then can one be missing for a while. Returns the view.
-fn is_whole(client: &Client) -> Result<Result<Value, String>, Failure> {
-    let view = client.value("/v1/cluster")?;
+fn is_whole(client: &Client) -> Result<Result<HostStatus, String>, Failure> {
+    let view = client.get("/v1/cluster")?;
     Ok(match lacks(&view) {
         None => Ok(view),
         Some(lacks) => Err(lacks),
@@ -125,23 +122,27 @@ fn is_whole(client: &Client) -> Result<Result<Value, String>, Failure> {
 }
 
 /// What a cluster lacks.
-fn lacks(view: &Value) -> Option<String> {
-    let members = view["members"].as_array().into_iter().flatten();
-    let is_there = |member: &&Value| {
-        let state = member["state"].as_str().unwrap_or("alive");
-        state == "alive" && member["in_configuration"] != false
+fn lacks(view: &HostStatus) -> Option<String> {
+    let cluster = view.cluster.as_ref()?;
+    let is_there = |member: &Member| {
+        member
+            .status
+            .as_ref()
+            .is_some_and(|it| it.state == "alive" && it.in_configuration)
     };
-    if let Some(missing) = members.clone().find(|member| !is_there(member)) {
-        let host = missing["host"].as_str().unwrap_or("?");
+    if let Some(Member { host, .. }) = view.members.iter().find(|member| !is_there(member)) {
         return Some(format!("host {host} is unavailable; see `granary status`"));
     }
-    let lacking = view["cluster"]["slots_degraded"].as_u64().filter(|slots| *slots > 0)?;
+    let lacking = cluster.slots_degraded.filter(|slots| *slots > 0)?;
     Some(format!("{lacking} slots are under-replicated"))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::document::parsed;
 
     #[test]
     fn the_host_that_is_asked_comes_last_and_nobody_while_one_is_missing() {
@@ -154,13 +155,13 @@ mod tests {
                 { "host": "cc", "state": "alive", "in_configuration": true },
             ],
         });
-        assert_eq!(in_turn(&view), ["bb", "cc", "aa"]);
-        assert_eq!(lacks(&view), None);
+        assert_eq!(in_turn(&parsed(view.clone())), ["bb", "cc", "aa"]);
+        assert_eq!(lacks(&parsed(view.clone())), None);
         view["cluster"]["slots_degraded"] = json!(3);
-        assert!(lacks(&view).unwrap().contains("3 slots"));
+        assert!(lacks(&parsed(view.clone())).unwrap().contains("3 slots"));
         view["members"][1]["state"] = json!("suspect");
-        assert!(lacks(&view).unwrap().contains("bb"));
-        let alone = json!({ "host": "aa", "members": [{ "host": "aa", "address": "127.0.0.1:7777" }] });
+        assert!(lacks(&parsed(view.clone())).unwrap().contains("bb"));
+        let alone = parsed(json!({ "host": "aa", "members": [{ "host": "aa", "address": "127.0.0.1:7777" }] }));
         assert_eq!((in_turn(&alone), lacks(&alone)), (vec!["aa".to_owned()], None));
     }
 }

@@ -7,9 +7,9 @@ use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use granary_api::config::{self, SecretRequest};
 use granary_host::text_file;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
-use serde_json::{Value, json};
 
 use crate::Failure;
 use crate::output::{Format, note, note_part, out};
@@ -62,11 +62,12 @@ impl Secret {
                 file,
                 new_key,
             } => {
-                let body = json!({ "value": read(file.as_deref())?, "origin": origin, "new_key": new_key });
-                let config = of.put("secrets", &name, &body)?;
-                let origin = config["secrets"][&name]["origin"].as_str().unwrap_or(&origin);
+                let value = read(file.as_deref())?;
+                let request = SecretRequest { value, origin, new_key };
+                let config = of.put("secrets", &name, &request)?;
+                let origin = config.secrets.get(&name).map_or(&request.origin, |set| &set.origin);
                 out!("set {name} for {origin}");
-                if config["origins"][origin].is_null() {
+                if !config.origins.contains_key(origin) {
                     note!(
                         "note: the origin is not allowed yet: run `granary origin allow {} {origin}`, with --private if \
                          its address is private",
@@ -75,15 +76,15 @@ impl Secret {
                 }
                 Ok(())
             }
-            Secret::Ls { of, format } => of.list("secrets", format, line),
+            Secret::Ls { of, format } => of.list("secrets", format, |config| config.secrets.iter().map(line).collect()),
             Secret::Rm { of, name } => of.remove("secrets", &name),
         }
     }
 }
 
-fn line(name: &str, secret: &Value) -> String {
-    let origin = secret["origin"].as_str().unwrap_or_default();
-    match secret["problem"].as_str() {
+fn line((name, secret): (&String, &config::Secret)) -> String {
+    let origin = &secret.origin;
+    match &secret.problem {
         Some(problem) => format!("{name}  {origin}  (cannot be decrypted: {problem})"),
         None => format!("{name}  {origin}"),
     }

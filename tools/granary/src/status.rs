@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::cluster::{BrokenLink, Database, HostStatus, Member, Paused};
+use granary_api::modules::{Module, ModuleList};
 
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::{Format, out};
 use crate::{Failure, Target, ls, units};
 
@@ -21,20 +23,19 @@ pub(crate) struct Status {
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let client = Client::new(&self.target);
-        let mut view = client.value("/v1/cluster")?;
-        let modules = client.value("/v1/modules")?["modules"].take();
+        let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
+        let mut list: Document<ModuleList> = client.get("/v1/modules")?;
         if self.format.is_json() {
-            view["modules"] = modules;
+            view.json["modules"] = list.json["modules"].take();
             out!("{view}");
             return Ok(());
         }
-        let modules = modules.as_array().into_iter().flatten();
         let parts = [
             host(&view),
-            database(&view["database"]),
+            view.database.as_ref().map(database).unwrap_or_default(),
             cluster(&view),
             recovery(&view),
-            modules.map(module).collect(),
+            list.modules.iter().map(module).collect(),
         ];
         let parts: Vec<String> = parts
             .into_iter()
@@ -47,40 +48,28 @@ impl Status {
 }
 
 /// The lines about the host that answers.
-fn host(view: &Value) -> Vec<String> {
-    let up = Duration::from_millis(view["uptime_ms"].as_u64().unwrap_or(0));
-    let memory = &view["memory"];
-    let size = |name: &str| units::size(memory[name].as_u64().unwrap_or(0));
+fn host(view: &HostStatus) -> Vec<String> {
+    let (up, memory) = (Duration::from_millis(view.uptime_ms), &view.memory);
+    let (taken, budget) = (units::size(memory.taken_bytes), units::size(memory.budget_bytes));
     vec![
-        format!("host    {} at {}", word(view, "host"), word(view, "address")),
-        format!("version granary {}, up {}", word(view, "version"), units::span(up)),
-        format!(
-            "memory  {} of {}, {} grains",
-            size("taken_bytes"),
-            size("budget_bytes"),
-            memory["grains_in_memory"]
-        ),
-        match view["dirty_tracking_reason"].as_str() {
-            Some(reason) => format!("pages   tracked by {}: {reason}", word(view, "dirty_tracking")),
-            None => format!("pages   tracked by {}", word(view, "dirty_tracking")),
+        format!("host    {} at {}", view.host, view.address),
+        format!("version granary {}, up {}", view.version, units::span(up)),
+        format!("memory  {taken} of {budget}, {} grains", memory.grains_in_memory),
+        match &view.dirty_tracking_reason {
+            Some(reason) => format!("pages   tracked by {}: {reason}", view.dirty_tracking),
+            None => format!("pages   tracked by {}", view.dirty_tracking),
         },
     ]
 }
 
-/// Lines about the database; none with embedded storage.
-fn database(database: &Value) -> Vec<String> {
-    let Some(url) = database["url"].as_str() else {
-        return Vec::new();
-    };
-    let state = if database["available"] == true {
-        "available"
-    } else {
-        "unavailable"
-    };
-    let error = database["error"]
-        .as_str()
-        .map(|error| format!("        last error: {}", error.trim_start_matches("database: ")));
-    [format!("storage {url}, {state}")].into_iter().chain(error).collect()
+fn database(database: &Database) -> Vec<String> {
+    let state = if database.available { "available" } else { "unavailable" };
+    let error = database.error.as_ref();
+    let error = error.map(|error| format!("        last error: {}", error.trim_start_matches("database: ")));
+    [format!("storage {}, {state}", database.url)]
+        .into_iter()
+        .chain(error)
+        .collect()
 }
 
 const HEAD: [&str; 11] = [
@@ -88,72 +77,52 @@ const HEAD: [&str; 11] = [
 ];
 
 /// Lines about the cluster and its hosts; none for a host alone.
-fn cluster(view: &Value) -> Vec<String> {
-    let cluster = &view["cluster"];
-    if cluster.is_null() {
+fn cluster(view: &HostStatus) -> Vec<String> {
+    let Some(cluster) = &view.cluster else {
         return Vec::new();
-    }
+    };
     let mut rows = vec![HEAD.map(str::to_owned)];
-    let members = view["members"].as_array().into_iter().flatten();
-    rows.extend(members.map(|of| member(of, of["host"] == view["host"])));
+    rows.extend(view.members.iter().map(|of| member(of, of.host == view.host)));
     let mut lines = table(&rows);
-    let copies = match cluster["slots_degraded"]
-        .as_u64()
-        .filter(|_| view["database"].is_null())
-    {
+    let copies = match cluster.slots_degraded.filter(|_| view.database.is_none()) {
         None => String::new(),
         Some(0) => "; all slots are fully replicated".to_owned(),
         Some(1) => "; 1 slot is under-replicated".to_owned(),
         Some(lacking) => format!("; {lacking} slots are under-replicated"),
     };
-    lines.push(format!("configuration {}{copies}", cluster["configuration"]));
-    let levels = ["format_level", "format_level_supported"].map(|name| cluster[name].as_u64());
-    match levels {
+    lines.push(format!("configuration {}{copies}", cluster.configuration));
+    match [cluster.format_level, cluster.format_level_supported] {
         [Some(level), Some(supported)] if level < supported => lines.push(format!(
             "format level {level}; it rises to {supported} once every member is upgraded and running"
         )),
         [Some(level), _] => lines.push(format!("format level {level}")),
         _ => {}
     }
-    if let Some(count @ 1..) = cluster["slots_without_quorum"].as_u64() {
+    if let count @ 1.. = cluster.slots_without_quorum {
         lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
     }
-    lines.extend(
-        cluster["broken_links"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(broken_link),
-    );
+    lines.extend(cluster.broken_links.iter().map(broken_link));
     lines
 }
 
 /// Lines about the archive, and about the pause after a restore.
-fn recovery(view: &Value) -> Vec<String> {
-    let (mut lines, archive) = (Vec::new(), &view["archive"]);
-    if !archive.is_null() {
-        let age = units::span(Duration::from_millis(
-            archive["recovery_point_age_ms"].as_u64().unwrap_or(0),
-        ));
-        let point = match archive["recovery_point"].as_str() {
+fn recovery(view: &HostStatus) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(archive) = &view.archive {
+        let age = units::span(Duration::from_millis(archive.recovery_point_age_ms));
+        let point = match &archive.recovery_point {
             Some(time) => format!("recovery point {time} ({age} ago)"),
             None => "no recovery point is known yet".to_owned(),
         };
-        let images = if archive["writing_images"] == true {
-            ", writing images"
-        } else {
-            ""
+        let images = if archive.writing_images { ", writing images" } else { "" };
+        let gaps = match archive.gaps {
+            0 => String::new(),
+            gaps => format!(", gaps in its history: {gaps}"),
         };
-        let gaps = archive["gaps"].as_u64().filter(|gaps| *gaps > 0);
-        let gaps = gaps.map_or_else(String::new, |gaps| format!(", gaps in its history: {gaps}"));
-        lines.push(format!("archive {}: {point}{images}{gaps}", word(archive, "url")));
-        lines.extend(
-            archive["error"]
-                .as_str()
-                .map(|error| format!("        failing: {error}")),
-        );
+        lines.push(format!("archive {}: {point}{images}{gaps}", cell(archive.url.as_ref())));
+        lines.extend(archive.error.as_ref().map(|error| format!("        failing: {error}")));
     }
-    if let Some(time) = view["paused"]["restored_to"].as_str() {
+    if let Some(Paused { restored_to: time }) = &view.paused {
         lines.push(format!(
             "paused  schedules and outgoing HTTP, since the restore to {time}; continue with `granary resume`"
         ));
@@ -161,46 +130,38 @@ fn recovery(view: &Value) -> Vec<String> {
     lines
 }
 
-fn broken_link(link: &Value) -> String {
-    let relay = match link["via"].as_str() {
+fn broken_link(link: &BrokenLink) -> String {
+    let relay = match &link.via {
         Some(via) => format!("relayed through {via}"),
         None => "no relay is available".to_owned(),
     };
-    format!("broken link {} -> {}: {relay}", word(link, "from"), word(link, "to"))
+    format!("broken link {} -> {}: {relay}", link.from, link.to)
 }
 
 /// A host's row; a star marks the one that answers.
-fn member(member: &Value, answers: bool) -> [String; HEAD.len()] {
+fn member(member: &Member, answers: bool) -> [String; HEAD.len()] {
     let mark = if answers { '*' } else { ' ' };
-    let count = |name: &str| member[name].as_u64().map_or("-".to_owned(), |count| count.to_string());
-    let percent = |name: &str| {
-        member[name]
-            .as_u64()
-            .map_or("-".to_owned(), |permille| format!("{} %", permille / 10))
-    };
-    let wait = member["queue_wait_ms"]
-        .as_u64()
-        .map_or("-".to_owned(), |wait| format!("{wait} ms"));
-    let state = match (word(member, "state"), &member["in_configuration"]) {
-        (state @ ("alive" | "suspect"), Value::Bool(false)) => format!("{state}, joining"),
-        (state, _) => state.to_owned(),
-    };
-    let impairments = [("low_disk", ", low disk"), ("compiling", ", compiling")].into_iter();
-    let impairments = impairments.filter(|(field, _)| member[*field] == true);
-    let state = impairments.fold(state, |state, (_, text)| state + text);
-    let zone = member["zone"].as_str().filter(|zone| !zone.is_empty()).unwrap_or("-");
+    let status = member.status.clone().unwrap_or_default();
+    let percent = |permille: Option<u16>| cell(permille.map(|permille| format!("{} %", permille / 10)));
+    let is_joining = !status.in_configuration && matches!(status.state.as_str(), "alive" | "suspect");
+    let remarks = [
+        (is_joining, ", joining"),
+        (status.low_disk, ", low disk"),
+        (status.compiling, ", compiling"),
+    ];
+    let remarks = remarks.into_iter().filter(|(applies, _)| *applies);
     [
-        format!("{mark} {}", word(member, "host")),
-        word(member, "address").to_owned(),
-        word(member, "version").to_owned(),
-        state,
-        zone.to_owned(),
-        count("weight"),
-        count("slots"),
-        count("activations"),
-        percent("cpu_permille"),
-        percent("memory_permille"),
-        wait,
+        format!("{mark} {}", member.host),
+        cell(member.address.as_ref()),
+        cell(status.version),
+        remarks.fold(status.state, |state, (_, text)| state + text),
+        cell(status.zone.filter(|zone| !zone.is_empty())),
+        cell(status.weight),
+        status.slots.to_string(),
+        cell(status.activations),
+        percent(status.cpu_permille),
+        percent(status.memory_permille),
+        cell(status.queue_wait_ms.map(|wait| format!("{wait} ms"))),
     ]
 }
 
@@ -218,30 +179,32 @@ fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     rows.iter().map(line).collect()
 }
 
-fn module(module: &Value) -> String {
-    let kind = format!("type {}", word(module, "type"));
-    let line = format!("{kind:<24} revision {} {}", module["revision"], ls::upgrading(module));
+fn module(module: &Module) -> String {
+    let kind = format!("type {}", module.r#type);
+    let line = format!("{kind:<24} revision {} {}", module.revision, ls::upgrading(module));
     line.trim_end().to_owned()
 }
 
-fn word<'a>(value: &'a Value, name: &str) -> &'a str {
-    value[name].as_str().unwrap_or("-")
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::document::parsed;
     use serde_json::json;
 
     #[test]
     fn a_host_s_state_includes_its_impairments() {
-        let row = member(&json!({ "state": "alive", "low_disk": true, "compiling": true }), false);
+        let impaired = json!({ "state": "alive", "in_configuration": true, "low_disk": true, "compiling": true });
+        let row = member(&parsed(impaired), false);
         assert!(row.contains(&"alive, low disk, compiling".to_owned()), "{row:?}");
     }
 
     #[test]
     fn slots_without_a_quorum_get_a_line() {
-        let lines = |count: u64| cluster(&json!({ "cluster": { "slots_without_quorum": count } }));
+        let lines = |count: u64| cluster(&parsed(json!({ "cluster": { "slots_without_quorum": count } })));
         assert_eq!(
             lines(9).last().unwrap(),
             "slots without a quorum: 9; their grains are unavailable"
@@ -252,7 +215,7 @@ mod tests {
     #[test]
     fn broken_links_are_listed_with_their_relays() {
         let links = json!([{ "from": "aa", "to": "cc", "via": "bb" }, { "from": "cc", "to": "aa", "via": null }]);
-        let lines = cluster(&json!({ "cluster": { "broken_links": links } }));
+        let lines = cluster(&parsed(json!({ "cluster": { "broken_links": links } })));
         let says = [
             "broken link aa -> cc: relayed through bb",
             "broken link cc -> aa: no relay is available",
@@ -279,7 +242,7 @@ mod tests {
             "  cc    10.0.0.3:7778  -        alive, joining  -           -      0       -     -       -     -",
             "configuration 7; 12 slots are under-replicated",
         ];
-        assert_eq!(cluster(&view), says);
-        assert!(cluster(&json!({ "host": "aa", "members": [{ "host": "aa" }] })).is_empty());
+        assert_eq!(cluster(&parsed(view)), says);
+        assert!(cluster(&parsed(json!({ "host": "aa", "members": [{ "host": "aa" }] }))).is_empty());
     }
 }

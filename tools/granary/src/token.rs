@@ -1,7 +1,7 @@
 //! `granary token`: a word with which one more host joins the cluster.
 
 use clap::Args;
-use serde_json::json;
+use granary_api::cluster::{JoinToken, JoinTokenRequest};
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -21,9 +21,11 @@ pub(crate) struct Token {
 impl Token {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let valid = units::duration_of("--valid", &self.valid).map_err(Failure::Usage)?;
-        let body = json!({ "valid_s": valid.as_secs() }).to_string().into_bytes();
-        let answer = Client::new(&self.target).send(Method::POST, "/v1/cluster/token", body)?;
-        out!("{}", answer.value()?["token"].as_str().unwrap_or_default());
+        let request = JoinTokenRequest {
+            valid_s: valid.as_secs(),
+        };
+        let issued: JoinToken = Client::new(&self.target).submit(Method::POST, "/v1/cluster/token", &request)?;
+        out!("{}", issued.token);
         Ok(())
     }
 }

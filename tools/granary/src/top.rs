@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::activity::{Activity, BusyGrain};
 
 use crate::address::segment;
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target, units};
 
@@ -35,30 +36,25 @@ impl Top {
         if let Some(kind) = &self.kind {
             path += &format!("&type={}", segment(kind));
         }
-        let found = Client::new(&self.target).value(&path)?;
-        for host in found["silent"].as_array().into_iter().flatten() {
-            note!(
-                "host {} did not respond: its grains are not shown",
-                host.as_str().unwrap_or("-")
-            );
+        let found: Activity<Document<BusyGrain>> = Client::new(&self.target).get(&path)?;
+        for host in &found.silent {
+            note!("host {host} did not respond: its grains are not shown");
         }
-        let grains = found["grains"].as_array().map_or(&[][..], Vec::as_slice);
         if !self.format.is_json() {
             out!("CALLS/S     CPU      MEMORY     SLOWEST  FAILED  GRAIN");
         }
-        grains.iter().for_each(|grain| self.format.print(grain, || line(grain)));
+        for grain in &found.grains {
+            self.format.print(grain, || line(grain));
+        }
         Ok(())
     }
 }
 
-fn line(grain: &Value) -> String {
-    let number = |name: &str| grain[name].as_u64().unwrap_or(0);
-    let word = |name: &str| grain[name].as_str().unwrap_or("-");
-    let calls = grain["turns_per_s"].as_f64().unwrap_or(0.0);
-    let cpu = number("running_us_per_s") as f64 / 10_000.0;
-    let memory = units::size(number("memory_bytes"));
-    let slowest = format!("{:.1?}", Duration::from_micros(number("slowest_us")));
-    let (failed, kind, key) = (number("failed"), word("type"), word("key"));
+fn line(grain: &BusyGrain) -> String {
+    let (calls, cpu) = (grain.turns_per_s, grain.running_us_per_s as f64 / 10_000.0);
+    let memory = units::size(grain.memory_bytes);
+    let slowest = format!("{:.1?}", Duration::from_micros(grain.slowest_us));
+    let (failed, kind, key) = (grain.failed, &grain.r#type, &grain.key);
     format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}  {kind}/{key}")
 }
 
@@ -67,6 +63,7 @@ mod tests {
     use serde_json::json;
 
     use super::line;
+    use crate::document::parsed;
 
     #[test]
     fn a_grain_has_a_line() {
@@ -75,7 +72,7 @@ mod tests {
             "slowest_us": 3_230, "failed": 1,
         });
         assert_eq!(
-            line(&grain),
+            line(&parsed(grain)),
             "   17.4   2.1 %   128.0 KiB       3.2ms       1  room/a b"
         );
     }

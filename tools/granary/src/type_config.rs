@@ -1,11 +1,13 @@
 //! What `granary config`, `granary secret` and `granary origin` share: requests to `/v1/config/{type}`.
 
 use clap::Args;
-use serde_json::Value;
+use granary_api::config::TypeConfig;
+use serde::Serialize;
 use ureq::http::Method;
 
 use crate::address::segment;
 use crate::client::Client;
+use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::{Failure, Target};
 
@@ -20,31 +22,31 @@ pub(crate) struct OfType {
 }
 
 impl OfType {
-    /// Returns the entries of `values`, `secrets` or `origins`.
-    pub(crate) fn section(&self, section: &str) -> Result<Value, Failure> {
-        Ok(Client::new(&self.target).value(&self.path())?[section].take())
+    pub(crate) fn get(&self) -> Result<Document<TypeConfig>, Failure> {
+        Client::new(&self.target).get(&self.path())
     }
 
-    /// Prints a section, with `line` for each name and entry.
-    pub(crate) fn list(&self, section: &str, format: Format, line: fn(&str, &Value) -> String) -> Result<(), Failure> {
-        let entries = self.section(section)?;
+    /// Prints a section: its JSON, or the `lines` that describe its entries.
+    pub(crate) fn list(
+        &self,
+        section: &str,
+        format: Format,
+        lines: fn(&TypeConfig) -> Vec<String>,
+    ) -> Result<(), Failure> {
+        let config = self.get()?;
         if format.is_json() {
-            out!("{entries}");
-            return Ok(());
-        }
-        for (name, entry) in entries.as_object().into_iter().flatten() {
-            out!("{}", line(name, entry));
+            out!("{}", config.json[section]);
+        } else {
+            lines(&config).iter().for_each(|line| out!("{line}"));
         }
         Ok(())
     }
 
     /// Sets an entry and returns the type's whole configuration.
-    pub(crate) fn put(&self, section: &str, name: &str, body: &Value) -> Result<Value, Failure> {
+    pub(crate) fn put(&self, section: &str, name: &str, body: &impl Serialize) -> Result<TypeConfig, Failure> {
         let client = Client::new(&self.target);
         let path = format!("{}/{section}/{}", self.path(), segment(name));
-        let config = client
-            .send(Method::PUT, &path, body.to_string().into_bytes())?
-            .value()?;
+        let config = client.submit(Method::PUT, &path, body)?;
         // Configuring before the first deploy is fine, but a misspelt type looks the same.
         let module = client.answer(Method::GET, &format!("/v1/modules/{}", segment(&self.kind)), Vec::new());
         if module.is_ok_and(|answer| answer.status == 404) {

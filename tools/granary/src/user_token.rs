@@ -1,7 +1,8 @@
 //! `granary user-token`: has the host of `granary dev` mint an end user's token.
 
 use clap::Args;
-use serde_json::{Map, Value, json};
+use granary_api::credentials::{self, UserTokenRequest};
+use serde_json::{Map, Value};
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -39,9 +40,14 @@ impl UserToken {
             .iter()
             .map(claim)
             .collect::<Result<Map<String, Value>, Failure>>()?;
-        let body = json!({ "subject": self.subject, "claims": claims, "valid": self.valid });
-        let answer = Client::new(&self.target).send(Method::POST, "/v1/dev/token", body.to_string().into_bytes())?;
-        out!("{}", answer.value()?["token"].as_str().unwrap_or_default());
+        let request = UserTokenRequest {
+            subject: self.subject,
+            claims,
+            valid: Some(self.valid),
+        };
+        let issued: credentials::UserToken =
+            Client::new(&self.target).submit(Method::POST, "/v1/dev/token", &request)?;
+        out!("{}", issued.token);
         Ok(())
     }
 }

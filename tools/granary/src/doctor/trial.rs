@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use granary_api::cluster::HostStatus;
 use granary_host::config::HostConfig;
 use granary_host::host::{Host, machine_memory};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::oneshot;
 
 use super::finding::Finding;
@@ -44,7 +45,7 @@ pub(super) fn examine(mut config: HostConfig, folder: &Path) -> Vec<Finding> {
 }
 
 /// The host's view of itself, and how long it took to start.
-fn ask(config: HostConfig) -> Result<(Value, Duration), String> {
+fn ask(config: HostConfig) -> Result<(HostStatus, Duration), String> {
     let by_socket = Target::of_folder(&config.data);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start runtime threads: {error}"))?;
@@ -56,7 +57,7 @@ fn ask(config: HostConfig) -> Result<(Value, Duration), String> {
         let serving = tokio::spawn(host.run_until(Box::pin(async {
             let _ = stopped.await;
         })));
-        let asking = tokio::task::spawn_blocking(move || Client::new(&by_socket).value("/v1/cluster"));
+        let asking = tokio::task::spawn_blocking(move || Client::new(&by_socket).get("/v1/cluster"));
         let view = asking.await;
         drop(stop);
         let _ = serving.await;
@@ -65,8 +66,8 @@ fn ask(config: HostConfig) -> Result<(Value, Duration), String> {
     })
 }
 
-fn memory(view: &Value, has_own_budget: bool, machine: u64) -> Finding {
-    let budget = view["memory"]["budget_bytes"].as_u64().unwrap_or(0);
+fn memory(view: &HostStatus, has_own_budget: bool, machine: u64) -> Finding {
+    let budget = view.memory.budget_bytes;
     let of = match has_own_budget {
         true => ", set by --memory-budget",
         // Without a limit it's more than half of the machine's.
@@ -82,10 +83,10 @@ fn memory(view: &Value, has_own_budget: bool, machine: u64) -> Finding {
     Finding::good_if(budget >= MEMORY_LEAST, "memory", found, advice).with(figures)
 }
 
-fn changed_pages(view: &Value) -> Finding {
+fn changed_pages(view: &HostStatus) -> Finding {
     const ABOUT: &str = "changed pages";
-    let method = view["dirty_tracking"].as_str().unwrap_or("-");
-    match view["dirty_tracking_reason"].as_str() {
+    let method = &view.dirty_tracking;
+    match &view.dirty_tracking_reason {
         None => Finding::good(ABOUT, format!("tracked by {method}")),
         Some(reason) => Finding::fair(
             ABOUT,
@@ -103,10 +104,17 @@ fn changed_pages(view: &Value) -> Finding {
 mod tests {
     use super::super::finding::State;
     use super::*;
+    use crate::document::parsed;
 
     #[test]
     fn memory_is_judged_by_what_a_host_would_take() {
-        let found = |budget: u64, is_own| memory(&json!({ "memory": { "budget_bytes": budget } }), is_own, 8 << 30);
+        let found = |budget: u64, is_own| {
+            memory(
+                &parsed(json!({ "memory": { "budget_bytes": budget } })),
+                is_own,
+                8 << 30,
+            )
+        };
         assert_eq!(found(5 << 30, false).state, State::Good);
         assert!(found(1 << 30, false).lines().contains("cgroup"));
         assert_eq!(found(128 << 20, false).state, State::Fair);
@@ -115,8 +123,11 @@ mod tests {
 
     #[test]
     fn the_way_to_userfaultfd_is_told() {
-        let found =
-            |reason: &str| changed_pages(&json!({ "dirty_tracking": "compare", "dirty_tracking_reason": reason }));
+        let found = |reason: &str| {
+            changed_pages(&parsed(
+                json!({ "dirty_tracking": "compare", "dirty_tracking_reason": reason }),
+            ))
+        };
         assert!(
             found("userfaultfd: Operation not permitted (os error 1)")
                 .lines()
@@ -128,7 +139,7 @@ mod tests {
                 .contains("6.7")
         );
         assert_eq!(
-            changed_pages(&json!({ "dirty_tracking": "userfaultfd" })).state,
+            changed_pages(&parsed(json!({ "dirty_tracking": "userfaultfd" }))).state,
             State::Good
         );
     }
