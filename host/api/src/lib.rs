@@ -2,7 +2,7 @@
 //!
 //! The command line also talks to hosts of other releases. So a response may lack any field or have unknown ones, and
 //! words such as states and codes are strings, not enums. A field that older hosts omit is an `Option` wherever its
-//! default value would mislead. A page is generic over its items, so that a client can keep fields that it does not know.
+//! default value would mislead. A page is generic over its items, so that a client can keep unknown fields.
 //!
 //! **Not here:** query strings, headers, and the lines and events that hosts assemble from guests' JSON as text.
 
