@@ -34,6 +34,7 @@ const NEVER: &[(&str, &[&str])] = &[
     ("granary-tests", HOST),
 ];
 const HOST: &[&str] = &[
+    "granary-api",
     "granary-base",
     "granary-cluster",
     "granary-core",
