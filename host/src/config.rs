@@ -10,7 +10,7 @@ use granary_core::activation::Limits;
 use granary_http::HttpConfig;
 pub use granary_outgoing::ClientConfig as OutgoingConfig;
 pub use granary_postgres::Config as DatabaseConfig;
-pub use granary_services::ArchiveConfig;
+pub use granary_services::backup::ArchiveConfig;
 use granary_storage::StorageConfig;
 use granary_wasm::WasmConfig;
 use granary_wasm::snapshot::SnapshotConfig;

@@ -10,6 +10,7 @@ pub use granary_http::state_lines::fuzz_state_line;
 pub use granary_outgoing::fuzz_request;
 pub use granary_postgres::{fuzz_chunk, fuzz_url};
 pub use granary_runtime::activation::{fuzz_floats, fuzz_unrepresentable};
-pub use granary_services::{fuzz_bundle, fuzz_condition};
+pub use granary_services::history::fuzz_bundle;
+pub use granary_services::query::fuzz_condition;
 pub use granary_storage::fuzzing::{head_value, image_file, log_replay};
 pub use granary_wasm::fuzzing::{module, pool};

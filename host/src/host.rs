@@ -48,7 +48,7 @@ use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
 use granary_runtime::restart::{self, Handover, Manifest, Restarter, Restarts};
 use granary_runtime::type_config::TypeConfigs;
-use granary_services::{Executable, Operations};
+use granary_services::Services;
 use granary_storage::{DATA_LOSS_MARKER, SledStorage, Storage, StorageError};
 use granary_wasm::snapshot::{Method, Tracking};
 use granary_wasm::{CheckedModule, Engine, Pool};
@@ -153,12 +153,12 @@ impl Host {
         let calls = Calls::new(catalog.clone(), config.http.admission(threads));
         let (member, handle) = open_member(&config, &parts, &owner, before).await?.unzip();
         let (restarter, restarts) = restart::restarter();
-        let program = Executable::new(restarter.clone(), before.is_some_and(Handover::is_back));
+        let binary = (restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
-        let operations = Operations::new(calls.clone(), member.clone(), program, background);
-        let tasks = start_tasks(&config, &operations);
+        let services = Services::new(calls, member.clone(), binary, config.archive.clone(), background);
+        let tasks = start_tasks(&config, &services);
         let membership = match (&member, handle) {
-            (Some(member), Some(handle)) => Some(take_part(&operations, member, handle, &audit).await?),
+            (Some(member), Some(handle)) => Some(take_part(&services, member, handle, &audit).await?),
             _ => None,
         };
 
@@ -168,9 +168,7 @@ impl Host {
         let facts = Arc::new(facts(&parts, address));
         let (reloader, reloads) = http::reloader();
         let http = HttpParts {
-            calls,
-            operations: operations.clone(),
-            modules: parts.modules.clone(),
+            services: services.clone(),
             facts: facts.clone(),
             metrics: parts.metrics.registry().clone(),
             config: config.http,
@@ -195,7 +193,7 @@ impl Host {
             reloader,
             restarter,
             restarts,
-            running: Running::new(operations, tasks, monitor, member, membership),
+            running: Running::new(services, tasks, monitor, member, membership),
         })
     }
 
@@ -211,7 +209,7 @@ impl Host {
 
     /// Returns the spans of traced requests, for whoever sends them to a collector.
     pub fn spans(&self) -> Arc<Spans> {
-        self.running.operations.catalog().parts.spans.clone()
+        self.running.services.parts().spans.clone()
     }
 
     /// Returns a handle that makes the host read its files again.
@@ -244,12 +242,12 @@ impl Host {
 
     async fn serve(self, mut shutdown: HostFuture<()>) -> Ended {
         let (mut running, mut restarts, modules) = (self.running, self.restarts, self.modules);
-        let (operations, member) = (running.operations.clone(), running.member.clone());
+        let (services, member) = (running.services.clone(), running.member.clone());
         // Not with the other tasks: before it has joined, a member would activate grains as if it were standalone.
-        let wake = threads::task("wake", operations.clone().wake_due_grains());
+        let wake = threads::task("wake", services.scheduler.clone().run());
         running.tasks.spawn(wake);
         running.start_archiver();
-        let catalog = operations.catalog().clone();
+        let catalog = services.calls.catalog.clone();
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);
         let addresses = Addresses::lines(self.address, self.cluster_listen.into_iter().chain(advertised));
@@ -259,10 +257,10 @@ impl Host {
         let restart = async {
             let inventory = || [modules.in_use(), addresses.clone()].concat();
             let accepted = restarts.next(inventory, || modules.format_level()).await;
-            operations.stop_bulk_upgrades().await;
+            services.upgrade.stop_bulk_upgrades().await;
             let records = match member.filter(|_| !is_alone()) {
                 Some(member) => {
-                    stopping::vacate(&operations, &member, accepted.keeps_memories()).await;
+                    stopping::vacate(&services, &member, accepted.keeps_memories()).await;
                     restarting::record_left(&catalog).await;
                     EarlierRecords::new()
                 }
@@ -367,17 +365,20 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
 }
 
 /// Starts the tasks that run as long as the host does.
-fn start_tasks(config: &HostConfig, operations: &Arc<Operations>) -> JoinSet<()> {
-    let (catalog, parts) = (operations.catalog().clone(), operations.parts());
-    archive::configure(config, operations);
+fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
+    let (catalog, parts) = (services.calls.catalog.clone(), services.parts());
+    archive::watch(services);
     let mut tasks = JoinSet::new();
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
-    tasks.spawn(threads::task("streams", operations.streams().clone().maintain()));
-    tasks.spawn(threads::task("vacancies", operations.clone().end_vacancies()));
-    tasks.spawn(threads::task("deleted types", operations.clone().sweep_deleted_types()));
+    tasks.spawn(threads::task("streams", services.streams.clone().maintain()));
+    tasks.spawn(threads::task("vacancies", services.vacancies.clone().run()));
+    tasks.spawn(threads::task(
+        "deleted types",
+        services.deploy.clone().sweep_deleted_types(),
+    ));
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
-        tasks.spawn(threads::task("balance", operations.clone().balance()));
+        tasks.spawn(threads::task("balance", services.balance.clone().run()));
     }
     tasks
 }
@@ -408,12 +409,12 @@ async fn open_member(
 
 /// Gets into the cluster, or waits for the first host that joins.
 async fn take_part(
-    operations: &Arc<Operations>,
+    services: &Arc<Services>,
     member: &Arc<ClusterMember>,
     handle: Handle,
     audit: &Arc<Audit>,
 ) -> Result<Arc<Membership>, StartError> {
-    let membership = Membership::new(operations, member, handle, audit);
+    let membership = Membership::new(services, member, handle, audit);
     let begun: Result<(), MemberError> = membership.begin().await;
     begun.map_err(|error| StartError::Cluster(error.to_string()))?;
     Ok(membership)

@@ -5,30 +5,32 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use axum::body::Bytes;
-use axum::http::HeaderValue;
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::IntoResponse;
 use granary_base::audit::Audit;
 use granary_base::spans::Spans;
 use granary_core::api::Code;
 use granary_core::id::{RequestId, SpanId};
 use granary_core::identity::Identity;
 use granary_runtime::calls::{AdmissionControl, CallTimes};
-use http_body_util::Either;
+use granary_services::deploy::Deployed;
 use tokio::sync::{Semaphore, watch};
 
 use super::access::{Act, Principal, Rights, Security};
-use super::arguments::body::Limits;
-use super::backend::{Backend, Deployed};
+use super::arguments::body::{self, Limits};
 use super::config::HttpConfig;
 use super::error::HttpError;
 use super::facts::HostFacts;
 use super::headers::Client;
 use super::memory::Memory;
 use super::metrics::Metrics;
+use super::services::Services;
 use super::streams::places::Places;
 
 /// The state that all requests of a listener share.
-pub(super) struct Api<H> {
-    pub(super) backend: H,
+pub(super) struct Api {
+    pub(super) services: Arc<Services>,
     pub(super) facts: Arc<HostFacts>,
     pub(super) metrics: Metrics,
     pub(super) config: HttpConfig,
@@ -121,10 +123,10 @@ pub(super) fn closed_to_users() -> HttpError {
     HttpError::new(Code::Forbidden, detail)
 }
 
-impl<H: Backend> Api<H> {
+impl Api {
     /// All types that a caller may see.
     pub(super) fn types_for(&self, caller: &Caller) -> Vec<Deployed> {
-        let mut types = self.backend.all();
+        let mut types = self.services.deploy.all();
         types.retain(|deployed| caller.rights.allow(Act::Describe(&deployed.kind)));
         types
     }
@@ -133,6 +135,20 @@ impl<H: Backend> Api<H> {
     pub(super) async fn keep(&self, document: String, refusal: &'static str) -> Result<Bytes, HttpError> {
         let kept = self.body_memory.keep(document.into_bytes()).await;
         kept.ok_or_else(|| HttpError::new(Code::Overloaded, refusal))
+    }
+
+    /// Passes a route's result on. After a refusal it first reads the rest of the body, because a client that is still
+    /// sending would not see the response.
+    pub(super) async fn finish<T>(
+        &self,
+        result: Result<T, HttpError>,
+        headers: &HeaderMap,
+        mut rest: axum::body::Body,
+    ) -> Result<T, HttpError> {
+        if result.as_ref().is_err_and(|refusal| refusal.code() != Code::SlowClient) {
+            body::discard(&mut rest, headers, self.config.body_timeout).await;
+        }
+        result
     }
 
     /// The limits of a body that isn't a module.
@@ -149,7 +165,7 @@ impl<H: Backend> Api<H> {
 /// A call's place among those that are waited for, given back when dropped.
 pub(super) struct Place<'a>(&'a AtomicUsize);
 
-impl<H> Api<H> {
+impl Api {
     /// A place for a call, if one is left. The host can't say when the turns that it waits for end, so more calls would
     /// only wait, too.
     pub(super) fn place(&self) -> Result<Place<'_>, HttpError> {
@@ -172,13 +188,19 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Turns a refusal into a response of axum.
-pub(super) fn refuse(refusal: HttpError, caller: &Caller) -> axum::response::Response {
-    let code = refusal.code();
-    let mut response = refusal.into_response(caller.id).map(|body| match body {
-        Either::Left(whole) => axum::body::Body::new(whole),
-        Either::Right(body) => body,
-    });
-    response.extensions_mut().insert(code);
-    response
+tokio::task_local! {
+    /// The request that axum's router is handling, for its problem document.
+    pub(super) static ROUTED: RequestId;
+}
+
+/// The state of a route.
+pub(super) type Shared = State<Arc<Api>>;
+
+impl IntoResponse for HttpError {
+    fn into_response(self) -> axum::response::Response {
+        let code = self.code();
+        let mut response = HttpError::into_response(self, ROUTED.get()).map(axum::body::Body::new);
+        response.extensions_mut().insert(code);
+        response
+    }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use granary_core::admission::Settings;
-use granary_services::HttpAddress;
+use granary_services::cluster::HttpAddress;
 
 use crate::connection::tls::TlsFiles;
 

@@ -33,7 +33,6 @@ use self::tls::{Handshake, Offer, Tls};
 use super::access::request_id;
 use super::api::Api;
 use super::arguments::body::SLOWEST;
-use super::backend::Backend;
 use super::config::HttpConfig;
 use super::error::HttpError;
 use super::exchange::answer;
@@ -63,8 +62,8 @@ pub(super) type AtRest<S> = (S, Vec<u8>);
 
 /// Answers a connection's requests until it closes or `end` is set; then the open requests are the last. Returns the
 /// connection if it can go on in another process, which one with TLS cannot.
-pub(super) async fn run<H: Backend, S: Stream>(
-    api: Arc<Api<H>>,
+pub(super) async fn run<S: Stream>(
+    api: Arc<Api>,
     rest: axum::Router,
     accepted: Accepted<S>,
     end: watch::Receiver<Option<Ending>>,
@@ -79,8 +78,8 @@ pub(super) async fn run<H: Backend, S: Stream>(
     }
 }
 
-async fn serve_tls<H: Backend, S: Stream>(
-    api: &Arc<Api<H>>,
+async fn serve_tls<S: Stream>(
+    api: &Arc<Api>,
     rest: axum::Router,
     (tls, Accepted { stream, ends, .. }): (&Tls, Accepted<S>),
     end: watch::Receiver<Option<Ending>>,
@@ -112,7 +111,7 @@ async fn serve_tls<H: Backend, S: Stream>(
 }
 
 /// Tells a client for whom there is no room why its connection closes.
-pub(super) async fn turn_away<H, S: Stream>(api: Arc<Api<H>>, accepted: Accepted<S>, refusal: HttpError) {
+pub(super) async fn turn_away<S: Stream>(api: Arc<Api>, accepted: Accepted<S>, refusal: HttpError) {
     let Some(tls) = api.tls_for(accepted.ends) else {
         return last_words(accepted.stream, refusal, &api.host).await;
     };
@@ -124,7 +123,7 @@ pub(super) async fn turn_away<H, S: Stream>(api: Arc<Api<H>>, accepted: Accepted
     }
 }
 
-impl<H> Api<H> {
+impl Api {
     /// The TLS that a connection must speak, if any.
     pub(super) fn tls_for(&self, ends: Ends) -> Option<&Tls> {
         self.security.tls.as_ref().filter(|_| ends.entrance == Entrance::Port)
@@ -132,8 +131,8 @@ impl<H> Api<H> {
 }
 
 /// Serves HTTP/1.1. After an upgrade the connection is its handler's, and no longer counts towards the limits.
-async fn serve_http1<H: Backend, S: Stream>(
-    api: &Arc<Api<H>>,
+async fn serve_http1<S: Stream>(
+    api: &Arc<Api>,
     rest: axum::Router,
     Accepted { stream, ends, unread }: Accepted<S>,
     end: watch::Receiver<Option<Ending>>,
@@ -203,8 +202,8 @@ async fn serve_http1<H: Backend, S: Stream>(
 }
 
 /// Answers one request of an HTTP/1.1 connection.
-async fn exchange<H: Backend>(
-    (api, rest, ends): (&Arc<Api<H>>, &axum::Router, Ends),
+async fn exchange(
+    (api, rest, ends): (&Arc<Api>, &axum::Router, Ends),
     (activity, is_closing): (&ActivityTracker, &AtomicBool),
     request: Request<Incoming>,
 ) -> Result<Response, Infallible> {
@@ -275,8 +274,8 @@ fn looks(config: &HttpConfig) -> Interval {
 }
 
 /// Tells a client whose bytes can't be read as HTTP what is wrong with them.
-async fn explain<H: Backend>(
-    api: &Api<H>,
+async fn explain(
+    api: &Api,
     tracked: TrackedStream<impl AsyncRead + AsyncWrite + Unpin>,
     ends: Ends,
     error: &hyper::Error,

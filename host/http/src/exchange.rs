@@ -15,9 +15,8 @@ use hyper::body::Body;
 use tower::ServiceExt;
 
 use super::access::{Need, Principal, Purpose, Trail, remove_ticket, request_id};
-use super::api::{Api, Caller, closed_to_users};
+use super::api::{Api, Caller, ROUTED, closed_to_users};
 use super::arguments::{body, path};
-use super::backend::Backend;
 use super::connection::arrival::Ends;
 use super::dashboard;
 use super::error::HttpError;
@@ -43,9 +42,8 @@ impl Drop for InFlight<'_> {
 }
 
 /// Answers a request.
-pub(super) async fn answer<H, B>(api: &Arc<Api<H>>, rest: &axum::Router, ends: Ends, request: Request<B>) -> Response
+pub(super) async fn answer<B>(api: &Arc<Api>, rest: &axum::Router, ends: Ends, request: Request<B>) -> Response
 where
-    H: Backend,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<axum::BoxError>,
 {
@@ -104,8 +102,8 @@ where
 }
 
 /// Begins the span of a call, if it's traced. Also returns what the call's own spans are parts of.
-fn begin_span<H>(
-    api: &Api<H>,
+fn begin_span(
+    api: &Api,
     id: RequestId,
     caller: Option<TraceParent>,
     parts: &Parts,
@@ -132,8 +130,8 @@ fn begin_span<H>(
 }
 
 /// Checks a request and has it handled. The body stays with the caller unless axum's routes take it.
-async fn checked<H, B>(
-    api: &Arc<Api<H>>,
+async fn checked<B>(
+    api: &Arc<Api>,
     rest: &axum::Router,
     ends: Ends,
     (id, span): (RequestId, Option<SpanId>),
@@ -142,7 +140,6 @@ async fn checked<H, B>(
     allowed_origin: &mut Option<HeaderValue>,
 ) -> Result<Response, HttpError>
 where
-    H: Backend,
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<axum::BoxError>,
 {
@@ -177,15 +174,14 @@ where
 }
 
 /// Queues a call and runs it, or refuses it because of load. Its body stays unread while it waits.
-pub(super) async fn call<H, B>(
-    api: &Arc<Api<H>>,
+pub(super) async fn call<B>(
+    api: &Arc<Api>,
     caller: &Caller,
     parts: &Parts,
     (grain, method): (GrainName, &str),
     body: &mut Option<B>,
 ) -> Result<Response, HttpError>
 where
-    H: Backend,
     B: Body<Data = Bytes> + Unpin,
 {
     let arrived = tokio::time::Instant::now();
@@ -220,8 +216,8 @@ where
 }
 
 /// Has axum's routes answer a request that isn't about grains, if its caller has the right.
-async fn routed<H, B>(
-    api: &Api<H>,
+async fn routed<B>(
+    api: &Api,
     rest: &axum::Router,
     caller: Caller,
     parts: &Parts,
@@ -244,8 +240,9 @@ where
     let body = body.take().map_or_else(axum::body::Body::empty, axum::body::Body::new);
     let mut request = Request::from_parts(parts.clone(), body);
     remove_ticket(request.uri_mut());
+    let id = caller.id;
     request.extensions_mut().insert(caller);
-    let Ok(response) = rest.clone().oneshot(request).await;
+    let Ok(response) = ROUTED.scope(id, rest.clone().oneshot(request)).await;
     if let Some(trail) = trail {
         trail
             .end(response.extensions().get().copied(), response.extensions())

@@ -31,7 +31,6 @@
 mod access;
 mod api;
 mod arguments;
-mod backend;
 mod config;
 mod connection;
 mod dashboard;
@@ -47,6 +46,7 @@ mod openapi;
 mod reload;
 mod routes;
 mod server;
+mod services;
 pub mod state_lines;
 mod static_files;
 mod streams;
@@ -70,18 +70,12 @@ pub use server::{ServeError, Server, Sockets};
 pub use waiting::WaitingServer;
 
 use granary_base::audit::Audit;
-use granary_runtime::calls::Calls;
-use granary_runtime::modules::Modules;
-use granary_services::Operations;
+use granary_services::Services;
 
 /// The parts of a host that the HTTP side works with.
 pub struct HttpParts {
-    /// Takes calls to grains.
-    pub calls: Arc<Calls>,
-    /// Does everything else with grains.
-    pub operations: Arc<Operations>,
-    /// The grain types.
-    pub modules: Modules,
+    /// What the routes call.
+    pub services: Arc<Services>,
     /// The host's facts about itself.
     pub facts: Arc<HostFacts>,
     /// The registry of all metrics, which `/metrics` shows.

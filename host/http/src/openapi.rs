@@ -9,10 +9,10 @@ mod schema;
 mod streams;
 
 use granary_schema::description::{Method, MethodKind};
+use granary_services::deploy::Deployed;
 use serde_json::{Map, Value, json};
 
 use self::schema::Schemas;
-use super::backend::Deployed;
 
 /// Makes the document of these types. `with_tokens`: callers need a token.
 pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
@@ -29,7 +29,7 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
             .iter()
             .filter(|method| method.visibility.is_public())
         {
-            let operations = Operations::new(kind, method, &mut schemas);
+            let operations = Services::new(kind, method, &mut schemas);
             paths.insert(
                 format!("/v1/grains/{kind}/{{key}}/{}", method.name),
                 operations.of_path(),
@@ -77,7 +77,7 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
 }
 
 /// The operations on a method's path.
-struct Operations<'a> {
+struct Services<'a> {
     kind: &'a str,
     method: &'a Method,
     /// The schemas of the parameters as they stand in the document.
@@ -86,14 +86,14 @@ struct Operations<'a> {
     responses: Value,
 }
 
-impl<'a> Operations<'a> {
-    fn new(kind: &'a str, method: &'a Method, schemas: &mut Schemas) -> Operations<'a> {
+impl<'a> Services<'a> {
+    fn new(kind: &'a str, method: &'a Method, schemas: &mut Schemas) -> Services<'a> {
         // Neither a part nor a type has a dot, so no two names are the same.
         let mut place = |part: &str, schema| schemas.place(&format!("{part}.{kind}.{}", method.name), schema);
         let params = method.params.iter().enumerate();
         let result = place("result", &method.result);
         let error = method.error.as_ref().map(|error| place("error", error));
-        Operations {
+        Services {
             kind,
             method,
             params: params
@@ -190,7 +190,7 @@ mod tests {
         }))
         .unwrap();
         let mut schemas = Schemas::default();
-        Operations::new("tree", &method, &mut schemas);
+        Services::new("tree", &method, &mut schemas);
         assert_eq!(schemas.0["argument-0.tree.grow"]["type"], "array");
         assert_eq!(schemas.0["result.tree.grow"]["type"], "object");
     }

@@ -38,7 +38,7 @@ impl Reloader {
 
 impl Reloads {
     /// Reads the files at each order, and the keys for users' tokens periodically too; never ends.
-    pub(super) async fn run<H: Send + Sync + 'static>(mut self, api: Arc<Api<H>>) {
+    pub(super) async fn run(mut self, api: Arc<Api>) {
         let on_order = async {
             while self.0.recv().await.is_some() {
                 reload(&api).await;
@@ -54,7 +54,7 @@ impl Reloads {
     }
 }
 
-pub(super) async fn reload<H: Send + Sync + 'static>(api: &Arc<Api<H>>) {
+pub(super) async fn reload(api: &Arc<Api>) {
     let shared = api.clone();
     let read = tokio::task::spawn_blocking(move || read_again(&shared));
     if let Err(error) = read.await {
@@ -66,7 +66,7 @@ pub(super) async fn reload<H: Send + Sync + 'static>(api: &Arc<Api<H>>) {
 }
 
 /// Reads the token file and the certificate again. May wait for a disk.
-fn read_again<H>(api: &Api<H>) {
+fn read_again(api: &Api) {
     // As with each administrative act, reading that can't be written down isn't done.
     if let Err(error) = write(&api.audit, Value::Null, "begun") {
         tracing::error!(%error, audit = %api.audit, "reload skipped: cannot write the audit log");

@@ -18,7 +18,6 @@ use self::pause::pause;
 use super::HttpParts;
 use super::access::{OwnerSocket, Security, SecurityError};
 use super::api::Api;
-use super::backend::{Backend, HostBackend};
 use super::config::HttpConfig;
 use super::connection::descriptors;
 use super::connection::listener::{Connection, Entrances, Listener};
@@ -55,27 +54,25 @@ pub struct Sockets {
 /// The HTTP side of a host. All that it needs is read when it's made: what is wrong is said before the host is called
 /// started.
 pub struct Server {
-    api: Arc<Api<HostBackend>>,
+    api: Arc<Api>,
     reloads: Reloads,
 }
 
 impl Server {
     /// Gets ready to answer requests to `address`, and those of the data folder's owner.
     pub fn new(address: SocketAddr, owner: &OwnerSocket, parts: HttpParts) -> Result<Server, ServeError> {
-        parts.operations.set_http_address(parts.config.url(address));
-        let admission_control = parts.calls.admission_control.clone();
-        let call_times = parts.calls.call_times.clone();
-        let spans = parts.calls.catalog.parts.spans.clone();
-        let backend = HostBackend {
-            calls: parts.calls,
-            operations: parts.operations,
-            modules: parts.modules,
-        };
+        parts.services.cluster.set_http_address(parts.config.url(address));
+        let admission_control = parts.services.calls.admission_control.clone();
+        let call_times = parts.services.calls.call_times.clone();
+        let spans = parts.services.parts().spans.clone();
         let mut config = parts.config;
         bound_connections(&mut config);
         let metrics = Metrics::new(parts.metrics).map_err(ServeError::Metrics)?;
         let api = Api {
-            backend,
+            #[cfg(not(test))]
+            services: parts.services,
+            #[cfg(test)]
+            services: crate::services::Services::over(parts.services),
             host: HeaderValue::try_from(parts.facts.host.to_string()).expect("hex digits are a header value"),
             facts: parts.facts,
             security: Security::open(&config, address).map_err(ServeError::Security)?,
@@ -114,7 +111,7 @@ impl Server {
             owner: sockets.owner,
             left: sockets.connections,
         };
-        let running_work = || self.api.backend.operations.running_work();
+        let running_work = || self.api.services.restart.running_work();
         let (entrances, at_rest) = tokio::select! {
             left = serve_api(entrances, self.api.clone(), end, running_work) => left?,
             () = self.reloads.run(self.api.clone()) => unreachable!("it never ends"),
@@ -166,9 +163,9 @@ pub(super) fn memory(config: &HttpConfig, metrics: &Metrics) -> Memory {
 
 /// [`Server::serve`], for any listener and any host behind it. Returns the listener and the connections at rest if the
 /// host restarts. See [`pause()`] for `running_work`.
-pub(super) async fn serve_api<H: Backend, L: Listener, W: Future<Output = ()> + Send>(
+pub(super) async fn serve_api<L: Listener, W: Future<Output = ()> + Send>(
     mut listener: L,
-    api: Arc<Api<H>>,
+    api: Arc<Api>,
     end: impl Future<Output = Ending> + Send,
     running_work: impl Fn() -> W + Send + Sync,
 ) -> Option<(L, Vec<AtRest<L::Stream>>)> {

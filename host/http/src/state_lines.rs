@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::id::GrainKey;
-use granary_services::SavedState;
+use granary_runtime::activation::SavedState;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 

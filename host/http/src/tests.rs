@@ -9,7 +9,7 @@ mod others;
 mod overload;
 mod queries;
 mod routes;
-mod script;
+pub(crate) mod script;
 mod tls;
 mod upgrades;
 mod users;

@@ -10,4 +10,6 @@ pub mod activation;
 pub mod calls;
 pub mod modules;
 pub mod restart;
+#[doc(hidden)]
+pub mod testing;
 pub mod type_config;

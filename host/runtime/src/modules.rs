@@ -29,7 +29,7 @@ use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
 pub use self::departures::Departures;
-pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeStatus};
+pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeProgress, UpgradeStatus};
 use self::following::Following;
 use self::pending::Pending;
 pub use self::revisions::Target;

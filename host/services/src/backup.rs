@@ -9,17 +9,18 @@ mod archiver;
 mod gathered;
 mod round;
 mod snapshot;
-mod tapes;
+pub(crate) mod tapes;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use granary_archive::{Archive, ArchiveError, Options};
 use granary_base::threads;
+use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{HostId, ModuleHash};
 use granary_protocol::archive::{Floors, Progress};
@@ -28,8 +29,8 @@ use tokio::sync::oneshot;
 
 pub use self::archiver::Archiver;
 use self::round::Series;
-use self::tapes::{Freezer, TapeRequest};
-use crate::Operations;
+use self::tapes::Freezer;
+use crate::local_host::LocalHost;
 
 /// The largest default size of a host's tape.
 const BUFFER_BYTES: u64 = 256 << 20;
@@ -83,9 +84,10 @@ pub struct BackupCursor {
 }
 
 /// This host's part in backups and the archive.
-#[derive(Debug, Default)]
-pub(crate) struct Archiving {
-    config: OnceLock<ArchiveConfig>,
+#[derive(Debug)]
+pub struct BackupService {
+    host: Arc<LocalHost>,
+    config: Option<ArchiveConfig>,
     status: Mutex<Option<(ArchiveStatus, Instant)>>,
     requests: AtomicU64,
     failures: AtomicU64,
@@ -97,7 +99,33 @@ pub(crate) struct Archiving {
     snapshots: Arc<snapshot::Sessions>,
 }
 
-impl Archiving {
+impl BackupService {
+    /// `config` is the archive that [`BackupService::start_archiver`] writes.
+    pub(crate) fn new(host: &Arc<LocalHost>, config: Option<ArchiveConfig>) -> Arc<BackupService> {
+        Arc::new(BackupService {
+            host: host.clone(),
+            status: Mutex::new(config.as_ref().map(|_| (ArchiveStatus::default(), Instant::now()))),
+            config,
+            requests: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+            freezer: Freezer::default(),
+            reader: Default::default(),
+            backup: Arc::default(),
+            snapshots: Arc::default(),
+        })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<tapes::CloseTape>(self);
+        router.add::<tapes::FreezeTape>(self);
+        router.add::<tapes::GetArchiveStatus>(self);
+        router.add::<tapes::ListStoredKeys>(self);
+        router.add::<tapes::OpenTape>(self);
+        router.add::<tapes::ReadTape>(self);
+        router.add::<tapes::ReleaseTape>(self);
+        router.add::<tapes::Restate>(self);
+    }
+
     fn set_status(&self, status: ArchiveStatus) {
         *self.status.lock().expect("no panic under this lock") = Some((status, Instant::now()));
     }
@@ -106,58 +134,47 @@ impl Archiving {
         self.requests.fetch_add(requests, Ordering::Relaxed);
         self.failures.fetch_add(failures, Ordering::Relaxed);
     }
-}
-
-impl Operations {
-    /// Sets the archive that [`Operations::start_archiver`] writes.
-    pub fn configure_archive(&self, config: ArchiveConfig) {
-        self.archiving.config.get_or_init(|| config);
-        self.archiving.set_status(ArchiveStatus::default());
-    }
 
     /// The archive's location, if this host has one.
     pub fn archive_url(&self) -> Option<&str> {
-        Some(&self.archiving.config.get()?.url)
+        Some(&self.config.as_ref()?.url)
     }
 
     /// The archive's status, if this host has one.
     pub fn archive_status(&self) -> Option<ArchiveStatus> {
-        let (mut status, since) = self
-            .archiving
-            .status
-            .lock()
-            .expect("no panic under this lock")
-            .clone()?;
+        let (mut status, since) = self.status.lock().expect("no panic under this lock").clone()?;
         status.age_ms += since.elapsed().as_millis() as u64;
         Some(status)
     }
 
     /// How many requests this host has made to write the archive, and how many of its points have failed.
     pub fn archive_counts(&self) -> (u64, u64) {
-        let Archiving { requests, failures, .. } = &self.archiving;
-        (requests.load(Ordering::Relaxed), failures.load(Ordering::Relaxed))
+        (
+            self.requests.load(Ordering::Relaxed),
+            self.failures.load(Ordering::Relaxed),
+        )
     }
 
     /// The reader of this host's archive, with the newest recovery point; `None` without `--archive`.
     pub async fn archive(&self) -> Option<Result<Archive, ArchiveError>> {
-        let config = self.archiving.config.get()?;
-        let cached = self.archiving.reader.lock().await.clone();
+        let config = self.config.as_ref()?;
+        let cached = self.reader.lock().await.clone();
         let opened = match cached {
             Some(archive) => archive.refreshed().await,
             None => Archive::open(&config.url, &config.options).await,
         };
-        *self.archiving.reader.lock().await = opened.as_ref().ok().cloned();
+        *self.reader.lock().await = opened.as_ref().ok().cloned();
         Some(opened)
     }
 
     /// Collects a backup's next batch. Returns it encoded, with the cursor for the one after. The backup is complete
     /// with the batch that ends a base. A request that failed may be repeated.
     pub async fn backup(self: &Arc<Self>, cursor: BackupCursor) -> Result<(Vec<u8>, BackupCursor), CallFailure> {
-        if let Some(store) = self.parts().shared_store() {
+        if let Some(store) = self.host.parts.shared_store() {
             let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;
             return collected.map_err(|why| CallFailure::before(Code::NoQuorum, why));
         }
-        let (this, mut last) = (self.clone(), self.archiving.backup.clone().lock_owned().await);
+        let (this, mut last) = (self.clone(), self.backup.clone().lock_owned().await);
         let collect = move || async move {
             let random = || getrandom::u64().map(|random| random >> 11 | 1);
             let reader = if cursor.reader == 0 {
@@ -177,8 +194,8 @@ impl Operations {
                 let close = this
                     .live_holders()
                     .into_iter()
-                    .map(|host| (host, TapeRequest::Close { reader }));
-                this.ask_tapes(close, Duration::from_secs(2)).count().await;
+                    .map(|host| (host, tapes::CloseTape { reader }));
+                this.request_each(close, Duration::from_secs(2)).count().await;
             }
             let (batch, progress, modules) = (batch?, series.progress, BTreeSet::new());
             *last = (reader, series.floors);
@@ -196,8 +213,8 @@ impl Operations {
     }
 
     fn tape_limit(&self) -> u64 {
-        let configured = self.archiving.config.get().and_then(|config| config.buffer_bytes);
-        configured.unwrap_or_else(|| BUFFER_BYTES.min(self.parts().budget.view().limit / 8))
+        let configured = self.config.as_ref().and_then(|config| config.buffer_bytes);
+        configured.unwrap_or_else(|| BUFFER_BYTES.min(self.host.parts.budget.view().limit / 8))
     }
 }
 

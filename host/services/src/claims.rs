@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bytes::Bytes;
-use granary_cluster::{Handle, Topic, decode, encode, encode_request};
+use granary_cluster::{Handle, Handler, Router, RpcResult, rpc};
 use granary_core::id::HostId;
 use granary_core::system::Claim;
 use granary_runtime::activation::Parts;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 const POLL: Duration = Duration::from_secs(1);
@@ -21,16 +21,21 @@ const DOWN_POLLS: u32 = 3;
 pub(crate) struct Claims {
     /// The nonces of this host's claims.
     own: Mutex<BTreeSet<u64>>,
-    /// Each host's latest answer, which all watchers of its claims share.
-    answers: Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<Option<Answer>>>>>,
+    /// Each host's latest response, which all watchers of its claims share.
+    responses: Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<Option<Response>>>>>,
 }
 
 #[derive(Debug)]
-struct Answer {
+struct Response {
     asked_at: Instant,
     /// `None` if the host did not respond.
     nonces: Option<BTreeSet<u64>>,
 }
+
+/// Asks for the nonces of the claims that a host holds.
+#[derive(Serialize, Deserialize)]
+struct ListClaims;
+rpc!(ListClaims => BTreeSet<u64>, Claims, since V6);
 
 /// A claim that this host reports as held until it is dropped.
 #[derive(Debug)]
@@ -49,8 +54,8 @@ impl Claims {
         }
     }
 
-    pub(crate) fn encoded(&self) -> Bytes {
-        encode(&*self.own())
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<ListClaims>(self);
     }
 
     pub(crate) fn is_own(&self, claim: Claim) -> bool {
@@ -75,29 +80,32 @@ impl Claims {
         }
     }
 
-    /// An answer counts only if it was asked for after `since`, because an older one may predate the claim.
+    /// A response counts only if it was asked for after `since`, because an older one may predate the claim.
     async fn is_held(&self, cluster: &Handle, claim: Claim, since: Instant) -> Option<bool> {
         let shared = self
-            .answers
+            .responses
             .lock()
             .expect("no panic under this lock")
             .entry(claim.host)
             .or_default()
             .clone();
-        let mut answer = shared.lock().await;
-        if answer.as_ref().is_none_or(|answer| answer.asked_at <= since) {
+        let mut response = shared.lock().await;
+        if response.as_ref().is_none_or(|response| response.asked_at <= since) {
             let asked_at = Instant::now();
-            let response = cluster
-                .request_bytes(claim.host, encode_request(Topic::Claims, &()), RPC_TIMEOUT)
-                .await;
-            let nonces = response.ok().and_then(|bytes| decode(&bytes));
-            *answer = Some(Answer { asked_at, nonces });
+            let nonces = cluster.request(claim.host, &ListClaims, RPC_TIMEOUT).await.ok();
+            *response = Some(Response { asked_at, nonces });
         }
-        Some(answer.as_ref()?.nonces.as_ref()?.contains(&claim.nonce))
+        Some(response.as_ref()?.nonces.as_ref()?.contains(&claim.nonce))
     }
 
     fn own(&self) -> MutexGuard<'_, BTreeSet<u64>> {
         self.own.lock().expect("no panic under this lock")
+    }
+}
+
+impl Handler<ListClaims> for Claims {
+    async fn handle(self: &Arc<Self>, _: HostId, _: ListClaims) -> RpcResult<ListClaims> {
+        Ok(self.own().clone())
     }
 }
 

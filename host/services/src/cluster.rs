@@ -1,5 +1,64 @@
-//! The cluster's members, as operators see them.
+//! The cluster's members as operators see them: status, health, addresses and readiness, join tokens and the
+//! certificate authority.
 
-pub(crate) mod health;
-pub(crate) mod http_addresses;
-pub(crate) mod readiness;
+mod health;
+mod http_addresses;
+mod readiness;
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use granary_cluster::Router;
+pub use granary_cluster::{ClusterView, HostView};
+use granary_core::api::{CallFailure, Code};
+
+pub(crate) use self::health::ReportHealth;
+pub use self::health::report_health;
+pub(crate) use self::http_addresses::GetHttpAddress;
+pub use self::http_addresses::HttpAddress;
+use crate::local_host::LocalHost;
+
+#[derive(Debug)]
+pub struct ClusterService {
+    host: Arc<LocalHost>,
+    http_address: OnceLock<HttpAddress>,
+}
+
+impl ClusterService {
+    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<ClusterService> {
+        Arc::new(ClusterService {
+            host: host.clone(),
+            http_address: OnceLock::new(),
+        })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<GetHttpAddress>(self);
+        router.add::<ReportHealth>(self);
+    }
+
+    /// Returns the cluster as this host sees it; `None` for a standalone host, or if the cluster task does not respond.
+    pub async fn view(&self) -> Option<ClusterView> {
+        self.host.member.as_ref()?.view().await
+    }
+
+    /// Returns a token with which one more host may join within `lifetime`.
+    pub async fn token(&self, lifetime: Duration) -> Result<String, CallFailure> {
+        self.require_embedded("this cluster needs no join token: start the new host with the same --storage")?;
+        let token = self.host.member()?.token(lifetime).await;
+        token.map_err(|why| CallFailure::before(Code::Quota, why))
+    }
+
+    /// Rotates the cluster's certificate authority. Returns how many hosts have the new one.
+    pub async fn rotate(&self) -> Result<usize, CallFailure> {
+        self.require_embedded("the certificate authority is stored in the database, and cannot be rotated")?;
+        let rotated = self.host.member()?.rotate().await;
+        rotated.map_err(|why| CallFailure::before(Code::NoQuorum, why))
+    }
+
+    /// Fails with `why` if the cluster's state is in a shared store.
+    fn require_embedded(&self, why: &str) -> Result<(), CallFailure> {
+        let refusal = |_| Err(CallFailure::before(Code::BadArguments, why));
+        self.host.parts.shared_store().map_or(Ok(()), refusal)
+    }
+}

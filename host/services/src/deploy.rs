@@ -1,21 +1,24 @@
-//! Deletes a type with its grains.
+//! Deploys a type, and deletes one with its grains.
 //!
-//! A tombstone revision marks the type as deleted (`modules/tombstone.rs`). From then on, upgrading one of its older
+//! A tombstone revision marks the type as deleted (`modules/tombstone.rs` in the runtime). From then on, upgrading one of its older
 //! grains deletes the grain, so a sweep only has to request upgrades. That makes any number of concurrent, repeated or
 //! late sweeps safe: none can delete a grain of a later deploy.
 
-pub(crate) mod footprint;
+mod footprint;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::id::{GrainName, GrainType, RequestId, Revision};
+use granary_core::id::{GrainName, GrainType, ModuleHash, RequestId, Revision};
 use granary_core::message::Work;
+use granary_runtime::modules::{Deployment, RevisionSummary};
+use granary_schema::description::Contract;
 use tokio::task::JoinSet;
 
-use crate::Operations;
+use crate::inspect::InspectService;
+use crate::local_host::LocalHost;
 
 /// How long a request sweeps before it reports that grains remain, well within the timeouts of clients and proxies.
 const REQUEST_BUDGET: Duration = Duration::from_secs(5);
@@ -25,6 +28,16 @@ const GRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a host looks for unfinished deletions.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// A revision of a type, without its code.
+#[derive(Clone, Debug)]
+pub struct Deployed {
+    pub kind: GrainType,
+    pub revision: Revision,
+    pub module: ModuleHash,
+    pub at_ms: u64,
+    pub contract: Arc<Contract>,
+}
+
 /// Whose grains a sweep lists.
 #[derive(Clone, Copy)]
 enum Scope {
@@ -32,11 +45,57 @@ enum Scope {
     ThisHost,
 }
 
-impl Operations {
+#[derive(Debug)]
+pub struct DeployService {
+    host: Arc<LocalHost>,
+    inspect: Arc<InspectService>,
+}
+
+impl DeployService {
+    pub(crate) fn new(host: &Arc<LocalHost>, inspect: &Arc<InspectService>) -> Arc<DeployService> {
+        Arc::new(DeployService {
+            host: host.clone(),
+            inspect: inspect.clone(),
+        })
+    }
+
+    /// Makes a module a type's current revision. Also returns whether that revision is new.
+    pub async fn deploy(
+        self: &Arc<Self>,
+        kind: GrainType,
+        module: Vec<u8>,
+        allow_breaking: bool,
+    ) -> Result<(Deployed, bool), CallFailure> {
+        self.finish_deletion(&kind).await?;
+        let (deployment, is_new) = self.host.parts.modules.deploy(kind, module, allow_breaking).await?;
+        Ok((deployment.into(), is_new))
+    }
+
+    /// Makes the previous revision current again.
+    pub async fn rollback(&self, kind: GrainType) -> Result<Deployed, CallFailure> {
+        Ok(self.host.parts.modules.rollback(kind).await?.into())
+    }
+
+    /// A type's current revision.
+    pub async fn find(&self, kind: &GrainType) -> Result<Deployed, CallFailure> {
+        Ok(self.host.parts.modules.find(kind).await?.deployed()?.into())
+    }
+
+    /// The current revisions of all types.
+    pub fn all(&self) -> Vec<Deployed> {
+        let all = self.host.parts.modules.all().into_iter();
+        all.filter(|current| !current.is_tombstone()).map(Into::into).collect()
+    }
+
+    /// All revisions of a type, oldest first.
+    pub fn history(&self, kind: &GrainType) -> Vec<RevisionSummary> {
+        self.host.parts.modules.history(kind)
+    }
+
     /// Marks a type as deleted and deletes its grains for a few seconds. Returns whether all are gone; the rest are
     /// deleted in the background. Repeatable.
     pub async fn delete_type(self: &Arc<Self>, kind: &GrainType) -> Result<bool, CallFailure> {
-        let tombstone = self.parts().modules.mark_deleted(kind).await?;
+        let tombstone = self.host.parts.modules.mark_deleted(kind).await?;
         let swept = self.sweep(kind, tombstone, Scope::Cluster).await;
         swept.map_err(|failure| CallFailure {
             committed: Committed::Yes,
@@ -45,8 +104,8 @@ impl Operations {
     }
 
     /// Finishes a type's deletion before its name is deployed again, so that listings and queries start empty too.
-    pub async fn finish_deletion(self: &Arc<Self>, kind: &GrainType) -> Result<(), CallFailure> {
-        let current = self.parts().modules.current(kind);
+    async fn finish_deletion(self: &Arc<Self>, kind: &GrainType) -> Result<(), CallFailure> {
+        let current = self.host.parts.modules.current(kind);
         let Some(tombstone) = current.filter(|current| current.is_tombstone()) else {
             return Ok(());
         };
@@ -62,7 +121,7 @@ impl Operations {
         let mut swept = BTreeSet::new();
         loop {
             tokio::time::sleep(INTERVAL).await;
-            for current in self.parts().modules.all() {
+            for current in self.host.parts.modules.all() {
                 let deletion = (current.kind.clone(), current.revision);
                 while current.is_tombstone() && !swept.contains(&deletion) {
                     match self.sweep(&current.kind, current.revision, Scope::ThisHost).await {
@@ -84,7 +143,8 @@ impl Operations {
         while began.elapsed() < REQUEST_BUDGET {
             // After a later deploy the listing has new grains, and that deploy has swept the old ones.
             if self
-                .parts()
+                .host
+                .parts
                 .modules
                 .current(kind)
                 .is_some_and(|current| current.revision > tombstone)
@@ -92,8 +152,8 @@ impl Operations {
                 return Ok(true);
             }
             let page = match scope {
-                Scope::Cluster => self.list(kind, "", after.as_ref(), BATCH).await?,
-                Scope::ThisHost => self.list_here(kind, "", after.as_ref(), BATCH).await?,
+                Scope::Cluster => self.inspect.list(kind, "", after.as_ref(), BATCH).await?,
+                Scope::ThisHost => self.inspect.list_local(kind, "", after.as_ref(), BATCH).await?,
             };
             let mut deleting = JoinSet::new();
             for key in page.keys {
@@ -111,10 +171,11 @@ impl Operations {
     async fn sweep_grain(self: Arc<Self>, grain: GrainName, tombstone: Revision) -> Result<(), CallFailure> {
         let request = RequestId([0; 16]);
         let envelope = self
+            .host
             .calls
             .envelope(request, grain.clone(), Work::Upgrade, None, GRAIN_TIMEOUT);
-        let reply = self.calls.serve(envelope).await;
-        if let Some(driver) = self.catalog().find(grain.id()) {
+        let reply = self.host.calls.serve(envelope).await;
+        if let Some(driver) = self.host.catalog.find(grain.id()) {
             driver.evict();
         }
         let (code, cause) = match reply.result {
@@ -124,5 +185,17 @@ impl Operations {
         };
         let detail = format!("the type is deleted, but its grain `{grain}` could not be deleted yet: {cause}");
         Err(CallFailure::before(code, detail))
+    }
+}
+
+impl From<Arc<Deployment>> for Deployed {
+    fn from(deployment: Arc<Deployment>) -> Deployed {
+        Deployed {
+            kind: deployment.kind.clone(),
+            revision: deployment.revision,
+            module: deployment.module,
+            at_ms: deployment.at_ms,
+            contract: deployment.contract.clone(),
+        }
     }
 }

@@ -24,47 +24,53 @@ use granary_outgoing::{Chunk, Failure, FailureCode, Grant, Labels, Origin, Reque
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::Operations;
+use crate::claims::Claims;
+use crate::local_host::LocalHost;
 
 /// Requests that this host is waiting to send, sending or watching. Further ones stay in their grains until later.
 const TASK_LIMIT: usize = 100_000;
 const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
 
+type Outcome = Result<Response, Failure>;
+
 /// This host's part in outgoing requests.
-#[derive(Debug, Default)]
-pub(crate) struct Fetches {
+#[derive(Debug)]
+pub(crate) struct FetchService {
+    host: Arc<LocalHost>,
+    claims: Arc<Claims>,
     tasks: Mutex<BTreeSet<(GrainId, FetchId)>>,
 }
 
-type Outcome = Result<Response, Failure>;
+impl FetchService {
+    pub(crate) fn new(host: &Arc<LocalHost>, claims: &Arc<Claims>) -> Arc<FetchService> {
+        Arc::new(FetchService {
+            host: host.clone(),
+            claims: claims.clone(),
+            tasks: Mutex::default(),
+        })
+    }
 
-impl Operations {
     /// Takes charge of the requests that a wake-up has listed.
-    pub(crate) fn start_fetches(self: &Arc<Self>, grain: &GrainName, fetches: Vec<PendingFetch>) {
+    pub(crate) fn start(self: &Arc<Self>, grain: &GrainName, fetches: Vec<PendingFetch>) {
         let id = grain.id();
         for pending in fetches {
             let mut tasks = self.fetch_tasks();
             if tasks.len() >= TASK_LIMIT {
                 let later = Agenda::at(wall_millis() + LONGEST_RETRY.as_millis() as u64);
-                return self.parts().storage.due().hint(grain, later);
+                return self.host.parts.storage.due().hint(grain, later);
             }
             let key = (id, pending.id);
             if tasks.insert(key) {
                 let (this, grain) = (self.clone(), grain.clone());
                 tokio::spawn(async move {
-                    this.parts().metrics.outgoing_pending.inc();
+                    this.host.parts.metrics.outgoing_pending.inc();
                     this.see_through(&grain, pending).await;
-                    this.parts().metrics.outgoing_pending.dec();
+                    this.host.parts.metrics.outgoing_pending.dec();
                     this.fetch_tasks().remove(&key);
                 });
             }
         }
-    }
-
-    /// Tells another host which claims this one holds.
-    pub fn held_claims(&self) -> Bytes {
-        self.claims.encoded()
     }
 
     /// Ends when the request is gone or the host stops.
@@ -74,15 +80,13 @@ impl Operations {
             .inspect_err(|why| tracing::error!(%grain, why, "a stored request is invalid"))
             .ok()?;
         let (mut replaces, mut own) = (pending.claim, None);
-        while !self.calls.has_stopped_effects() {
+        while !self.host.calls.has_stopped_effects() {
             if let Some(claim) = replaces {
-                self.claims.until_released(self.parts(), claim).await;
+                self.claims.until_released(&self.host.parts, claim).await;
             }
-            let mut slot = self.parts().outgoing.slot(&origin).await;
+            let mut slot = self.host.parts.outgoing.slot(&origin).await;
             // The same claim in every try, because one whose reply was lost may have been granted.
-            let claim = own
-                .get_or_insert_with(|| self.claims.hold(self.parts().storage.host()))
-                .claim;
+            let claim = own.get_or_insert_with(|| self.claims.hold(self.host.id)).claim;
             let id = pending.id;
             let request = ClaimFetch { id, claim, replaces };
             // Boxed, because most tasks are only waiting.
@@ -106,15 +110,15 @@ impl Operations {
     }
 
     async fn claim(&self, grain: &GrainName, request: ClaimFetch) -> Result<Claimed, CallFailure> {
-        if self.calls.has_stopped_effects() {
+        if self.host.calls.has_stopped_effects() {
             return Err(CallFailure::stopped());
         }
-        self.calls.system(grain, SystemWork::ClaimFetch(request)).await
+        self.host.calls.system(grain, SystemWork::ClaimFetch(request)).await
     }
 
     /// Returns `None` if the request was cancelled or taken over between two attempts.
     async fn send(&self, grain: &GrainName, slot: &mut Slot<'_>, claim: ClaimFetch, fetch: &Fetch) -> Option<Outcome> {
-        let (parts, trace) = (self.parts(), fetch.callback.request);
+        let (parts, trace) = (&self.host.parts, fetch.callback.request);
         let (request, grant) = match self.prepare(grain, claim, fetch).await {
             Ok(prepared) => prepared,
             Err(failure) => return Some(self.counted(Err(failure))),
@@ -130,7 +134,7 @@ impl Operations {
         // A grain that cannot be reached is no reason to stop, since its request is probably still wanted.
         let is_wanted = || async {
             let is_lost = matches!(self.claim(grain, claim).await, Ok(Claimed::Gone | Claimed::Conflict(_)));
-            !is_lost && !self.calls.has_stopped_effects()
+            !is_lost && !self.host.calls.has_stopped_effects()
         };
         parts.metrics.outgoing_active.inc();
         // The hosts that follow a grain do so at all its replicas, of which this host is one.
@@ -167,7 +171,7 @@ impl Operations {
             let message = "the host that was sending the request stopped, so it may or may not have been sent";
             return Err(FailureCode::Unknown.because(message));
         }
-        let configs = &self.parts().configs;
+        let configs = &self.host.parts.configs;
         let grant = || configs.grant(&grain.kind, &configs.of(&grain.kind), &request);
         let grant = match grant() {
             Ok(grant) => grant,
@@ -181,7 +185,7 @@ impl Operations {
     }
 
     fn counted(&self, outcome: Outcome) -> Outcome {
-        let counters = &self.parts().metrics.outgoing_requests;
+        let counters = &self.host.parts.metrics.outgoing_requests;
         let counter = match outcome
             .as_ref()
             .map(|response| response.status)
@@ -201,8 +205,9 @@ impl Operations {
     /// Retries until the callback has run or has become a dead letter.
     async fn complete(&self, grain: &GrainName, complete: CompleteFetch) -> Option<()> {
         let mut pause = FIRST_RETRY;
-        while !self.calls.has_stopped_effects() {
+        while !self.host.calls.has_stopped_effects() {
             match self
+                .host
                 .calls
                 .system(grain, SystemWork::CompleteFetch(complete.clone()))
                 .await
@@ -218,7 +223,7 @@ impl Operations {
     }
 
     fn fetch_tasks(&self) -> MutexGuard<'_, BTreeSet<(GrainId, FetchId)>> {
-        self.fetches.tasks.lock().expect("no panic under this lock")
+        self.tasks.lock().expect("no panic under this lock")
     }
 }
 
@@ -244,7 +249,7 @@ fn idempotency_key(grain: &GrainName, id: FetchId) -> String {
     hasher.finalize().to_hex()[..32].to_owned()
 }
 
-/// The request's callback, with the result in the JSON form of `wit/http.wit`.
+/// The request's callback, with the result in the JSON format of `wit/http.wit`.
 fn with_result(fetch: &Fetch, outcome: Outcome) -> Message {
     let result = match outcome {
         Ok(Response { status, headers, body }) => {

@@ -1,11 +1,11 @@
-//! Earlier states of one grain, read from the continuous archive.
-//!
-//! **Not here:** what can be done with an image (`images`), bringing one back (`restore_live`).
+//! Whole states of grains, now and earlier. This file reads earlier ones from the continuous archive, `images` exports,
+//! imports and forks them, and `restore_live` brings them back.
 
 mod changes;
-pub(crate) mod images;
-pub(crate) mod restore_live;
+mod images;
+mod restore_live;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use granary_archive::{Archive, ArchiveError, At, CommitInfo, Position, Rebuilt, format_time};
@@ -13,9 +13,16 @@ use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, ModuleHash, Seq};
+use granary_runtime::activation::{GrainImage, StateFormat};
 
-pub use self::changes::{Change, Changes};
-use crate::{GrainImage, Operations, StateFormat};
+pub use self::changes::Changes;
+#[doc(hidden)]
+pub use self::images::fuzz_bundle;
+pub use self::restore_live::{RestoreOptions, RestoreReport};
+use crate::backup::BackupService;
+use crate::deploy::DeployService;
+use crate::inspect::InspectService;
+use crate::local_host::LocalHost;
 
 /// How long a page may take to compare states before it ends early. Each state is rebuilt from the grain's last image.
 const PAGE_TIME: Duration = Duration::from_secs(5);
@@ -36,7 +43,29 @@ pub struct History {
 /// A state as JSON, `None` for a grain that has none, or why it cannot be shown.
 type Shown = Result<Option<Vec<u8>>, String>;
 
-impl Operations {
+#[derive(Debug)]
+pub struct HistoryService {
+    host: Arc<LocalHost>,
+    backup: Arc<BackupService>,
+    deploy: Arc<DeployService>,
+    inspect: Arc<InspectService>,
+}
+
+impl HistoryService {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        backup: &Arc<BackupService>,
+        deploy: &Arc<DeployService>,
+        inspect: &Arc<InspectService>,
+    ) -> Arc<HistoryService> {
+        Arc::new(HistoryService {
+            host: host.clone(),
+            backup: backup.clone(),
+            deploy: deploy.clone(),
+            inspect: inspect.clone(),
+        })
+    }
+
     /// Lists at most `limit` of a grain's commits below `before`.
     pub async fn history(
         &self,
@@ -144,8 +173,8 @@ impl Operations {
     }
 
     /// The memory of a grain that exists, with its module.
-    pub(crate) async fn image_of(&self, rebuilt: Rebuilt) -> Result<GrainImage, CallFailure> {
-        let (modules, head) = (&self.parts().modules, &rebuilt.stored.head);
+    async fn image_of(&self, rebuilt: Rebuilt) -> Result<GrainImage, CallFailure> {
+        let (modules, head) = (&self.host.parts.modules, &rebuilt.stored.head);
         let (revisions, bytes) = (modules.revisions(&rebuilt.grain.kind)?, self.module_bytes(head.module));
         let deployment = modules
             .of_image(&revisions, (head.revision, head.module), bytes)
@@ -157,8 +186,8 @@ impl Operations {
         Ok(GrainImage { deployment, memory })
     }
 
-    pub(crate) async fn archive_reader(&self) -> Result<Archive, CallFailure> {
-        let detail = match self.parts().shared_store() {
+    async fn archive_reader(&self) -> Result<Archive, CallFailure> {
+        let detail = match self.host.parts.shared_store() {
             Some(_) => "a cluster with --storage keeps no history: use the database's point-in-time recovery",
             None => {
                 "this host keeps no history: start every host with `--archive DIR` or `--archive s3://BUCKET/PREFIX`, \
@@ -166,6 +195,7 @@ impl Operations {
             }
         };
         let opened = self
+            .backup
             .archive()
             .await
             .ok_or_else(|| CallFailure::before(Code::NoArchive, detail))?;
@@ -173,8 +203,8 @@ impl Operations {
     }
 
     /// A module's bytes. Hosts forget old revisions sooner than the archive may.
-    pub(crate) async fn module_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
-        match self.parts().modules.bytes(&module).await {
+    async fn module_bytes(&self, module: ModuleHash) -> Result<Vec<u8>, CallFailure> {
+        match self.host.parts.modules.bytes(&module).await {
             Some(bytes) => Ok(bytes),
             None => self.archive_reader().await?.module(&module).await.map_err(failure),
         }
@@ -182,7 +212,7 @@ impl Operations {
 }
 
 /// Refuses a time about which the archive knows nothing: a grain without commits up to it may still have existed.
-pub(crate) fn check_covered(archive: &Archive, time_ms: u64) -> Result<(), CallFailure> {
+fn check_covered(archive: &Archive, time_ms: u64) -> Result<(), CallFailure> {
     let (windows, time) = (archive.windows(), format_time(time_ms));
     if windows
         .iter()
@@ -212,7 +242,7 @@ pub(crate) fn check_covered(archive: &Archive, time_ms: u64) -> Result<(), CallF
     })
 }
 
-pub(crate) fn failure(error: ArchiveError) -> CallFailure {
+fn failure(error: ArchiveError) -> CallFailure {
     let code = match error {
         ArchiveError::NotFound(_) => Code::NotFound,
         ArchiveError::Store(_) => Code::Overloaded,

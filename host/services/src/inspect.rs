@@ -1,8 +1,51 @@
-//! Shows grains and hosts to operators.
+//! Shows grains and hosts to operators: status, state, keys, logs and activity. Nothing here changes a grain.
 
-pub(crate) mod activity;
-pub(crate) mod digest;
-pub(crate) mod list;
-pub(crate) mod logs;
-pub(crate) mod state;
-pub(crate) mod status;
+mod activity;
+mod list;
+mod logs;
+mod memory;
+mod state;
+mod status;
+
+use std::sync::Arc;
+
+use granary_cluster::Router;
+use granary_core::api::{CallFailure, Code};
+
+pub use self::activity::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
+pub use self::list::KeyPage;
+pub(crate) use self::list::ListKeys;
+pub(crate) use self::logs::{GetLogs, GetUnfilteredLogs};
+pub use self::logs::{LogCursor, LogPage};
+pub(crate) use self::state::{GetDigest, GetLastTurns, GetState};
+pub(crate) use self::status::{GetParkedBytes, GetStatus};
+use crate::local_host::LocalHost;
+
+#[derive(Debug)]
+pub struct InspectService {
+    host: Arc<LocalHost>,
+}
+
+impl InspectService {
+    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<InspectService> {
+        Arc::new(InspectService { host: host.clone() })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<ActivityFilter>(self);
+        router.add::<GetDigest>(self);
+        router.add::<GetLastTurns>(self);
+        router.add::<GetLogs>(self);
+        router.add::<GetParkedBytes>(self);
+        router.add::<GetState>(self);
+        router.add::<GetStatus>(self);
+        router.add::<GetUnfilteredLogs>(self);
+        router.add::<ListKeys>(self);
+    }
+}
+
+/// The failure when a grain's owner responds without the value.
+fn owner_failed() -> CallFailure {
+    let detail = "the responsible host could not handle the request; see its log";
+    CallFailure::before(Code::NoQuorum, detail)
+}

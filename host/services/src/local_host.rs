@@ -1,142 +1,189 @@
-//! Asks other hosts for what this one doesn't know.
-//!
-//! **Not here:** the answers ([`answer`](crate::answer)).
+//! What every service needs: this host's runtime, and the usual ways to send a request to other hosts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use granary_cluster::{Handle, Route, Topic, decode, encode_request};
+use futures_util::future::join_all;
+use granary_base::threads::Background;
+use granary_cluster::{ClusterMember, Handle, Handler, Route, Rpc, RpcError, RpcResult};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
-use granary_protocol::routing::{ForwardState, HOPS_MOST};
-use tokio::task::JoinSet;
+use granary_core::time::Time;
+use granary_protocol::routing::ForwardState;
+use granary_runtime::activation::{Catalog, Parts, unavailable};
+use granary_runtime::calls::Calls;
+use granary_storage::StorageError;
 
-use crate::Operations;
-use crate::wire::{ViewRequest, ViewResponse};
-
-/// How long another host may take to answer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
-/// Pause before a grain's holder is looked for again.
+/// How long another host may take to respond, unless an RPC has its own timeout.
+pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a grain's owner is looked up again.
 const PAUSE: Duration = Duration::from_millis(20);
 
-impl Operations {
-    /// Returns the host that has a grain, if it isn't this one.
-    pub(crate) async fn holder(&self, cluster: &Handle, grain: &GrainName) -> Option<HostId> {
-        if self.catalog().find(grain.id()).is_some() {
-            return None;
-        }
-        let route = cluster.route(
-            grain.id(),
-            self.calls.placement(&grain.kind),
-            None,
-            ForwardState::default(),
-        );
-        match tokio::time::timeout(PATIENCE, route).await {
+#[derive(Debug)]
+pub(crate) struct LocalHost {
+    pub(crate) id: HostId,
+    pub(crate) calls: Arc<Calls>,
+    pub(crate) catalog: Arc<Catalog>,
+    pub(crate) parts: Arc<Parts>,
+    /// `None` if no other host may join.
+    pub(crate) member: Option<Arc<ClusterMember>>,
+    /// Low-priority threads, for work that must not delay calls.
+    pub(crate) background: Background,
+}
+
+impl LocalHost {
+    pub(crate) fn new(calls: Arc<Calls>, member: Option<Arc<ClusterMember>>, background: Background) -> Arc<LocalHost> {
+        Arc::new(LocalHost {
+            id: calls.catalog.parts.storage.host(),
+            catalog: calls.catalog.clone(),
+            parts: calls.catalog.parts.clone(),
+            calls,
+            member,
+            background,
+        })
+    }
+
+    pub(crate) fn now(&self) -> Time {
+        self.parts.clock.time()
+    }
+
+    /// The cluster, once this host is in one.
+    pub(crate) fn cluster(&self) -> Option<&Handle> {
+        self.parts.cluster()
+    }
+
+    pub(crate) fn member(&self) -> Result<&Arc<ClusterMember>, CallFailure> {
+        self.member.as_ref().ok_or_else(alone)
+    }
+
+    /// The other members: those that appear alive, and those that do not.
+    pub(crate) fn peers(&self) -> (BTreeSet<HostId>, BTreeSet<HostId>) {
+        let Some(cluster) = self.cluster() else {
+            return Default::default();
+        };
+        let (members, alive) = (cluster.members().into_iter(), cluster.others());
+        members
+            .filter(|host| *host != self.id)
+            .partition(|host| alive.contains(host))
+    }
+
+    /// The host that owns a grain, unless it is this one.
+    pub(crate) async fn owner(&self, grain: &GrainName) -> Option<HostId> {
+        let cluster = self.cluster().filter(|_| self.catalog.find(grain.id()).is_none())?;
+        let policy = self.calls.placement(&grain.kind);
+        let route = cluster.route(grain.id(), policy, None, ForwardState::default());
+        match tokio::time::timeout(RPC_TIMEOUT, route).await {
             Ok(Route::There(host, _)) => Some(host),
             _ => None,
         }
     }
 
-    /// Returns the other hosts of the cluster: those that seem to be there, and those that don't.
-    pub(crate) fn others(&self, cluster: &Handle) -> (BTreeSet<HostId>, Vec<HostId>) {
-        let me = self.parts().storage.host();
-        let there: BTreeSet<HostId> = self.division().others(me).collect();
-        let config = cluster.config();
-        let members = config.iter().flat_map(|config| &config.members);
-        let members = members.map(|member| member.host);
-        let away = members.filter(|host| *host != me && !there.contains(host)).collect();
-        (there, away)
+    /// Redirects a request about a grain to its owner, unless that is this host.
+    pub(crate) async fn redirect(&self, grain: &GrainName) -> Result<(), RpcError> {
+        self.owner(grain)
+            .await
+            .map_or(Ok(()), |host| Err(RpcError::Redirect(host)))
     }
 
-    /// Asks the host that has a grain about its type and key, and the next one when that host stops meanwhile; `None` when
-    /// this host has the grain, or is alone.
-    pub(crate) async fn ask_holder(
+    /// Sends an idempotent request to a host. If that is this one, `service` handles it directly.
+    pub(crate) async fn request<R: Rpc>(
+        &self,
+        service: &Arc<impl Handler<R>>,
+        to: HostId,
+        request: R,
+        timeout: Duration,
+    ) -> RpcResult<R> {
+        match self.cluster().filter(|_| to != self.id) {
+            Some(cluster) => cluster.request(to, &request, timeout).await,
+            None => service.handle(self.id, request).await,
+        }
+    }
+
+    /// Sends a request to a grain's owner, and to the next one if that host stops meanwhile. Returns `None` if this host
+    /// is the owner.
+    pub(crate) async fn request_owner<R: Rpc>(
         &self,
         grain: &GrainName,
-        question: impl FnOnce(String, String) -> ViewRequest,
-    ) -> Result<Option<ViewResponse>, CallFailure> {
-        let Some(cluster) = self.cluster() else {
-            return Ok(None);
+        request: R,
+    ) -> Result<Option<R::Response>, CallFailure> {
+        let deadline = Instant::now() + RPC_TIMEOUT;
+        while let Some((cluster, host)) = self.cluster().zip(self.owner(grain).await) {
+            match cluster.request(host, &request, RPC_TIMEOUT).await {
+                Ok(response) => return Ok(Some(response)),
+                Err(RpcError::Refused(failure)) => return Err(failure),
+                Err(_) if Instant::now() >= deadline => return Err(silent(host)),
+                Err(_) => tokio::time::sleep(PAUSE).await,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Sends a request to every live member, this one included. Returns the responses in the order of their hosts, and
+    /// the members without one.
+    pub(crate) async fn gather<R: Rpc>(
+        &self,
+        service: &Arc<impl Handler<R>>,
+        request: impl Fn(HostId) -> R,
+        timeout: Duration,
+    ) -> (Vec<(HostId, R::Response)>, Vec<HostId>) {
+        let (mut hosts, down) = self.peers();
+        hosts.insert(self.id);
+        let requests = hosts
+            .iter()
+            .map(|host| self.request(service, *host, request(*host), timeout));
+        let (mut responses, mut silent) = (Vec::new(), Vec::from_iter(down));
+        for (result, host) in join_all(requests).await.into_iter().zip(hosts) {
+            match result {
+                Ok(response) => responses.push((host, response)),
+                Err(_) => silent.push(host),
+            }
+        }
+        (responses, silent)
+    }
+
+    /// Sends a request to every other host that has replicas. Fails unless this host and those whose response `accept`
+    /// takes cover all slots, because a grain could be missing otherwise.
+    pub(crate) async fn gather_from_replicas<R: Rpc + Clone, T>(
+        &self,
+        request: R,
+        accept: impl Fn(R::Response) -> Option<T>,
+    ) -> Result<Vec<T>, CallFailure> {
+        let Some((cluster, config)) = self.cluster().and_then(|cluster| Some((cluster, cluster.config()?))) else {
+            return Ok(Vec::new());
         };
-        let asked = question(grain.kind.as_str().to_owned(), grain.key.as_str().to_owned());
-        let limit = Instant::now() + PATIENCE;
-        loop {
-            let Some(host) = self.holder(cluster, grain).await else {
-                return Ok(None);
-            };
-            if let Some(told) = ask(cluster, host, &asked).await {
-                return Ok(Some(told));
+        let (holders, mut responded) = (config.holders(), BTreeSet::from([self.id]));
+        let requests = cluster.request_all(&holders - &responded, &request, RPC_TIMEOUT);
+        let mut accepted = Vec::new();
+        for (host, result) in requests.join_all().await {
+            if let Some(value) = result.ok().and_then(&accept) {
+                accepted.push(value);
+                responded.insert(host);
             }
-            if Instant::now() >= limit {
-                return Err(silent(host));
-            }
-            tokio::time::sleep(PAUSE).await;
+        }
+        match holders.difference(&responded).next() {
+            Some(host) if !config.is_covered_by(&responded) => Err(silent(*host)),
+            _ => Ok(accepted),
         }
     }
 }
 
-/// Asks hosts at once. Answers come as they are ready, and nothing from silent hosts.
-pub(crate) fn ask_all(
-    cluster: &Handle,
-    hosts: impl Iterator<Item = HostId>,
-    asked: ViewRequest,
-    patience: Duration,
-) -> JoinSet<(HostId, Option<ViewResponse>)> {
-    let asked = Arc::new(asked);
-    ask_each(cluster, hosts.map(|host| (host, asked.clone())), patience)
+/// The failure of an operation that needs a cluster.
+pub(crate) fn alone() -> CallFailure {
+    let detail = "this host is not in a cluster: start it without --alone (with --cluster-advertise if it listens on \
+     all addresses) so that other hosts can join";
+    CallFailure::before(Code::BadArguments, detail)
 }
 
-/// Asks each host a question of its own.
-pub(crate) fn ask_each(
-    cluster: &Handle,
-    asked: impl Iterator<Item = (HostId, Arc<ViewRequest>)>,
-    patience: Duration,
-) -> JoinSet<(HostId, Option<ViewResponse>)> {
-    asked
-        .map(|(host, asked)| {
-            let cluster = cluster.clone();
-            async move { (host, ask_within(&cluster, host, &asked, patience).await) }
-        })
-        .collect()
-}
-
-/// Asks a host, and then the one that it names if it knows less.
-pub(crate) async fn ask(cluster: &Handle, host: HostId, asked: &ViewRequest) -> Option<ViewResponse> {
-    ask_within(cluster, host, asked, PATIENCE).await
-}
-
-pub(crate) async fn ask_within(
-    cluster: &Handle,
-    host: HostId,
-    asked: &ViewRequest,
-    patience: Duration,
-) -> Option<ViewResponse> {
-    let mut host = host;
-    for _ in 0..HOPS_MOST {
-        let answer = cluster
-            .request_bytes(host, encode_request(Topic::Services, asked), patience)
-            .await;
-        match decode(&answer.ok()?)? {
-            ViewResponse::Elsewhere(next) => host = next,
-            told => return Some(told),
-        }
-    }
-    None
-}
-
-/// The failure when the host that has the grain can't tell.
-pub(crate) fn unknown() -> CallFailure {
-    CallFailure::before(
-        Code::NoQuorum,
-        "the responsible host could not handle the request; see its log",
-    )
-}
-
-/// The failure when the host that has the grain, or a part of the answer, is silent.
+/// The failure when a host that is needed does not respond.
 pub(crate) fn silent(host: HostId) -> CallFailure {
-    CallFailure::before(
-        Code::NoQuorum,
-        format!("the responsible host {host} is not responding: check `granary status`"),
-    )
+    let detail = format!("the responsible host {host} is not responding: check `granary status`");
+    CallFailure::before(Code::NoQuorum, detail)
+}
+
+/// Logs a storage error, and returns what the caller is told.
+pub(crate) fn unreadable(error: &StorageError) -> CallFailure {
+    tracing::error!(%error, "cannot read storage");
+    let internal = || CallFailure::before(Code::Internal, "cannot read stored state; see the host's log");
+    unavailable(error).unwrap_or_else(internal)
 }

@@ -1,6 +1,6 @@
 //! Queries: one read of all grains of a type, on all hosts, folded into a result that says how complete it is.
 //!
-//! Core's [`query`](granary_protocol::query) decides who lists and who reads; this file carries that out. A query goes on
+//! The protocol's [`query`](granary_protocol::query) decides who lists and who reads; this file carries that out. A query goes on
 //! only while somebody waits for its next part, and ends when it's dropped.
 //!
 //! **Not here:** how one grain is read (`batch`, `call`), and what becomes of its value (`folder`).
@@ -21,34 +21,35 @@ mod reduction;
 mod shape;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_api::queries::{QueryFailure, Warning};
+use granary_cluster::{Router, RpcError};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId};
 use granary_core::time::Time;
-use granary_protocol::query::plan::{Presence, Way};
-use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Listed, Output, Question};
+use granary_protocol::query::plan::Way;
+use granary_protocol::query::{self, BATCH_TIME, BatchId, Called, Completeness, Cut, Input, Output, Pace, Question};
 use granary_runtime::modules::{Deployment, Target};
 use tokio::task::JoinSet;
 
-pub use self::batch::GrainFailure;
+use self::batch::PlannedResult;
 use self::batch::result_schema;
-pub(crate) use self::batch::{Batch, BatchResult, PlannedResult};
+pub(crate) use self::batch::{Batch, ReadPlanned};
 use self::combine::Combiner;
 pub use self::condition::{Condition, fuzz_condition};
 use self::findings::Findings;
-pub use self::findings::Warning;
 use self::folder::Folder;
-pub(crate) use self::page::Page;
+use self::page::KeyRange;
+pub(crate) use self::page::{ListHeads, ListUnplanned};
 pub use self::path::Path;
 use self::reduction::Partial;
 #[cfg(test)]
 pub(crate) use self::reduction::with_form;
 pub use self::reduction::{Fold, Reduction, Row};
-use crate::Operations;
-use crate::local_host::ask_within;
-use crate::wire::{ViewRequest, ViewResponse};
+use crate::inspect::InspectService;
+use crate::local_host::LocalHost;
 
 /// Failures that a result tells of; the others are counted.
 const FAILURES: usize = 5;
@@ -86,31 +87,31 @@ pub enum QueryResult {
     /// Some lines; more parts follow.
     Rows(Vec<Row>),
     /// The end: how complete the result is, some of the grains that could not answer, and likely mistakes.
-    End(Completeness, Vec<GrainFailure>, Vec<Warning>),
+    End(Completeness, Vec<QueryFailure>, Vec<Warning>),
 }
 
 /// A query that goes on.
 #[derive(Debug)]
 pub struct Query {
-    operations: Arc<Operations>,
+    service: Arc<QueryService>,
     order: QueryOrder,
     target: Target,
     /// The revision that was current when the query began, for its schemas.
     deployment: Arc<Deployment>,
     machine: query::Query,
-    /// Questions to hosts, and their answers.
-    asking: JoinSet<Answer>,
-    /// The answer that has just come, until the machine has said whether its values count.
+    /// The requests in flight.
+    requests: JoinSet<Response>,
+    /// The response that has just come, until the machine has said whether its values count.
     arrived: Option<PlannedResult>,
     partial: Partial,
     findings: Findings,
-    /// Hosts that have answered as those of earlier releases do.
+    /// Hosts that have responded as those of earlier releases do.
     older: BTreeSet<HostId>,
     /// How many more lines the result may have.
     left: usize,
     /// Whether lines beyond the limit were left out.
     is_truncated: bool,
-    failures: Vec<GrainFailure>,
+    failures: Vec<QueryFailure>,
     /// Parts that are ready.
     ready: VecDeque<QueryResult>,
     has_begun: bool,
@@ -118,17 +119,40 @@ pub struct Query {
     ended: Option<Completeness>,
 }
 
-/// A host's answer.
-enum Answer {
+/// A host's response.
+enum Response {
     Input(Input),
     Read(BatchId, Box<PlannedResult>),
     Called(GrainKey, Result<Option<Vec<u8>>, CallFailure>),
 }
 
-impl Operations {
+#[derive(Debug)]
+pub struct QueryService {
+    host: Arc<LocalHost>,
+    inspect: Arc<InspectService>,
+    /// For all queries' reads on this host.
+    pace: Mutex<Pace>,
+}
+
+impl QueryService {
+    pub(crate) fn new(host: &Arc<LocalHost>, inspect: &Arc<InspectService>) -> Arc<QueryService> {
+        Arc::new(QueryService {
+            host: host.clone(),
+            inspect: inspect.clone(),
+            pace: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<Batch>(self);
+        router.add::<ListHeads>(self);
+        router.add::<ListUnplanned>(self);
+        router.add::<ReadPlanned>(self);
+    }
+
     /// Begins a query. The first part is asked for by [`Query::next`].
     pub async fn query(self: &Arc<Self>, order: QueryOrder) -> Result<Query, CallFailure> {
-        let revisions = self.parts().modules.find(&order.kind).await?;
+        let revisions = self.host.parts.modules.find(&order.kind).await?;
         let target = revisions.method(&order.method)?;
         if !target.read {
             let detail = format!(
@@ -139,7 +163,7 @@ impl Operations {
         }
         order.reduction.check()?;
         // Otherwise the result would report hosts as missing that are not.
-        self.parts().check_available()?;
+        self.host.parts.check_available()?;
         combine::check(&revisions, &order.reduction.fold)?;
         let question = Question {
             kind: order.kind.clone(),
@@ -147,15 +171,15 @@ impl Operations {
         };
         // A member without a configuration is not alone: its own grains are not all.
         let joining = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet: retry later");
-        let config = self.cluster().map(|cluster| cluster.config().ok_or_else(joining));
+        let config = self.host.cluster().map(|cluster| cluster.config().ok_or_else(joining));
         let config = config.transpose()?;
-        let (now, me) = (self.parts().clock.time(), self.parts().storage.host());
+        let (now, me) = (self.host.now(), self.host.id);
         Ok(Query {
-            operations: self.clone(),
+            service: self.clone(),
             target,
             deployment: revisions.current(),
             machine: query::Query::new(now, me, config, question),
-            asking: JoinSet::new(),
+            requests: JoinSet::new(),
             arrived: None,
             partial: Partial::new(&order.reduction.fold),
             findings: Findings::new(&order.reduction),
@@ -170,42 +194,14 @@ impl Operations {
         })
     }
 
-    /// Answers a query's question to this host, behind all other work; `None` when it doesn't know the type, or can't
-    /// read its grains.
-    pub(crate) async fn answer_query(self: &Arc<Self>, asked: ViewRequest) -> Option<ViewResponse> {
-        let operations = self.clone();
-        let answer = async move {
-            match asked {
-                ViewRequest::ListHeads { kind, prefix, after } => {
-                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
-                    Some(ViewResponse::Heads(page))
-                }
-                ViewRequest::ReadPlanned(batch, ways) => {
-                    Some(ViewResponse::ReadPlanned(operations.read_batch(&batch, &ways).await?))
-                }
-                ViewRequest::ListForQuery { kind, prefix, after } => {
-                    let page = operations.list_for_query(&kind, &prefix, after.as_deref()).await?;
-                    let grains = page.grains.into_iter().map(|(key, has)| (key, has.is_resident));
-                    Some(ViewResponse::ListedForQuery(grains.collect(), page.more))
-                }
-                ViewRequest::Read(batch) => Some(ViewResponse::Read(operations.call_batch(&batch).await?)),
-                _ => None,
-            }
-        };
-        self.background.run(answer).await?
-    }
-
-    /// Sends a query's request to a host, which may be this one.
-    async fn ask_for_query(
+    /// Handles a request behind all other work. `work` returns `None` if this host does not know the type, or cannot read
+    /// its grains.
+    async fn in_background<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
         self: &Arc<Self>,
-        host: HostId,
-        asked: ViewRequest,
-        timeout: Duration,
-    ) -> Option<ViewResponse> {
-        match host == self.parts().storage.host() {
-            true => self.answer_query(asked).await,
-            false => ask_within(self.cluster()?, host, &asked, timeout).await,
-        }
+        work: impl FnOnce(Arc<Self>) -> F,
+    ) -> Result<T, RpcError> {
+        let done = self.host.background.run(work(self.clone())).await;
+        done.flatten().ok_or(RpcError::Unsupported)
     }
 }
 
@@ -216,14 +212,14 @@ impl Query {
             self.step(Input::Wake)?;
         }
         while self.ready.is_empty() && !self.machine.is_over() {
-            let input = match self.next_answer().await {
-                Answer::Input(input) => input,
-                Answer::Read(batch, result) => {
+            let input = match self.next_response().await {
+                Response::Input(input) => input,
+                Response::Read(batch, result) => {
                     let tally = result.tally();
                     self.arrived = Some(*result);
                     Input::Read(batch, tally)
                 }
-                Answer::Called(key, outcome) => Input::Called(self.take_call(&key, outcome)?),
+                Response::Called(key, outcome) => Input::Called(self.take_call(&key, outcome)?),
             };
             if let Input::Listed { host, lister: None, .. } = &input {
                 self.older.insert(*host);
@@ -250,7 +246,7 @@ impl Query {
             fold: &self.order.reduction.fold,
             time: COMBINING_TIME,
         };
-        self.operations.combine(&by, &mut self.partial).await
+        self.service.combine(&by, &mut self.partial).await
     }
 
     fn folder(&self) -> Folder<'_> {
@@ -281,25 +277,25 @@ impl Query {
         }
     }
 
-    /// Waits for an answer, as long as the machine wants to.
-    async fn next_answer(&mut self) -> Answer {
-        let now = self.operations.parts().clock.time();
+    /// Waits for a response, as long as the machine wants to.
+    async fn next_response(&mut self) -> Response {
+        let now = self.service.host.now();
         let due = Duration::from_nanos(self.machine.deadline().nanos_since(now));
-        let answer = async {
-            match self.asking.join_next().await {
-                Some(Ok(answer)) => answer,
-                // An answer that was lost leaves its question open.
-                Some(Err(_)) => Answer::Input(Input::Wake),
+        let response = async {
+            match self.requests.join_next().await {
+                Some(Ok(response)) => response,
+                // A response that was lost leaves its request open.
+                Some(Err(_)) => Response::Input(Input::Wake),
                 None => std::future::pending().await,
             }
         };
-        let answer = tokio::time::timeout(due, answer).await;
-        answer.unwrap_or(Answer::Input(Input::Wake))
+        let response = tokio::time::timeout(due, response).await;
+        response.unwrap_or(Response::Input(Input::Wake))
     }
 
     fn step(&mut self, input: Input) -> Result<(), CallFailure> {
         let mut out = Vec::new();
-        let now = self.operations.parts().clock.time();
+        let now = self.service.host.now();
         self.machine.handle(now, input, &mut out);
         for output in out {
             match output {
@@ -313,7 +309,7 @@ impl Query {
                 }
                 Output::Done(completeness) => {
                     self.ended = Some(completeness);
-                    self.asking = JoinSet::new();
+                    self.requests = JoinSet::new();
                 }
             }
         }
@@ -354,82 +350,48 @@ impl Query {
     }
 
     fn list(&mut self, host: HostId, after: Option<GrainKey>) {
-        let (kind, prefix) = (self.order.kind.as_str().to_owned(), self.order.prefix.clone());
-        let after = after.map(|after| after.as_str().to_owned());
-        let heads = (!self.older.contains(&host)).then(|| ViewRequest::ListHeads {
-            kind: kind.clone(),
-            prefix: prefix.clone(),
-            after: after.clone(),
-        });
-        // A host of an earlier release rejects the first request. Its keys count, but it reads no grain.
-        let requests = heads
-            .into_iter()
-            .chain([ViewRequest::ListForQuery { kind, prefix, after }]);
-        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
-        self.asking.spawn(async move {
-            for asked in requests {
-                if let Some(told) = operations.ask_for_query(host, asked, timeout).await {
-                    return Answer::Input(listed(host, told));
-                }
-            }
-            Answer::Input(Input::Unlisted(host))
+        let range = KeyRange {
+            kind: self.order.kind.clone(),
+            prefix: self.order.prefix.clone(),
+            after,
+        };
+        let (service, timeout, is_older) = (self.service.clone(), self.order.timeout, self.older.contains(&host));
+        self.requests.spawn(async move {
+            let listed = service.list_at(host, range, is_older, timeout).await;
+            Response::Input(listed.unwrap_or(Input::Unlisted(host)))
         });
     }
 
     fn read(&mut self, id: BatchId, host: HostId, grains: &[(GrainKey, Way)]) {
         let batch = Batch {
             id: self.order.id.0,
-            kind: self.order.kind.as_str().to_owned(),
+            kind: self.order.kind.clone(),
             method: self.target.method.to_string(),
             revision: self.target.revision.0,
             args: self.order.args.clone(),
             reduction: self.order.reduction.clone(),
             millis: (self.order.timeout.as_millis() as u64 * BATCH_TIME).div_ceil(100),
-            keys: grains.iter().map(|(key, _)| key.as_str().to_owned()).collect(),
+            keys: grains.iter().map(|(key, _)| key.clone()).collect(),
         };
-        let (operations, timeout) = (self.operations.clone(), self.order.timeout);
-        let asked = ViewRequest::ReadPlanned(batch, grains.iter().map(|(_, way)| *way).collect());
-        self.asking.spawn(async move {
-            match operations.ask_for_query(host, asked, timeout).await {
-                Some(ViewResponse::ReadPlanned(result)) => Answer::Read(id, Box::new(result)),
-                _ => Answer::Input(Input::Unread(host)),
+        let (service, timeout) = (self.service.clone(), self.order.timeout);
+        let request = ReadPlanned(batch, grains.iter().map(|(_, way)| *way).collect());
+        self.requests.spawn(async move {
+            match service.host.request(&service, host, request, timeout).await {
+                Ok(result) => Response::Read(id, Box::new(result)),
+                Err(_) => Response::Input(Input::Unread(host)),
             }
         });
     }
 
     fn call(&mut self, key: GrainKey) {
-        let (operations, id) = (self.operations.clone(), self.order.id);
+        let (service, id) = (self.service.clone(), self.order.id);
         let grain = GrainName::new(self.order.kind.clone(), key);
         let work = self.target.work(self.order.args.clone());
         let margin = self.order.timeout.as_nanos() as u64 / 100 * CALL_MARGIN;
         let ends = Time(self.machine.ends().0.saturating_sub(margin));
-        self.asking.spawn(async move {
-            let outcome = operations.call_for_query(id, &grain, &work, ends).await;
-            Answer::Called(grain.key, outcome)
+        self.requests.spawn(async move {
+            let outcome = service.call_for_query(id, &grain, &work, ends).await;
+            Response::Called(grain.key, outcome)
         });
-    }
-}
-
-/// A host's list as the machine takes it.
-fn listed(host: HostId, told: ViewResponse) -> Input {
-    let (grains, more, lister) = match told {
-        ViewResponse::Heads(page) => (page.grains, page.more, Some(page.lister)),
-        // Whether the grain is in memory there doesn't matter: a call finds it, and a replica that a quorum vouches for
-        // has all of its commits.
-        ViewResponse::ListedForQuery(grains, more) => {
-            let grains = grains.into_iter().map(|(key, _)| (key, Presence::default()));
-            (grains.collect(), more, None)
-        }
-        _ => return Input::Unlisted(host),
-    };
-    let listed = |(key, presence): (String, Presence)| {
-        let key = GrainKey::new(&key).ok()?;
-        Some(Listed { key, presence })
-    };
-    Input::Listed {
-        host,
-        grains: grains.into_iter().filter_map(listed).collect(),
-        more,
-        lister,
     }
 }

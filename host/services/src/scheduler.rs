@@ -4,7 +4,7 @@
 //!
 //! **Not here:** the index (`granary_core::system`), and what is really due, which the grain's activation decides.
 
-pub(crate) mod dead_letters;
+mod dead_letters;
 mod polling;
 
 use std::collections::HashMap;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
+use granary_cluster::Router;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
 use granary_core::system::{Agenda, Awake, Listing, Sender, SystemWork};
@@ -19,7 +20,11 @@ use granary_protocol::slot::Slot;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use crate::Operations;
+pub(crate) use self::dead_letters::ListDeadLetterGrains;
+pub use self::dead_letters::{DeadLetterFilter, DeadLetterPage};
+use crate::fetch::FetchService;
+use crate::local_host::LocalHost;
+use crate::streams::Streams;
 
 /// Wake-ups in flight. A million schedules may be due at once, and calls must still be served.
 const PARALLEL: usize = 256;
@@ -32,9 +37,31 @@ const RETRY_MS: u64 = 1000;
 /// How often a paused host looks whether it has been resumed.
 const PAUSE_POLL: Duration = Duration::from_millis(100);
 
-impl Operations {
+#[derive(Debug)]
+pub struct Scheduler {
+    host: Arc<LocalHost>,
+    fetch: Arc<FetchService>,
+    streams: Arc<Streams>,
+    /// Notified when a grain leaves the due index during the pause after a restore.
+    woken_paused: Notify,
+}
+
+impl Scheduler {
+    pub(crate) fn new(host: &Arc<LocalHost>, fetch: Arc<FetchService>, streams: &Arc<Streams>) -> Arc<Scheduler> {
+        Arc::new(Scheduler {
+            host: host.clone(),
+            fetch,
+            streams: streams.clone(),
+            woken_paused: Notify::new(),
+        })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<ListDeadLetterGrains>(self);
+    }
+
     /// Wakes due grains until the task is dropped. A cluster member must have joined its cluster before.
-    pub async fn wake_due_grains(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         tokio::join!(self.fill_due_index(), self.keep_waking());
     }
 
@@ -43,11 +70,11 @@ impl Operations {
         loop {
             let resumed = async {
                 self.woken_paused.notified().await;
-                while self.parts().configs.paused_since_ms().is_some() {
+                while self.host.parts.configs.paused_since_ms().is_some() {
                     tokio::time::sleep(PAUSE_POLL).await;
                 }
             };
-            if let Some(store) = self.parts().shared_store() {
+            if let Some(store) = self.host.parts.shared_store() {
                 tokio::select! {
                     () = self.poll_due_grains(&**store) => {}
                     () = resumed => {}
@@ -61,7 +88,7 @@ impl Operations {
 
     async fn rebuild_due_index(&self) {
         loop {
-            let scan = self.parts().read(|storage| {
+            let scan = self.host.parts.read(|storage| {
                 storage.each(&mut |grain, head| {
                     head.agenda
                         .iter()
@@ -75,13 +102,13 @@ impl Operations {
     }
 
     async fn keep_waking(self: &Arc<Self>) {
-        let (due, bell) = (self.parts().storage.due(), Arc::new(Notify::new()));
+        let (due, bell) = (self.host.parts.storage.due(), Arc::new(Notify::new()));
         let rings = bell.clone();
         due.listen(move || rings.notify_one());
         let mut tasks = JoinSet::new();
         // Grains with a wake-up in flight, and whether they have become due again since it was sent.
         let mut waking: HashMap<GrainName, bool> = HashMap::new();
-        while !self.calls.has_stopped_effects() {
+        while !self.host.calls.has_stopped_effects() {
             let (mut wait_ms, mut grain) = (None, None);
             if tasks.len() < PARALLEL {
                 let mut index = due.lock();
@@ -119,11 +146,15 @@ impl Operations {
 
     /// How many replicas should try to wake the grain before this host does.
     fn rank(&self, grain: &GrainName) -> u64 {
-        let Some((cluster, config)) = self.cluster().and_then(|cluster| Some((cluster, cluster.config()?))) else {
+        let Some((cluster, config)) = self
+            .host
+            .cluster()
+            .and_then(|cluster| Some((cluster, cluster.config()?)))
+        else {
             return 0;
         };
-        let (id, me, others) = (grain.id(), self.parts().storage.host(), cluster.others());
-        if self.catalog().find(id).is_some() {
+        let (id, me, others) = (grain.id(), self.host.id, cluster.others());
+        if self.host.catalog.find(id).is_some() {
             return 0;
         }
         let earlier = config.replicas(Slot::of(id)).iter().take_while(|host| **host != me);
@@ -131,9 +162,9 @@ impl Operations {
     }
 
     async fn wake(self: Arc<Self>, grain: GrainName) -> GrainName {
-        self.parts().metrics.wakeups.inc();
-        let awake: Result<Awake, CallFailure> = match self.parts().configs.paused_since_ms() {
-            None => self.calls.system(&grain, SystemWork::Wake).await,
+        self.host.parts.metrics.wakeups.inc();
+        let awake: Result<Awake, CallFailure> = match self.host.parts.configs.paused_since_ms() {
+            None => self.host.calls.system(&grain, SystemWork::Wake).await,
             Some(_) => self.wake_paused(&grain).await,
         };
         let Awake {
@@ -145,11 +176,11 @@ impl Operations {
             tracing::debug!(%grain, %failure, "cannot wake a grain; will retry");
             Awake::after(RETRY_MS)
         });
-        self.start_fetches(&grain, fetches);
+        self.fetch.start(&grain, fetches);
         self.streams.watch_leases(&grain, leases);
         if let Some(wait_ms) = wait_ms {
             let agenda = Agenda::at(wall_millis().saturating_add(wait_ms));
-            self.parts().storage.due().hint(&grain, agenda);
+            self.host.parts.storage.due().hint(&grain, agenda);
         }
         if !marks.is_empty() {
             // Probing may take long, and must not keep the grain's schedules from being woken.
@@ -161,7 +192,11 @@ impl Operations {
     /// Activates a grain, which sends its pending messages, without running what is due.
     async fn wake_paused(&self, grain: &GrainName) -> Result<Awake, CallFailure> {
         self.woken_paused.notify_one();
-        let listing: Listing = self.calls.system(grain, SystemWork::List { after: u64::MAX }).await?;
+        let listing: Listing = self
+            .host
+            .calls
+            .system(grain, SystemWork::List { after: u64::MAX })
+            .await?;
         let is_sending = listing.messages.iter().any(|(due_ms, _)| due_ms.is_none());
         Ok(if is_sending {
             Awake::after(RETRY_MS)
@@ -173,9 +208,9 @@ impl Operations {
     /// Drops those of a grain's marks that their senders no longer need. The next sweep makes up for any failure.
     async fn sweep_marks(self: Arc<Self>, grain: GrainName, mut marks: Vec<(Sender, u64)>) {
         let (mut probes, mut unneeded) = (JoinSet::new(), Vec::new());
-        while !self.calls.has_stopped_effects() {
+        while !self.host.calls.has_stopped_effects() {
             if let Some((sender, number)) = marks.pop() {
-                let (calls, target, generation) = (self.calls.clone(), grain.clone(), sender.generation);
+                let (calls, target, generation) = (self.host.calls.clone(), grain.clone(), sender.generation);
                 probes.spawn(async move {
                     let probe = SystemWork::Probe {
                         target,
@@ -190,8 +225,12 @@ impl Operations {
                 unneeded.extend(probed.ok().flatten());
             }
         }
-        if !unneeded.is_empty() && !self.calls.has_stopped_effects() {
-            let _ = self.calls.system_request(&grain, SystemWork::Forget(unneeded)).await;
+        if !unneeded.is_empty() && !self.host.calls.has_stopped_effects() {
+            let _ = self
+                .host
+                .calls
+                .system_request(&grain, SystemWork::Forget(unneeded))
+                .await;
         }
     }
 }

@@ -143,7 +143,7 @@ impl Streams {
             let State { feeds, links, .. } = &mut *self.lock();
             for feed in feeds.values_mut() {
                 if is_new {
-                    self.register(feed, links, known.as_deref(), false);
+                    self.register_feed(feed, links, known.as_deref(), false);
                 }
                 self.note_deploy(feed);
             }
@@ -170,7 +170,7 @@ impl Streams {
         let feed = feeds.entry(grain_id).or_insert_with(|| {
             let mut feed = Feed::new(grain, revisions);
             let config = parts.cluster().and_then(Handle::config);
-            self.register(&mut feed, links, config.as_deref(), true);
+            self.register_feed(&mut feed, links, config.as_deref(), true);
             feed
         });
         *last_id += 1;

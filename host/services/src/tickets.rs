@@ -4,18 +4,17 @@
 //! host asks it. So hosts need no shared key and no common clock, and a ticket in a log is worthless once it is used.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use granary_cluster::WireVersion;
+use granary_cluster::{Handler, Router, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{HostId, RequestId};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::Operations;
-use crate::local_host::ask_all;
-use crate::wire::{ViewRequest, ViewResponse};
+use crate::local_host::LocalHost;
 
 /// How long a ticket is valid.
 pub const TICKET_LIFETIME: Duration = Duration::from_secs(30);
@@ -33,10 +32,16 @@ type Number = [u8; 16];
 
 /// The tickets that this host has issued.
 #[derive(Debug)]
-pub(crate) struct Tickets {
+pub struct Tickets {
+    host: Arc<LocalHost>,
     unused: Mutex<Unused>,
     redemptions: Semaphore,
 }
+
+/// Uses up a ticket that the receiver has issued. The response is its token, if it was valid.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RedeemTicket(Number);
+rpc!(RedeemTicket => Option<String>, Services(24, 25), since V6);
 
 /// Two generations: the older is dropped as a whole when the newer is full or old enough.
 #[derive(Default)]
@@ -52,73 +57,69 @@ impl std::fmt::Debug for Unused {
     }
 }
 
-impl Default for Tickets {
-    fn default() -> Tickets {
-        Tickets {
-            unused: Mutex::default(),
-            redemptions: Semaphore::new(REDEMPTIONS),
+impl Unused {
+    fn insert(&mut self, number: Number, token: String, now: Instant) {
+        let is_old = self.newer_since.is_none_or(|since| now - since > TICKET_LIFETIME);
+        if is_old || self.newer_bytes > GENERATION_BYTES {
+            self.generations[1] = std::mem::take(&mut self.generations[0]);
+            (self.newer_bytes, self.newer_since) = (0, Some(now));
         }
-    }
-}
-
-impl Tickets {
-    fn insert(&self, number: Number, token: String, now: Instant) {
-        let mut unused = self.unused.lock().expect("no panic under this lock");
-        let is_old = unused.newer_since.is_none_or(|since| now - since > TICKET_LIFETIME);
-        if is_old || unused.newer_bytes > GENERATION_BYTES {
-            unused.generations[1] = std::mem::take(&mut unused.generations[0]);
-            (unused.newer_bytes, unused.newer_since) = (0, Some(now));
-        }
-        unused.newer_bytes += ENTRY_BYTES + token.len();
-        unused.generations[0].insert(number, (now, token));
+        self.newer_bytes += ENTRY_BYTES + token.len();
+        self.generations[0].insert(number, (now, token));
     }
 
     /// Uses a ticket up and returns its token.
-    pub(crate) fn take(&self, number: Number, now: Instant) -> Option<String> {
-        let mut unused = self.unused.lock().expect("no panic under this lock");
-        let (issued, token) = unused.generations.iter_mut().find_map(|all| all.remove(&number))?;
+    fn take(&mut self, number: Number, now: Instant) -> Option<String> {
+        let (issued, token) = self.generations.iter_mut().find_map(|all| all.remove(&number))?;
         (now - issued <= TICKET_LIFETIME).then_some(token)
     }
 }
 
-impl Operations {
+impl Tickets {
+    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<Tickets> {
+        Arc::new(Tickets {
+            host: host.clone(),
+            unused: Mutex::default(),
+            redemptions: Semaphore::new(REDEMPTIONS),
+        })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<RedeemTicket>(self);
+    }
+
     /// Returns a ticket that any host of the cluster exchanges for `token`, once.
-    pub fn issue_ticket(&self, token: String) -> Result<String, CallFailure> {
+    pub fn issue(&self, token: String) -> Result<String, CallFailure> {
         let mut number = Number::default();
         getrandom::fill(&mut number)
             .map_err(|_| CallFailure::before(Code::Internal, "cannot get random bytes from the operating system"))?;
-        self.tickets.insert(number, token, Instant::now());
-        let host = self.parts().storage.host();
+        self.unused().insert(number, token, Instant::now());
+        let host = self.host.id;
         Ok(format!("{TICKET_PREFIX}{host}-{}", RequestId(number)))
     }
 
     /// Uses a ticket up and returns its token; `None` if it is invalid or its host does not respond.
-    pub async fn redeem_ticket(&self, ticket: &str) -> Option<String> {
+    pub async fn redeem(&self, ticket: &str) -> Option<String> {
         let (host, number) = ticket.strip_prefix(TICKET_PREFIX)?.split_once('-')?;
         let (host, RequestId(number)): (HostId, RequestId) = (host.parse().ok()?, number.parse().ok()?);
-        if host == self.parts().storage.host() {
-            return self.tickets.take(number, Instant::now());
+        if host == self.host.id {
+            return self.unused().take(number, Instant::now());
         }
-        let cluster = self.cluster()?;
+        let cluster = self.host.cluster()?;
         cluster.config()?.member(host)?;
-        if cluster
-            .wire_version(host)
-            .is_some_and(|version| version < WireVersion::V6)
-        {
-            return None;
-        }
-        let permit = tokio::time::timeout(TIMEOUT, self.tickets.redemptions.acquire());
+        let permit = tokio::time::timeout(TIMEOUT, self.redemptions.acquire());
         let _permit = permit.await.ok()?.ok()?;
-        let mut asked = ask_all(
-            cluster,
-            std::iter::once(host),
-            ViewRequest::RedeemTicket(number),
-            TIMEOUT,
-        );
-        match asked.join_next().await?.ok()? {
-            (_, Some(ViewResponse::Ticket(token))) => token,
-            _ => None,
-        }
+        cluster.request(host, &RedeemTicket(number), TIMEOUT).await.ok()?
+    }
+
+    fn unused(&self) -> MutexGuard<'_, Unused> {
+        self.unused.lock().expect("no panic under this lock")
+    }
+}
+
+impl Handler<RedeemTicket> for Tickets {
+    async fn handle(self: &Arc<Self>, _: HostId, RedeemTicket(number): RedeemTicket) -> RpcResult<RedeemTicket> {
+        Ok(self.unused().take(number, Instant::now()))
     }
 }
 
@@ -128,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_ticket_works_once_and_only_while_it_is_new() {
-        let (tickets, start) = (Tickets::default(), Instant::now());
+        let (mut tickets, start) = (Unused::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         for (number, seconds) in [(1, 0), (2, 0), (3, 29), (4, 31)] {
             tickets.insert([number; 16], number.to_string(), at(seconds));
@@ -141,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_flood_displaces_the_oldest_tickets() {
-        let (tickets, now) = (Tickets::default(), Instant::now());
+        let (mut tickets, now) = (Unused::default(), Instant::now());
         (0..100).for_each(|number| tickets.insert([number; 16], "t".repeat(1 << 20), now));
         let kept: Vec<u8> = (0..100).filter(|n| tickets.take([*n; 16], now).is_some()).collect();
         assert!((16..=34).contains(&kept.len()) && kept.last() == Some(&99), "{kept:?}");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use granary_core::message::Work;
 use granary_core::reply_table::absent::{AbsentTables, LIMIT};
 
-use crate::Operations;
+use crate::local_host::LocalHost;
 
 /// How often the host looks for vacancies that are due.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -18,9 +18,18 @@ const AT_A_TIME: usize = 64;
 /// How long the end of one vacancy may take; a late one is due again.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Operations {
+#[derive(Debug)]
+pub struct VacancyService {
+    host: Arc<LocalHost>,
+}
+
+impl VacancyService {
+    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<VacancyService> {
+        Arc::new(VacancyService { host: host.clone() })
+    }
+
     /// Ends due vacancies until the task is dropped.
-    pub async fn end_vacancies(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         let mut pause = tokio::time::interval(PAUSE);
         pause.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -36,13 +45,13 @@ impl Operations {
     /// Ends some of the vacancies that are due.
     pub async fn end_due_vacancies(self: &Arc<Self>) {
         for _ in 0..AT_A_TIME {
-            let due = self.absent().due(self.parts().clock.time());
+            let due = self.absent().due(self.host.now());
             let Some((grain, number)) = due else { return };
             // A type that isn't deployed has no calls that could be repeated. Its vacancies are due again when it has.
-            if self.parts().modules.revisions(&grain.kind).is_err() {
+            if self.host.parts.modules.revisions(&grain.kind).is_err() {
                 continue;
             }
-            match self.calls.ask(&grain, Work::Expire, TIMEOUT).await {
+            match self.host.calls.ask(&grain, Work::Expire, TIMEOUT).await {
                 // The vacancy is gone. Or its grain is needed after all, and its host notes that when the grain leaves
                 // memory.
                 Ok(()) => self.absent().end(grain.id(), number),
@@ -53,11 +62,11 @@ impl Operations {
 
     /// Takes note of the vacancies that storage has.
     async fn search_vacancies(self: &Arc<Self>) {
-        match self.parts().read_grains(|grains| grains.vacancies(LIMIT + 1)).await {
+        match self.host.parts.read_grains(|grains| grains.vacancies(LIMIT + 1)).await {
             Ok(mut found) => {
                 let more = found.len() > LIMIT;
                 found.truncate(LIMIT);
-                let now = self.parts().clock.time();
+                let now = self.host.now();
                 let mut absent = self.absent();
                 found.iter().for_each(|(grain, state)| absent.find(grain, *state, now));
                 if more {
@@ -75,6 +84,6 @@ impl Operations {
     }
 
     fn absent(&self) -> MutexGuard<'_, AbsentTables> {
-        self.parts().absent.lock().expect("no panic under this lock")
+        self.host.parts.absent.lock().expect("no panic under this lock")
     }
 }

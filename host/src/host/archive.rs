@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use granary_archive::UNFINISHED;
 use granary_base::telemetry::Figure;
-use granary_services::{ArchiveStatus, Operations};
+use granary_services::Services;
+use granary_services::backup::ArchiveStatus;
 
 use crate::config::HostConfig;
 
@@ -71,16 +72,14 @@ pub(super) fn check(config: &HostConfig) -> Result<(), String> {
     checked.map_err(|error| format!("--archive: {error}"))
 }
 
-pub(super) fn configure(config: &HostConfig, operations: &Arc<Operations>) {
-    if let Some(archive) = &config.archive {
-        operations.configure_archive(archive.clone());
-    }
-    let watched = Arc::downgrade(operations);
-    operations.parts().metrics.watch(&FIGURES, move || {
-        let figures = watched.upgrade().map(|operations| {
-            let ((requests, failures), parts) = (operations.archive_counts(), operations.parts());
+/// Registers the metrics of the archive.
+pub(super) fn watch(services: &Arc<Services>) {
+    let watched = Arc::downgrade(services);
+    services.parts().metrics.watch(&FIGURES, move || {
+        let figures = watched.upgrade().map(|services| {
+            let ((requests, failures), parts) = (services.backup.archive_counts(), services.parts());
             Figures {
-                status: operations.archive_status(),
+                status: services.backup.archive_status(),
                 requests,
                 failures,
                 buffer_bytes: parts.storage.tape().bytes(),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use granary_protocol::placement::LoadReport;
 use granary_protocol::release::ReleaseNumber;
 use granary_runtime::activation::Parts;
-use granary_services::report_health;
+use granary_services::cluster::report_health;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::lag::Lag;

@@ -16,7 +16,7 @@ use granary_cluster::{
 use granary_core::id::{HostId, Lsn};
 use granary_http::{OwnerSocket, WaitingServer};
 use granary_runtime::activation::{CommitWaiters, Parts};
-use granary_services::Operations;
+use granary_services::Services;
 use granary_storage::DurableSink;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -97,7 +97,7 @@ pub(super) async fn open(
 
 /// Joins the host's parts to its cluster: answers other hosts, and founds the cluster when the first one joins.
 pub(super) struct Membership {
-    operations: Arc<Operations>,
+    services: Arc<Services>,
     member: Arc<ClusterMember>,
     audit: Arc<Audit>,
     handle: Handle,
@@ -112,16 +112,16 @@ pub(super) struct Membership {
 impl Membership {
     /// Returns a membership that answers nobody yet.
     pub(super) fn new(
-        operations: &Arc<Operations>,
+        services: &Arc<Services>,
         member: &Arc<ClusterMember>,
         handle: Handle,
         audit: &Arc<Audit>,
     ) -> Arc<Membership> {
         let watched = member.clone();
-        let metrics = &operations.parts().metrics;
+        let metrics = &services.parts().metrics;
         metrics.watch(&CLUSTER_FIGURES, move || watched.counts());
         Arc::new_cyclic(|this| Membership {
-            operations: operations.clone(),
+            services: services.clone(),
             member: member.clone(),
             audit: audit.clone(),
             handle,
@@ -135,14 +135,14 @@ impl Membership {
     /// Collects the handlers of all RPCs.
     fn router(&self, follower: &Arc<Follower>) -> Router {
         let mut router = Router::default();
-        let calls = (self.operations.calls().clone(), self.handle.clone());
+        let calls = (self.services.calls.clone(), self.handle.clone());
         router.add_topic(Topic::Grains, calls, |(calls, cluster), from, request| async move {
             calls.handle_rpc(&cluster, from, request).await
         });
         follower.register(&mut router);
         self.member.register(&mut router);
-        self.operations.parts().configs.register(&mut router);
-        self.operations.register(&mut router);
+        self.services.parts().configs.register(&mut router);
+        self.services.register(&mut router);
         router
     }
 
@@ -184,7 +184,7 @@ impl RpcHandler for Membership {
         Box::pin(async move {
             let membership = membership.ok_or("the host is shutting down")?;
             membership.found().await?;
-            let configs = &membership.operations.parts().configs;
+            let configs = &membership.services.parts().configs;
             configs.seed().await.map_err(|failure| failure.detail)?;
             membership.write_down(host, from).await
         })

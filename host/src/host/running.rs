@@ -8,7 +8,8 @@ use std::time::Instant;
 use granary_cluster::ClusterMember;
 use granary_protocol::stopping::ShutdownStatus;
 use granary_runtime::activation::{GrainRecord, MemoryMonitor};
-use granary_services::{Archiver, Operations};
+use granary_services::Services;
+use granary_services::backup::Archiver;
 use granary_storage::Storage;
 use tokio::task::JoinSet;
 
@@ -18,7 +19,7 @@ use super::stopping::{Leaver, Purpose};
 
 /// The parts of a host that run besides HTTP.
 pub(super) struct Running {
-    pub(super) operations: Arc<Operations>,
+    pub(super) services: Arc<Services>,
     pub(super) storage: Arc<dyn Storage>,
     pub(super) tasks: JoinSet<()>,
     pub(super) archiver: Option<Archiver>,
@@ -29,15 +30,15 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn new(
-        operations: Arc<Operations>,
+        services: Arc<Services>,
         tasks: JoinSet<()>,
         monitor: MemoryMonitor,
         member: Option<Arc<ClusterMember>>,
         membership: Option<Arc<Membership>>,
     ) -> Running {
         Running {
-            storage: operations.parts().storage.clone(),
-            operations,
+            storage: services.parts().storage.clone(),
+            services,
             tasks,
             archiver: None,
             monitor,
@@ -47,7 +48,7 @@ impl Running {
     }
 
     pub(super) fn start_archiver(&mut self) {
-        self.archiver = self.operations.start_archiver().unwrap_or_else(|error| {
+        self.archiver = self.services.backup.start_archiver().unwrap_or_else(|error| {
             tracing::error!(%error, "cannot start the archive; exiting");
             granary_base::threads::exit_on_fault()
         });
@@ -56,8 +57,8 @@ impl Running {
     /// Stops for good while `requests` end.
     pub(super) async fn exit(self, requests: impl Future<Output = ()>) {
         tracing::info!(restarts = false, "stopping");
-        self.operations.calls().stop_effects();
-        self.operations.stop_bulk_upgrades().await;
+        self.services.calls.stop_effects();
+        self.services.upgrade.stop_bulk_upgrades().await;
         self.stop(requests, Purpose::Exit).await;
     }
 
@@ -65,9 +66,9 @@ impl Running {
     /// hold for some of them.
     pub(super) async fn restart(self, keeps_memories: bool, records: EarlierRecords) -> Vec<GrainRecord> {
         tracing::info!(restarts = true, "stopping");
-        self.operations.calls().stop_effects();
-        self.operations.stop_bulk_upgrades().await;
-        let catalog = self.operations.catalog().clone();
+        self.services.calls.stop_effects();
+        self.services.upgrade.stop_bulk_upgrades().await;
+        let catalog = self.services.calls.catalog.clone();
         if keeps_memories && catalog.parts.cluster().is_none() {
             return self.rest(records).await;
         }
@@ -81,10 +82,10 @@ impl Running {
 
     async fn stop(mut self, requests: impl Future<Output = ()>, purpose: Purpose) {
         let began = Instant::now();
-        let leaver = Leaver::new(&self.operations, self.member.as_ref(), purpose);
+        let leaver = Leaver::new(&self.services, self.member.as_ref(), purpose);
         let report = leaver.leave(requests).await;
         // In a cluster, another host archives this one's last commits.
-        let is_last = matches!(purpose, Purpose::Exit) && self.operations.parts().cluster().is_none();
+        let is_last = matches!(purpose, Purpose::Exit) && self.services.parts().cluster().is_none();
         if let Some(archiver) = self.archiver.take().filter(|_| is_last) {
             archiver.finish().await;
         }
@@ -118,7 +119,7 @@ impl Running {
 
     /// Comes to rest for the next program, which goes on with the returned grains. `records` may hold for some of them.
     async fn rest(self, records: EarlierRecords) -> Vec<GrainRecord> {
-        let catalog = self.operations.catalog().clone();
+        let catalog = self.services.calls.catalog.clone();
         restarting::settle(&catalog).await;
         let storage = self.end(true).await;
         let grains = tokio::task::spawn_blocking(move || {
@@ -132,7 +133,7 @@ impl Running {
 
     /// Ends everything but storage, which is returned.
     async fn end(mut self, is_answered: bool) -> Arc<dyn Storage> {
-        self.operations.parts().engine.stop_compiling();
+        self.services.parts().engine.stop_compiling();
         drop(self.archiver);
         self.tasks.shutdown().await;
         if let Some(membership) = self.membership {

@@ -10,7 +10,7 @@ use granary_core::id::{GrainId, HostId};
 use granary_protocol::slot::Slot;
 use granary_protocol::stopping::{self, Company, Output, Report, ShutdownStatus, Stopping};
 use granary_runtime::activation::{Catalog, Driver};
-use granary_services::Operations;
+use granary_services::Services;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -29,8 +29,8 @@ const DRAINING_HOLDS: Duration = Duration::from_secs(1);
 /// Gives a host's grains to others while it still takes requests, which it passes on then: its own callers wait only
 /// until the next program is there, which may go on with the memories of grains that aren't wanted now. Ends when no
 /// grain is left, or after [`LIMIT`].
-pub(super) async fn vacate(operations: &Arc<Operations>, member: &Arc<ClusterMember>, keeps_memories: bool) {
-    let mut leaver = Leaver::new(operations, Some(member), Purpose::Restart { keeps_memories });
+pub(super) async fn vacate(services: &Arc<Services>, member: &Arc<ClusterMember>, keeps_memories: bool) {
+    let mut leaver = Leaver::new(services, Some(member), Purpose::Restart { keeps_memories });
     let all_have_left = async {
         while leaver.grains() > 0 && member.peer_presence() == Company::Others {
             leaver.hand_over().await;
@@ -53,7 +53,7 @@ pub(super) enum Purpose {
 
 /// Stops a host, step by step.
 pub(super) struct Leaver {
-    operations: Arc<Operations>,
+    services: Arc<Services>,
     catalog: Arc<Catalog>,
     member: Option<Arc<ClusterMember>>,
     purpose: Purpose,
@@ -67,15 +67,15 @@ pub(super) struct Leaver {
 
 impl Leaver {
     /// Begins to stop a host: no grain is placed here any more.
-    pub(super) fn new(operations: &Arc<Operations>, member: Option<&Arc<ClusterMember>>, purpose: Purpose) -> Leaver {
-        let catalog = operations.catalog();
+    pub(super) fn new(services: &Arc<Services>, member: Option<&Arc<ClusterMember>>, purpose: Purpose) -> Leaver {
+        let catalog = &services.calls.catalog;
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         if let Some(member) = member {
             catalog.parts.draining.store(true, Ordering::Release);
             member.report_load();
         }
         Leaver {
-            operations: operations.clone(),
+            services: services.clone(),
             catalog: catalog.clone(),
             member: member.cloned(),
             purpose,
@@ -103,7 +103,8 @@ impl Leaver {
             let status = self.look(usize::from(is_serving));
             let now = self.catalog.parts.clock.time();
             if self.purpose != Purpose::Exit {
-                self.machine.hurry(now, &status, self.operations.running_grains().len());
+                self.machine
+                    .hurry(now, &status, self.services.restart.running_grains().len());
             }
             self.machine.handle(now, status, &mut out);
             for output in out {
@@ -149,7 +150,7 @@ impl Leaver {
     /// way to them, and whichever host is just taking the grain.
     fn grains(&self) -> usize {
         let activations = self.member.as_ref().map_or(0, |member| member.activations());
-        let migrations = self.operations.calls().migrations.count();
+        let migrations = self.services.calls.migrations.count();
         self.catalog.len().max(activations).max(migrations)
     }
 
@@ -177,7 +178,7 @@ impl Leaver {
     }
 
     fn send(&mut self, member: &ClusterMember, driver: Arc<Driver>) {
-        if self.under_way.contains(&driver.id()) || self.operations.calls().migrations.has(driver.id()) {
+        if self.under_way.contains(&driver.id()) || self.services.calls.migrations.has(driver.id()) {
             return;
         }
         let keeps_memories = self.keeps_memories();
@@ -185,10 +186,10 @@ impl Leaver {
         let migration_target = member.migration_target(Slot::of(driver.id()), &self.draining);
         match (migration_target, self.catalog.parts.cluster()) {
             (Some(to), Some(cluster)) if stopping::is_wanted(idle, keeps_memories) => {
-                let (operations, cluster) = (self.operations.clone(), cluster.clone());
+                let (services, cluster) = (self.services.clone(), cluster.clone());
                 self.under_way.insert(driver.id());
                 self.leaving.spawn(async move {
-                    operations.migrate_out_or_log(&cluster, &driver, to).await;
+                    services.balance.migrate_out_or_log(&cluster, &driver, to).await;
                     driver.id()
                 });
             }

@@ -410,19 +410,19 @@ fn what_a_deleted_grain_keeps_for_repeats_is_ended_when_it_is_too_old() {
         world.add("a", 3).await;
         world.delete("a", Some("k")).await;
         world.catalog.evict_all();
-        world.operations.end_due_vacancies().await;
+        world.services.vacancies.end_due_vacancies().await;
         let stored = || world.storage.load(&grain("a")).unwrap().unwrap();
         assert!(
             stored().is_vacant() && stored().system.replies.len() == 1,
             "a repeat may come"
         );
-        assert!(!world.operations.status(&grain("a")).await.unwrap().exists);
+        assert!(!world.services.inspect.status(&grain("a")).await.unwrap().exists);
         // The grain seems to have left memory when the host started.
         let clock = (TableTime::default(), TableTime::default(), Default::default());
         let parts = &world.catalog.parts;
         let left = |absent: &mut AbsentTables| absent.leave(&grain("a"), stored().head.hash, clock, true, Time(0));
         left(&mut parts.absent.lock().unwrap());
-        world.operations.end_due_vacancies().await;
+        world.services.vacancies.end_due_vacancies().await;
         assert!(world.storage.load(&grain("a")).unwrap().is_none(), "nothing is left");
         assert_eq!(world.add("a", 1).await, of("1", 1));
     });

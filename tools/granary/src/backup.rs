@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use granary_host::archive::{Batch, Writer, format_time};
-use granary_host::services::BackupCursor;
+use granary_host::services::backup::BackupCursor;
 use serde_json::{Value, json};
 
 use crate::archive::block_on;

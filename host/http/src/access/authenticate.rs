@@ -7,21 +7,20 @@ use std::sync::Arc;
 use axum::http::Uri;
 use axum::http::request::Parts;
 use granary_core::api::Code;
-use granary_services::TICKET_PREFIX;
+use granary_services::tickets::TICKET_PREFIX;
 use tokio::time::Instant;
 
 use super::rights::Rights;
 use super::security::{Pass, Principal, Purpose, bearer};
 use crate::api::Api;
 use crate::arguments::path;
-use crate::backend::Backend;
 use crate::connection::arrival::{Ends, Entrance};
 use crate::error::HttpError;
 
 /// The query parameter that carries a ticket, with its `=`.
 const TICKET: &str = "granary-ticket=";
 
-impl<H: Backend> Api<H> {
+impl Api {
     /// Checks a request's host name, origin and credential, and counts it against its user's rate limit.
     pub(crate) async fn admit(&self, parts: &Parts, ends: Ends, purpose: Purpose) -> Result<Pass, HttpError> {
         let check = |purpose| self.security.check(&parts.uri, &parts.headers, ends, purpose);
@@ -45,7 +44,7 @@ impl<H: Backend> Api<H> {
         let redeemed;
         let mut token = credential;
         if credential.starts_with(TICKET_PREFIX) && self.security.service(credential).is_none() {
-            redeemed = self.backend.redeem_ticket(credential).await.ok_or_else(|| {
+            redeemed = self.services.tickets.redeem(credential).await.ok_or_else(|| {
                 let detail = "the ticket is invalid, expired or already used: get a new one from POST /v1/tickets";
                 HttpError::new(Code::Unauthenticated, detail)
             })?;

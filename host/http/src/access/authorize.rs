@@ -5,22 +5,22 @@ use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_runtime::calls::Authorization;
 use granary_schema::description::Action;
+use granary_services::deploy::Deployed;
 
 use super::rights::Act;
 use super::security::Principal;
 use crate::api::{Api, Caller};
-use crate::backend::{Backend, Deployed};
 use crate::error::HttpError;
 use crate::routes::invoke::{deployed, method_of};
 
-impl<H: Backend> Api<H> {
+impl Api {
     /// Authorizes `caller` for an action on a grain, and returns the type's current revision, which has the method or
     /// topic. For a user this may run the type's hook, which is a read of the grain.
     ///
     /// The answer holds for this moment only. A stream should ask again when the grain or its revision changes, and must
     /// end after [`Principal::expires_in`].
     ///
-    /// [`Backend::invoke`] authorizes users itself. So a call needs only [`Caller::may_read`] and [`method_of`], and
+    /// `Calls` authorizes users itself. So a call needs only [`Caller::may_read`] and [`method_of`], and
     /// [`Caller::identity`] in its invocation.
     pub(crate) async fn authorize(
         &self,
@@ -29,7 +29,7 @@ impl<H: Backend> Api<H> {
         action: Action<'_>,
     ) -> Result<Deployed, HttpError> {
         caller.may_read(grain)?;
-        let found = deployed(&self.backend, &grain.kind).await;
+        let found = deployed(self, &grain.kind).await;
         let deployment = found.map_err(|error| caller.hide_unknown_type(error, grain, action))?;
         match (&caller.by, action) {
             (Principal::User(user), _) => {
@@ -41,7 +41,7 @@ impl<H: Backend> Api<H> {
                     timeout: self.config.default_deadline,
                     span: caller.span,
                 };
-                self.backend.authorize(asked).await?;
+                self.services.calls.authorize(asked).await?;
             }
             (_, Action::Call(method)) => _ = method_of(&deployment, grain, method, caller)?,
             (_, Action::Subscribe(topic)) if deployment.contract.topic(topic).is_some() => {}

@@ -49,25 +49,6 @@ pub(crate) fn none(uri: &Uri) -> Result<(), CallFailure> {
     }
 }
 
-/// The options, each true or false, that `path` takes in its query. A misspelt option is better refused than ignored.
-pub(crate) fn flags<const N: usize>(query: &str, options: [&str; N], path: &str) -> Result<[bool; N], CallFailure> {
-    let bad = |detail: String| CallFailure::before(Code::BadArguments, detail);
-    let mut given = [None; N];
-    for pair in pairs(query) {
-        let (name, value) = pair?;
-        let Some(at) = options.iter().position(|option| *option == name) else {
-            return Err(unknown(&name, &format!("{path} takes `{}`", options.join("`, `"))));
-        };
-        let value = value
-            .parse()
-            .map_err(|_| bad(format!("`{name}` must be `true` or `false`")))?;
-        if given[at].replace(value).is_some() {
-            return Err(bad(format!("`{name}` is given twice")));
-        }
-    }
-    Ok(given.map(|value| value.unwrap_or(false)))
-}
-
 /// Reads a call's arguments; the result is a JSON array by position, at most `depth_limit` levels deep.
 pub(crate) fn from_query(method: &Method, query: &str, depth_limit: usize) -> Result<Vec<u8>, CallFailure> {
     let mut values: Vec<Option<Cow<'static, str>>> = vec![None; method.params.len()];

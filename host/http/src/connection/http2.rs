@@ -21,7 +21,6 @@ use super::listener::Stream;
 use super::{Ending, FIRST_REQUEST_WAIT, ended, looks};
 use crate::api::Api;
 use crate::arguments::body::SLOWEST;
-use crate::backend::Backend;
 use crate::config::HttpConfig;
 use crate::exchange::answer;
 use crate::{ReplyBody, Response, full};
@@ -32,8 +31,8 @@ const STREAMS: u32 = 256;
 const STREAM_WINDOW: u32 = 256 << 10;
 const CONNECTION_WINDOW: u32 = 1 << 20;
 
-pub(super) async fn serve<H: Backend>(
-    api: &Arc<Api<H>>,
+pub(super) async fn serve(
+    api: &Arc<Api>,
     rest: axum::Router,
     (stream, ends): (impl Stream, Ends),
     end: watch::Receiver<Option<Ending>>,
@@ -98,12 +97,7 @@ fn protocol(config: &HttpConfig) -> http2::Builder<TokioExecutor> {
 }
 
 /// Answers a request, and does what the library does by itself for HTTP/1.1.
-async fn exchange<H: Backend>(
-    api: &Arc<Api<H>>,
-    rest: &axum::Router,
-    ends: Ends,
-    mut request: Request<Incoming>,
-) -> Response {
+async fn exchange(api: &Arc<Api>, rest: &axum::Router, ends: Ends, mut request: Request<Incoming>) -> Response {
     if let Some(Ok(host)) = request
         .uri()
         .authority()

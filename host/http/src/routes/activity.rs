@@ -1,20 +1,18 @@
 //! What all hosts do now: `GET /v1/activity`.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::{Extension, RawQuery, State};
+use axum::extract::{RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use granary_api::activity as body;
 use granary_api::grains::GrainAddress;
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::CallFailure;
 use granary_core::id::{GrainType, HostId};
 use granary_runtime::calls::{CallCounts, Wait};
-use granary_services::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
+use granary_services::inspect::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
 
-use crate::api::{Api, Caller, refuse};
-use crate::arguments::query;
-use crate::backend::Backend;
+use crate::api::Shared;
+use crate::arguments::options::{Options, bad};
+use crate::error::HttpError;
 
 /// Grains in an answer unless the caller says otherwise.
 const GRAINS_DEFAULT: usize = 20;
@@ -30,44 +28,20 @@ const ORDERS: [(&str, WorkOrder); 5] = [
 ];
 
 /// `GET /v1/activity`.
-pub(crate) async fn read<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
-    Extension(caller): Extension<Caller>,
-    RawQuery(query): RawQuery,
-) -> Response {
-    match filter(query.as_deref().unwrap_or_default()) {
-        Ok(filter) => Json(shown(&api.backend.activity(&filter).await, &filter)).into_response(),
-        Err(refusal) => refuse(refusal.into(), &caller),
-    }
+pub(crate) async fn read(State(api): Shared, RawQuery(query): RawQuery) -> Result<Response, HttpError> {
+    let filter = filter(query.as_deref().unwrap_or_default())?;
+    Ok(Json(shown(&api.services.inspect.activity(&filter).await, &filter)).into_response())
 }
 
 fn filter(query: &str) -> Result<ActivityFilter, CallFailure> {
-    let bad = |detail: String| CallFailure::before(Code::BadArguments, detail);
-    let (mut kind, mut order, mut most) = (None, None, None);
-    for pair in query::pairs(query) {
-        let (name, value) = pair?;
-        let is_twice = match &*name {
-            "type" => kind
-                .replace(GrainType::new(&value).map_err(|why| bad(format!("`type`: {why}")))?)
-                .is_some(),
-            "by" => order.replace(order_of(&value).ok_or_else(|| bad(orders()))?).is_some(),
-            "limit" => {
-                let limit = value.parse().ok().filter(|limit| *limit <= GRAINS_LIMIT);
-                let limit = limit.ok_or_else(|| bad(format!("`limit` must be a number up to {GRAINS_LIMIT}")))?;
-                most.replace(limit).is_some()
-            }
-            _ => {
-                return Err(query::unknown(&name, "This path takes `type`, `by` and `limit`"));
-            }
-        };
-        if is_twice {
-            return Err(bad(format!("`{name}` is given twice")));
-        }
-    }
+    let options = Options::read(query, &["type", "by", "limit"])?;
+    let order = options
+        .text("by")
+        .map(|word| order_of(word).ok_or_else(|| bad(orders())));
     Ok(ActivityFilter {
-        kind,
-        order: order.unwrap_or_default(),
-        most: most.unwrap_or(GRAINS_DEFAULT),
+        kind: options.parsed("type", GrainType::new)?,
+        order: order.transpose()?.unwrap_or_default(),
+        most: options.number_in("limit", 0..=GRAINS_LIMIT)?.unwrap_or(GRAINS_DEFAULT),
     })
 }
 
@@ -126,6 +100,8 @@ fn grain((host, grain): (HostId, &BusyGrain)) -> body::BusyGrain {
 
 #[cfg(test)]
 mod tests {
+    use granary_core::api::Code;
+
     use super::*;
 
     #[test]

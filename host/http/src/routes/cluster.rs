@@ -1,6 +1,5 @@
 //! The host and its cluster: their state, and the acts of an operator.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -9,31 +8,29 @@ use axum::extract::{Extension, Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use granary_api::cluster::{self as body, HostStatus, JoinTokenRequest, MigrateRequest, RestartRequest};
-use granary_core::api::Code;
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::membership::{BrokenLink, MemberStatus};
 use granary_protocol::placement::Health;
-use granary_runtime::restart::Checked;
-use granary_services::{ClusterView, HostView, HttpAddress, MemoryStatus, Migration};
+use granary_services::balance::Migration;
+use granary_services::cluster::{ClusterView, HostView, HttpAddress};
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::json;
 
 use crate::access::{About, Principal};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Caller, Shared};
 use crate::arguments::encoding;
+use crate::arguments::options::{Options, bad};
 use crate::arguments::query;
-use crate::backend::Backend;
 use crate::error::HttpError;
-
-type Shared<H> = State<Arc<Api<H>>>;
 
 /// How long a join token holds when nobody says. [`TOKEN_HOLDS_MOST`] is the most.
 const TOKEN_HOLDS: Duration = Duration::from_secs(60 * 60);
 const TOKEN_HOLDS_MOST: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// `GET /v1/cluster`: this host, and the cluster as it sees it. Only `http_addresses=true` makes it wait for peers.
-pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): RawQuery) -> Response {
+pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Response {
     let mut options = query::pairs(query.as_deref().unwrap_or_default()).flatten();
     let wants_addresses = options.any(|(name, value)| name == "http_addresses" && value == "true");
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
@@ -48,20 +45,18 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
         processors: facts.processors,
         dirty_tracking: facts.dirty_tracking.into(),
         dirty_tracking_reason: facts.dirty_tracking_reason.clone(),
-        memory: memory(&api.backend.memory()),
+        memory: api.services.inspect.memory(),
         ..HostStatus::default()
     };
-    if let Some(operations) = api.backend.operations() {
-        super::backup::add_status(operations, &mut shown);
-        if let Some(link) = operations.parts().cluster().and_then(|cluster| cluster.link()) {
-            shown.database = Some(body::Database {
-                url: link.store().location(),
-                available: link.is_available(),
-                error: link.last_error(),
-            });
-        }
+    super::backup::add_status(&api, &mut shown);
+    if let Some(link) = api.services.parts().cluster().and_then(|cluster| cluster.link()) {
+        shown.database = Some(body::Database {
+            url: link.store().location(),
+            available: link.is_available(),
+            error: link.last_error(),
+        });
     }
-    match api.backend.cluster().await {
+    match api.services.cluster.view().await {
         None => shown.members.push(body::Member {
             host: shown.host.clone(),
             address: Some(shown.address.clone()),
@@ -70,13 +65,13 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
         Some(view) => {
             shown.cluster = Some(cluster(&view));
             let addresses = match wants_addresses {
-                true => Some(api.backend.http_addresses().await),
+                true => Some(api.services.cluster.http_addresses().await),
                 false => None,
             };
             let members = view.hosts.iter().map(|host| body::Member {
                 host: host.host.to_string(),
                 address: host.address.map(|address| address.to_string()),
-                status: Some(member(host, api.backend.health(host.host))),
+                status: Some(member(host, api.services.cluster.health(host.host))),
                 http: addresses.as_ref().map(|addresses| {
                     let http = addresses.get(&host.host).map(|http| reachable(*http, host));
                     body::MemberHttp {
@@ -89,21 +84,6 @@ pub(crate) async fn view<H: Backend>(State(api): Shared<H>, RawQuery(query): Raw
         }
     }
     Json(shown).into_response()
-}
-
-fn memory(memory: &MemoryStatus) -> body::Memory {
-    body::Memory {
-        budget_bytes: memory.budget_bytes,
-        taken_bytes: memory.taken_bytes,
-        private_bytes: memory.private_bytes,
-        grain_bytes: memory.grain_bytes,
-        table_bytes: memory.table_bytes,
-        grains_in_memory: memory.grains,
-        grains_waiting: memory.waiting,
-        evicted_idle: memory.evicted_idle,
-        evicted_for_memory: memory.evicted_for_memory,
-        evicted_for_slots: memory.evicted_for_slots,
-    }
 }
 
 fn cluster(view: &ClusterView) -> body::Cluster {
@@ -173,30 +153,17 @@ fn member(host: &HostView, health: Health) -> body::MemberStatus {
 }
 
 /// `POST /v1/cluster/token`: lets one more host join. The body may say for how long: `{"valid_s": 600}`.
-pub(crate) async fn token<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    body: Bytes,
-) -> Response {
-    let token = async {
-        let holds = holds(&body)?;
-        Ok::<_, HttpError>((api.backend.token(holds).await?, holds))
-    };
-    match token.await {
-        Ok((token, holds)) => {
-            let valid_s = holds.as_secs();
-            let about = About(json!({ "valid_s": valid_s }));
-            (Extension(about), Json(body::JoinToken { token, valid_s })).into_response()
-        }
-        Err(refusal) => refuse(refusal, &caller),
-    }
+pub(crate) async fn token(State(api): Shared, body: Bytes) -> Result<Response, HttpError> {
+    let holds = holds(&body)?;
+    let (token, valid_s) = (api.services.cluster.token(holds).await?, holds.as_secs());
+    let about = About(json!({ "valid_s": valid_s }));
+    Ok((Extension(about), Json(body::JoinToken { token, valid_s })).into_response())
 }
 
-fn holds(body: &[u8]) -> Result<Duration, HttpError> {
+fn holds(body: &[u8]) -> Result<Duration, CallFailure> {
     if body.is_empty() {
         return Ok(TOKEN_HOLDS);
     }
-    let bad = |why: String| HttpError::new(Code::BadArguments, why);
     let options: JoinTokenRequest = encoding::parse(body)
         .map_err(|error| bad(format!("invalid body, expected {{\"valid_s\": SECONDS}}: {error}")))?;
     let holds = Duration::from_secs(options.valid_s);
@@ -210,49 +177,34 @@ fn holds(body: &[u8]) -> Result<Duration, HttpError> {
 }
 
 /// `POST /v1/cluster/drain`: everything migrates off this host, in the background.
-pub(crate) async fn drain<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>) -> Response {
-    match api.backend.drain() {
-        Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "draining": true }))).into_response(),
-        Err(failure) => refuse(failure.into(), &caller),
-    }
+pub(crate) async fn drain(State(api): Shared) -> Result<Response, HttpError> {
+    api.services.balance.drain()?;
+    Ok((StatusCode::ACCEPTED, Json(json!({ "draining": true }))).into_response())
 }
 
 /// `POST /v1/cluster/rotate`: the cluster goes over to a new authority.
-pub(crate) async fn rotate<H: Backend>(State(api): Shared<H>, Extension(caller): Extension<Caller>) -> Response {
-    match api.backend.rotate().await {
-        Ok(hosts) => Json(body::Rotated { rotated: true, hosts }).into_response(),
-        Err(failure) => refuse(failure.into(), &caller),
-    }
+pub(crate) async fn rotate(State(api): Shared) -> Result<Response, HttpError> {
+    let hosts = api.services.cluster.rotate().await?;
+    Ok(Json(body::Rotated { rotated: true, hosts }).into_response())
 }
 
 /// `POST /v1/cluster/migrate` (or `/move`) with `{"type": ..., "key": ..., "host": ...}`: a grain migrates to another
 /// host.
-pub(crate) async fn migrate<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    body: Bytes,
-) -> Response {
-    match migrated(&api, &body).await {
-        Ok((grain, host, pause_us)) => {
-            let about =
-                About(json!({ "type": grain.kind.as_str(), "key": grain.key.as_str(), "host": host.to_string() }));
-            (Extension(about), Json(body::Migrated { moved: true, pause_us })).into_response()
-        }
-        Err(refusal) => refuse(refusal, &caller),
-    }
+pub(crate) async fn migrate(State(api): Shared, body: Bytes) -> Result<Response, HttpError> {
+    let invalid = |error| bad(format!(r#"invalid body, expected {{"type", "key", "host"}}: {error}"#));
+    let options: MigrateRequest = encoding::parse(&body).map_err(invalid)?;
+    let kind = GrainType::new(&options.r#type).map_err(|error| bad(error.to_string()))?;
+    let key = GrainKey::new(&options.key).map_err(|error| bad(error.to_string()))?;
+    let (grain, host) = (GrainName::new(kind, key), host_id(&options.host)?);
+    let pause_us = api.services.balance.migrate(&grain, host).await?;
+    let about = About(json!({ "type": grain.kind, "key": grain.key, "host": host.to_string() }));
+    Ok((Extension(about), Json(body::Migrated { moved: true, pause_us })).into_response())
 }
 
 /// `GET /v1/cluster/balance`: which grains have left their hosts for balance, or with `?planned=true` would now.
-pub(crate) async fn balance<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    RawQuery(asked): RawQuery,
-) -> Response {
-    let planned = match query::flags(asked.as_deref().unwrap_or_default(), ["planned"], "This path") {
-        Ok([planned]) => planned,
-        Err(refusal) => return refuse(refusal.into(), &caller),
-    };
-    let found = api.backend.migrations(planned).await;
+pub(crate) async fn balance(State(api): Shared, RawQuery(query): RawQuery) -> Result<Response, HttpError> {
+    let planned = Options::read(query.as_deref().unwrap_or_default(), &["planned"])?.flag("planned")?;
+    let found = api.services.balance.migrations(planned).await;
     let grain = |(from, migration): (HostId, Migration)| body::Migration {
         r#type: migration.kind,
         key: migration.key,
@@ -263,31 +215,22 @@ pub(crate) async fn balance<H: Backend>(
     };
     let grains = found.grains.into_iter().map(grain).collect();
     let silent = found.silent.iter().map(HostId::to_string).collect();
-    Json(body::Balance { grains, silent }).into_response()
+    Ok(Json(body::Balance { grains, silent }).into_response())
 }
 
 /// `GET /v1/cluster/hosts/{host}`: the program that a host runs, and whether it takes calls.
-pub(crate) async fn host<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    Path(host): Path<String>,
-) -> Response {
-    let found = async {
-        let host = host_id(&host)?;
-        Ok::<_, HttpError>((host, api.backend.program(host).await?))
+pub(crate) async fn host(State(api): Shared, Path(host): Path<String>) -> Result<Response, HttpError> {
+    let host = host_id(&host)?;
+    let binary = api.services.restart.binary(host).await?;
+    let status = body::BinaryStatus {
+        host: host.to_string(),
+        version: binary.release.to_string(),
+        uptime_ms: binary.uptime.as_millis() as u64,
+        restart_failed: binary.is_back,
+        ready: binary.not_ready.is_none(),
+        not_ready: binary.not_ready,
     };
-    match found.await {
-        Ok((host, program)) => Json(body::BinaryStatus {
-            host: host.to_string(),
-            version: program.release.to_string(),
-            uptime_ms: program.uptime.as_millis() as u64,
-            restart_failed: program.is_back,
-            ready: program.not_ready.is_none(),
-            not_ready: program.not_ready,
-        })
-        .into_response(),
-        Err(refusal) => refuse(refusal, &caller),
-    }
+    Ok(Json(status).into_response())
 }
 
 fn host_id(text: &str) -> Result<HostId, HttpError> {
@@ -297,58 +240,24 @@ fn host_id(text: &str) -> Result<HostId, HttpError> {
 
 /// `POST /v1/cluster/restart`: another program takes over the `host`, this one by default. It's the host's own program,
 /// or what has taken its place on the disk. Only the data folder's owner may name one: `{"binary": FILE}`.
-pub(crate) async fn restart<H: Backend>(
-    State(api): Shared<H>,
+pub(crate) async fn restart(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     body: Bytes,
-) -> Response {
-    match restarted(&api, &caller, &body).await {
-        Ok((host, checked)) => {
-            let program = checked.program.display().to_string();
-            let about = About(json!({ "host": host.map(|host| host.to_string()), "binary": program }));
-            let shown = body::Restarting {
-                binary: program,
-                keeps_memories: checked.keeps_memories,
-            };
-            (StatusCode::ACCEPTED, Extension(about), Json(shown)).into_response()
-        }
-        Err(refusal) => refuse(refusal, &caller),
-    }
-}
-
-async fn restarted<H: Backend>(
-    api: &Api<H>,
-    caller: &Caller,
-    body: &[u8],
-) -> Result<(Option<HostId>, Checked), HttpError> {
-    let options: RestartRequest = match body {
+) -> Result<Response, HttpError> {
+    let expected = r#"{"host": ID, "binary": FILE} (both optional)"#;
+    let options: RestartRequest = match &body[..] {
         [] => RestartRequest::default(),
-        body => encoding::parse(body).map_err(|error| {
-            HttpError::new(
-                Code::BadArguments,
-                format!("invalid body, expected {{\"host\": ID, \"binary\": FILE}} (both optional): {error}"),
-            )
-        })?,
+        body => encoding::parse(body).map_err(|error| bad(format!("invalid body, expected {expected}: {error}")))?,
     };
     if options.binary.is_some() && caller.by != Principal::Owner {
         let detail = "only the owner of the data directory may specify a binary, and only on the host's machine";
         return Err(HttpError::new(Code::Forbidden, detail));
     }
     let host = options.host.as_deref().map(host_id).transpose()?;
-    Ok((host, api.backend.restart(host, options.binary).await?))
-}
-
-async fn migrated<H: Backend>(api: &Api<H>, body: &[u8]) -> Result<(GrainName, HostId, u64), HttpError> {
-    let bad = |why: &dyn std::fmt::Display| HttpError::new(Code::BadArguments, why.to_string());
-    let options: MigrateRequest = encoding::parse(body).map_err(|error| {
-        bad(&format!(
-            "invalid body, expected {{\"type\", \"key\", \"host\"}}: {error}"
-        ))
-    })?;
-    let kind = GrainType::new(&options.r#type).map_err(|error| bad(&error))?;
-    let key = GrainKey::new(&options.key).map_err(|error| bad(&error))?;
-    let host = host_id(&options.host)?;
-    let grain = GrainName::new(kind, key);
-    let pause_us = api.backend.migrate(&grain, host).await?;
-    Ok((grain, host, pause_us))
+    let checked = api.services.restart.restart(host, options.binary).await?;
+    let (binary, keeps_memories) = (checked.program.display().to_string(), checked.keeps_memories);
+    let about = About(json!({ "host": host.map(|host| host.to_string()), "binary": binary }));
+    let shown = body::Restarting { binary, keeps_memories };
+    Ok((StatusCode::ACCEPTED, Extension(about), Json(shown)).into_response())
 }

@@ -1,6 +1,5 @@
 //! Issues tickets, and under `granary dev` users' tokens.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
@@ -9,14 +8,13 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use granary_api::credentials::{UserToken, UserTokenRequest};
 use granary_core::api::Code;
-use granary_services::TICKET_LIFETIME;
+use granary_services::tickets::TICKET_LIFETIME;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::access::{Rights, bearer};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Caller, Shared};
 use crate::arguments::body::{self, Limits};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::headers;
 
@@ -25,31 +23,20 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 const CLAIMS_LIMIT: usize = 8 << 10;
 
 /// `POST /v1/tickets`: a ticket for the request's own token.
-pub(super) async fn ticket<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
-    Extension(caller): Extension<Caller>,
-    headers: HeaderMap,
-) -> Response {
-    match api
-        .backend
-        .issue_ticket(bearer(&headers).unwrap_or_default().to_owned())
-    {
-        Ok(ticket) => issued(json!({ "ticket": ticket, "expires_in": TICKET_LIFETIME.as_secs() })),
-        Err(failure) => refuse(failure.into(), &caller),
-    }
+pub(super) async fn ticket(State(api): Shared, headers: HeaderMap) -> Result<Response, HttpError> {
+    let token = bearer(&headers).unwrap_or_default().to_owned();
+    let ticket = api.services.tickets.issue(token)?;
+    Ok(issued(
+        json!({ "ticket": ticket, "expires_in": TICKET_LIFETIME.as_secs() }),
+    ))
 }
 
 /// `POST /v1/dev/token`: a token for any user.
-pub(super) async fn dev_token<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(super) async fn dev_token(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     request: Request,
-) -> Response {
-    let minted = mint(&api, &caller, request).await;
-    minted.unwrap_or_else(|refusal| refuse(refusal, &caller))
-}
-
-async fn mint<H: Backend>(api: &Api<H>, caller: &Caller, request: Request) -> Result<Response, HttpError> {
+) -> Result<Response, HttpError> {
     let absent = || HttpError::new(Code::NotFound, "only `granary dev` mints tokens for users");
     api.config.dev_key.as_ref().ok_or_else(absent)?;
     if !matches!(caller.rights, Rights::All | Rights::Callers) {

@@ -2,12 +2,14 @@
 
 use granary_api::modules::{self as body, MethodSummary, Module, UpgradeCounts};
 use granary_core::id::GrainType;
+use granary_runtime::modules::{UpgradeProgress, UpgradeStatus};
 use granary_schema::description::{Method, MethodKind};
-use granary_services::{UpgradeFailure, UpgradeStatus};
+use granary_services::deploy::Deployed;
+use granary_services::upgrade::upgrade_failure;
 use serde_json::json;
 
 use crate::access::About;
-use crate::backend::{Backend, Deployed};
+use crate::api::Api;
 
 /// A deployed revision, with its methods.
 pub(super) fn summary(deployment: &Deployed) -> Module {
@@ -51,27 +53,32 @@ fn method(method: &Method) -> MethodSummary {
 }
 
 /// All revisions of a type, oldest first.
-pub(super) fn history(backend: &impl Backend, kind: &GrainType) -> Vec<body::Revision> {
-    let revisions = backend.history(kind).into_iter().map(|revision| body::Revision {
-        revision: revision.revision.0,
-        blake3: revision.module.to_string(),
-        deployed_at_ms: revision.at_ms,
-        current: revision.is_current,
-        follows: (revision.follows.0 > 0).then_some(revision.follows.0),
-    });
+pub(super) fn history(api: &Api, kind: &GrainType) -> Vec<body::Revision> {
+    let revisions = api
+        .services
+        .deploy
+        .history(kind)
+        .into_iter()
+        .map(|revision| body::Revision {
+            revision: revision.revision.0,
+            blake3: revision.module.to_string(),
+            deployed_at_ms: revision.at_ms,
+            current: revision.is_current,
+            follows: (revision.follows.0 > 0).then_some(revision.follows.0),
+        });
     revisions.collect()
 }
 
 /// How far each type's upgrade is, without the list of failures. Null when a host doesn't answer, for then it can't be
 /// told.
-pub(super) async fn upgrades(backend: &impl Backend, kinds: &[GrainType]) -> Vec<Option<UpgradeCounts>> {
-    match backend.upgrade_statuses(kinds).await {
-        Ok(all) => all.iter().map(counts).map(Some).collect(),
+pub(super) async fn upgrades(api: &Api, kinds: &[GrainType]) -> Vec<Option<UpgradeCounts>> {
+    match api.services.upgrade.upgrade_statuses(kinds).await {
+        Ok(all) => all.iter().map(|status| counts(&status.progress)).map(Some).collect(),
         Err(_) => vec![None; kinds.len()],
     }
 }
 
-fn counts(status: &UpgradeStatus) -> UpgradeCounts {
+fn counts(status: &UpgradeProgress) -> UpgradeCounts {
     UpgradeCounts {
         running: status.running,
         total: status.total,
@@ -87,17 +94,7 @@ pub(super) fn upgrade(status: &UpgradeStatus) -> body::UpgradeStatus {
     body::UpgradeStatus {
         r#type: status.kind.as_str().into(),
         revision: status.revision.0,
-        counts: counts(status),
-        failures: status.failures.iter().map(failure).collect(),
-    }
-}
-
-/// Why a grain isn't on the current revision.
-pub(super) fn failure(failure: &UpgradeFailure) -> body::UpgradeFailure {
-    body::UpgradeFailure {
-        key: failure.key.as_str().into(),
-        revision: failure.revision.0,
-        code: failure.code.as_str().into(),
-        reason: failure.reason.clone(),
+        counts: counts(&status.progress),
+        failures: status.progress.failures.iter().map(upgrade_failure).collect(),
     }
 }

@@ -6,19 +6,19 @@ use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{self, Method, StatusCode};
 use granary_api::encode;
-use granary_api::grains::{GrainStatus, KeyPage, Turn};
-use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
+use granary_api::grains::{KeyPage, Turn};
+use granary_core::api::CallFailure;
+use granary_core::id::{GrainKey, GrainName, GrainType, Seq};
+use granary_runtime::activation::TurnRecord;
 use granary_runtime::calls::Deletion;
-use granary_services::TurnRecord;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::invoke::deployed;
-use super::{conditions, documents, effects};
+use super::{conditions, effects};
 use crate::access::Act;
 use crate::api::{Api, Caller};
+use crate::arguments::options::{Options, bad};
 use crate::arguments::query;
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::{Response, full, headers};
 
@@ -30,8 +30,8 @@ const PAGE_DEFAULT: usize = 100;
 const PAGE_LIMIT: usize = 1000;
 
 /// `/v1/grains/{type}/{key}`: status or deletion.
-pub(crate) async fn one<H: Backend>(
-    api: &Arc<Api<H>>,
+pub(crate) async fn one(
+    api: &Arc<Api>,
     caller: &Caller,
     parts: &Parts,
     grain: GrainName,
@@ -39,12 +39,10 @@ pub(crate) async fn one<H: Backend>(
     match parts.method {
         Method::GET | Method::HEAD => {
             caller.may(Act::Read(&grain.kind))?;
-            let options = query::flags(
-                parts.uri.query().unwrap_or_default(),
-                STATUS_OPTIONS,
-                "A status request",
-            )?;
-            let [_, _, with_state, _] = options;
+            let query = parts.uri.query().unwrap_or_default();
+            let options = Options::of("A status request", query, &STATUS_OPTIONS)?;
+            let [digest, turns, state, effects] = STATUS_OPTIONS.map(|name| options.flag(name));
+            let options @ [_, _, with_state, _] = [digest?, turns?, state?, effects?];
             if with_state {
                 caller.may(Act::Inspect(&grain.kind))?;
             }
@@ -62,55 +60,35 @@ pub(crate) async fn one<H: Backend>(
     }
 }
 
-async fn status<H: Backend>(
-    api: &Arc<Api<H>>,
+async fn status(
+    api: &Arc<Api>,
     caller: &Caller,
     grain: GrainName,
     [with_digest, with_turns, with_state, with_effects]: [bool; 4],
 ) -> Result<Response, HttpError> {
-    let current = deployed(&api.backend, &grain.kind).await?.revision;
-    let status = api.backend.status(&grain).await?;
-    let mut document = GrainStatus {
-        r#type: grain.kind.as_str().into(),
-        key: grain.key.as_str().into(),
-        host: status.host.to_string(),
-        replicas: api.backend.replicas(&grain).iter().map(HostId::to_string).collect(),
-        exists: status.exists,
-        resident: status.resident,
-        revision: status.revision.0,
-        current_revision: current.0,
-        ballot: status.ballot,
-        seq: status.seq.0,
-        memory_bytes: status.memory_bytes,
-        parked_bytes: status.parked_bytes,
-        idle_ms: status.idle_ms,
-        queued: status.queued,
-        durability: status.durability.as_str().into(),
-        last_error: status.last_error,
-        upgrade_failure: status.upgrade_failure.as_ref().map(documents::failure),
-        ..GrainStatus::default()
-    };
+    deployed(api, &grain.kind).await?;
+    let mut document = api.services.inspect.status(&grain).await?;
     if with_digest {
-        document.digest = Some(api.backend.digest(&grain).await?);
+        document.digest = Some(api.services.inspect.digest(&grain).await?);
     }
     if with_turns {
-        let turns = api.backend.last_turns(&grain).await?;
+        let turns = api.services.inspect.last_turns(&grain).await?;
         document.turns = Some(turns.into_iter().map(turn).collect());
     }
     if with_effects {
-        let listing = api.backend.effects(&grain).await?;
+        let listing = api.services.scheduler.effects(&grain, 0).await?;
         document.effects = Some(effects::listing(caller, &grain, &listing));
     }
     if with_state {
-        let state = api.backend.state(&grain).await?;
+        let state = api.services.inspect.state(&grain).await?;
         document.state = Some(state.map_or_else(|| RawValue::NULL.to_owned(), readable));
     }
+    let tag = document.exists.then(|| conditions::entity_tag(Seq(document.seq)));
     // The state may be large: only its encoded copy is held while waiting for memory.
     let document = encode(&{ document });
     let refusal = "the host has no memory available for the status response; retry later";
     let mut response = json_response(api.keep(document, refusal).await?);
-    if status.exists {
-        let tag = conditions::entity_tag(status.seq);
+    if let Some(tag) = tag {
         response.headers_mut().insert(http::header::ETAG, tag);
     }
     Ok(response)
@@ -135,13 +113,8 @@ fn readable(state: Vec<u8>) -> Box<RawValue> {
     json.unwrap_or_else(|| to_raw_value(&format!("{length} bytes that are not JSON")).expect("a string is JSON"))
 }
 
-async fn delete<H: Backend>(
-    api: &Arc<Api<H>>,
-    caller: &Caller,
-    parts: &Parts,
-    grain: GrainName,
-) -> Result<Response, HttpError> {
-    deployed(&api.backend, &grain.kind).await?;
+async fn delete(api: &Arc<Api>, caller: &Caller, parts: &Parts, grain: GrainName) -> Result<Response, HttpError> {
+    deployed(api, &grain.kind).await?;
     let deletion = Deletion {
         id: caller.id,
         grain,
@@ -150,7 +123,7 @@ async fn delete<H: Backend>(
         precondition: conditions::if_match(&parts.headers)?,
     };
     let _place = api.place()?;
-    let mut reply = api.backend.delete(deletion).await;
+    let mut reply = api.services.calls.delete(deletion).await;
     if let Err(failure) = std::mem::replace(&mut reply.result, Ok(Vec::new())) {
         return Err(HttpError::of_reply(failure, reply));
     }
@@ -161,8 +134,8 @@ async fn delete<H: Backend>(
 }
 
 /// `/v1/grains/{type}`: a page of keys.
-pub(crate) async fn list<H: Backend>(
-    api: &Arc<Api<H>>,
+pub(crate) async fn list(
+    api: &Arc<Api>,
     caller: &Caller,
     parts: &Parts,
     kind: GrainType,
@@ -171,10 +144,10 @@ pub(crate) async fn list<H: Backend>(
     if !matches!(parts.method, Method::GET | Method::HEAD) {
         return Err(HttpError::verb("GET, HEAD", "use GET to list the keys of a type"));
     }
-    deployed(&api.backend, &kind).await?;
+    deployed(api, &kind).await?;
     let options = ListOptions::read(parts.uri.query().unwrap_or_default())?;
     let ListOptions { prefix, after, limit } = options;
-    let page = api.backend.list(&kind, &prefix, after.as_ref(), limit).await?;
+    let page = api.services.inspect.list(&kind, &prefix, after.as_ref(), limit).await?;
     let keys = page.keys.iter().map(|key| key.as_str().into()).collect();
     let next = page.next.as_ref().map(cursor);
     let page = encode(&KeyPage { keys, next });
@@ -191,35 +164,13 @@ struct ListOptions {
 
 impl ListOptions {
     fn read(query: &str) -> Result<ListOptions, CallFailure> {
-        let (mut prefix, mut after, mut limit) = (None, None, None);
-        for pair in query::pairs(query) {
-            let (name, value) = pair?;
-            let twice = match &*name {
-                "prefix" => prefix.replace(value.into_owned()).is_some(),
-                "cursor" => after.replace(key_of(&value)?).is_some(),
-                "limit" => limit.replace(page_length(&value)?).is_some(),
-                _ => {
-                    return Err(query::unknown(
-                        &name,
-                        "A list request takes `prefix`, `limit` and `cursor`",
-                    ));
-                }
-            };
-            if twice {
-                return Err(bad(format!("`{name}` is given twice")));
-            }
-        }
+        let options = Options::of("A list request", query, &["prefix", "limit", "cursor"])?;
         Ok(ListOptions {
-            prefix: prefix.unwrap_or_default(),
-            after,
-            limit: limit.unwrap_or(PAGE_DEFAULT),
+            prefix: options.text("prefix").unwrap_or_default().to_owned(),
+            after: options.text("cursor").map(key_of).transpose()?,
+            limit: options.number_in("limit", 1..=PAGE_LIMIT)?.unwrap_or(PAGE_DEFAULT),
         })
     }
-}
-
-fn page_length(text: &str) -> Result<usize, CallFailure> {
-    let length = text.parse().ok().filter(|length| (1..=PAGE_LIMIT).contains(length));
-    length.ok_or_else(|| bad(format!("`limit` must be a number from 1 to {PAGE_LIMIT}")))
 }
 
 /// A key as a cursor: its bytes in hex, which passes through any query unchanged.
@@ -242,11 +193,7 @@ pub(super) fn key_of(cursor: &str) -> Result<GrainKey, CallFailure> {
     };
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
     let key = text.and_then(|text| GrainKey::new(&text).ok());
-    key.ok_or_else(|| bad("`cursor` must be the `next` value of a previous page".into()))
-}
-
-fn bad(detail: String) -> CallFailure {
-    CallFailure::before(Code::BadArguments, detail)
+    key.ok_or_else(|| bad("`cursor` must be the `next` value of a previous page"))
 }
 
 fn json_response(json: impl Into<Bytes>) -> Response {
@@ -258,6 +205,8 @@ fn json_response(json: impl Into<Bytes>) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use granary_core::api::Code;
+
     use super::*;
 
     #[test]

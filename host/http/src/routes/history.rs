@@ -7,39 +7,34 @@ use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use granary_api::encode;
-use granary_api::states::{Change, Commit, HistoryPage};
+use granary_api::states::{Commit, HistoryPage};
+use granary_archive::CommitInfo;
 use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_schema::description::MethodKind;
-use granary_services::{Changes, CommitInfo};
+use granary_services::history::Changes;
 
 use super::invoke::{deployed, method_of};
-use super::states::{existing, keep, operations, stamp};
+use super::states::{existing, keep, stamp};
 use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
 use crate::arguments::{self, body};
-use crate::backend::{Backend, shown};
 use crate::error::HttpError;
 use crate::headers;
 
-const PAGE_DEFAULT: u64 = 20;
-const PAGE_LIMIT: u64 = 1000;
+const PAGE_DEFAULT: usize = 20;
+const PAGE_LIMIT: usize = 1000;
 
-pub(super) async fn route<H: Backend>(
-    api: &Api<H>,
-    caller: &Caller,
-    parts: &Parts,
-    body: &mut Body,
-) -> Result<Response, HttpError> {
+pub(super) async fn route(api: &Api, caller: &Caller, parts: &Parts, body: &mut Body) -> Result<Response, HttpError> {
     let (grain, method) = match path::parse(parts.uri.path().strip_prefix("/v1/history/").unwrap_or_default())? {
         Target::Type(_) => return Err(HttpError::new(Code::NotFound, "expected /v1/history/{type}/{key}")),
         Target::Grain(grain) => (grain, None),
         Target::Method(grain, method) => (grain, Some(method)),
     };
     caller.may(Act::Inspect(&grain.kind))?;
-    deployed(&api.backend, &grain.kind).await?;
+    deployed(api, &grain.kind).await?;
     let _place = api.place()?;
     match (method, &parts.method) {
         (None, &Method::GET | &Method::HEAD) => list(api, &grain, parts.uri.query().unwrap_or_default()).await,
@@ -52,15 +47,15 @@ pub(super) async fn route<H: Backend>(
     }
 }
 
-async fn list<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
+async fn list(api: &Api, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
     let options = Options::read(query, &["limit", "cursor", "changes"])?;
-    let limit = options.number("limit")?.unwrap_or(PAGE_DEFAULT);
-    if !(1..=PAGE_LIMIT).contains(&limit) {
-        let detail = format!("`limit` must be a number from 1 to {PAGE_LIMIT}");
-        return Err(HttpError::new(Code::BadArguments, detail));
-    }
-    let page = (options.position("cursor")?, limit as usize);
-    let history = operations(api)?.history(grain, page, options.flag("changes")?).await?;
+    let limit = options.number_in("limit", 1..=PAGE_LIMIT)?.unwrap_or(PAGE_DEFAULT);
+    let page = (options.position("cursor")?, limit);
+    let history = api
+        .services
+        .history
+        .history(grain, page, options.flag("changes")?)
+        .await?;
     let document = HistoryPage {
         commits: history.commits.into_iter().map(commit).collect(),
         next: history.next.map(|position| position.to_string()),
@@ -90,12 +85,7 @@ fn commit((commit, changes): (CommitInfo, Option<Result<Changes, String>>)) -> C
     };
     match changes {
         Some(Ok(changes)) => {
-            let listed = changes.listed.into_iter().map(|it| Change {
-                path: it.path,
-                before: it.before,
-                after: it.after,
-            });
-            shown.changes = Some(listed.collect());
+            shown.changes = Some(changes.listed);
             shown.changes_omitted = Some(changes.omitted);
         }
         Some(Err(why)) => shown.changes_error = Some(why),
@@ -104,8 +94,8 @@ fn commit((commit, changes): (CommitInfo, Option<Result<Changes, String>>)) -> C
     shown
 }
 
-async fn read<H: Backend>(
-    api: &Api<H>,
+async fn read(
+    api: &Api,
     caller: &Caller,
     (grain, method): (&GrainName, &str),
     parts: &Parts,
@@ -113,11 +103,11 @@ async fn read<H: Backend>(
 ) -> Result<Response, HttpError> {
     let options = Options::read(parts.uri.query().unwrap_or_default(), &MOMENT)?;
     options.required_moment()?;
-    let (operations, timeout) = (operations(api)?, headers::timeout(&parts.headers, &api.config)?);
+    let (service, timeout) = (&api.services.history, headers::timeout(&parts.headers, &api.config)?);
     let sent = body::read(body, api.body_limits(), &api.body_memory).await?;
-    let (image, seq) = existing(operations, grain, &options).await?;
+    let (image, seq) = existing(service, grain, &options).await?;
     // The method and its parameters are those of that time.
-    let deployment = shown(&image.deployment);
+    let deployment = image.deployment.clone().into();
     let described = method_of(&deployment, grain, method, caller)?;
     if described.kind != MethodKind::Read {
         let detail = format!("`{method}` is a write method: fork the earlier state to a new key to call it");
@@ -125,7 +115,7 @@ async fn read<H: Backend>(
     }
     let args = arguments::from_body(described, &sent.bytes, api.config.depth_limit)?;
     let stamp = stamp(&image, seq);
-    let value = operations
+    let value = service
         .read_image((grain, caller.id), image, (method, &args), timeout)
         .await?;
     let value = if value.is_empty() { b"null".to_vec() } else { value };

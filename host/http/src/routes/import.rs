@@ -10,12 +10,13 @@ use axum::response::{IntoResponse, Response};
 use granary_api::states::{GrainFailure, ImportFailure, ImportReport};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
-use granary_services::{Operations, SavedState};
+use granary_runtime::activation::SavedState;
+use granary_services::history::HistoryService;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::access::About;
-use crate::arguments::query;
+use crate::arguments::options::Options;
 use crate::error::HttpError;
 use crate::state_lines::{StateLine, trim};
 
@@ -26,23 +27,24 @@ const CONCURRENCY: usize = 32;
 
 /// Imports every line that it can. If one is malformed, it imports none.
 pub(super) async fn import(
-    operations: &Arc<Operations>,
+    service: &Arc<HistoryService>,
     kind: GrainType,
     query: &str,
     body: Bytes,
 ) -> Result<Response, HttpError> {
-    let [overwrites, is_dry] = query::flags(query, ["overwrite", "dry_run"], "An import")?;
-    let version = operations.stateful(&kind).await?.contract.description.version;
+    let options = Options::of("An import", query, &["overwrite", "dry_run"])?;
+    let (overwrites, is_dry) = (options.flag("overwrite")?, options.flag("dry_run")?);
+    let version = service.stateful(&kind).await?.contract.description.version;
     // A line may be hundreds of megabytes long.
     let lines = tokio::task::spawn_blocking(move || parse(&body, version)).await;
     let mut lines = lines.map_err(|_| CallFailure::stopped())??.into_iter();
     let (mut running, mut imported, mut skipped, mut failures) = (JoinSet::new(), 0, 0, Vec::new());
     loop {
         for (number, key, state) in lines.by_ref().take(CONCURRENCY - running.len()) {
-            let (operations, grain) = (operations.clone(), GrainName::new(kind.clone(), key));
+            let (service, grain) = (service.clone(), GrainName::new(kind.clone(), key));
             running.spawn(async move {
-                let result = match operations.load_image(&grain, state).await {
-                    Ok(image) if !is_dry => operations.replace(&grain, image, overwrites).await.map(drop),
+                let result = match service.load_image(&grain, state).await {
+                    Ok(image) if !is_dry => service.replace(&grain, image, overwrites).await.map(drop),
                     loaded => loaded.map(drop),
                 };
                 (number, grain.key, result)

@@ -12,6 +12,7 @@ use granary_core::id::{GrainName, GrainType};
 use granary_core::message::{Principal, Reply, RestsOn};
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
 use granary_schema::description::{self, Action, MethodKind};
+use granary_services::deploy::Deployed;
 use hyper::body::Body;
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ use crate::access::Act;
 use crate::api::{Api, Caller};
 use crate::arguments::path::grain_type;
 use crate::arguments::{body, query};
-use crate::backend::{Backend, Deployed};
 use crate::error::HttpError;
 use crate::{Response, arguments, full, headers};
 
@@ -27,8 +27,8 @@ use crate::{Response, arguments, full, headers};
 const LOOKUP_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Calls a method of a grain, which was taken on.
-pub(crate) async fn call<H, B>(
-    api: &Arc<Api<H>>,
+pub(crate) async fn call<B>(
+    api: &Arc<Api>,
     caller: &Caller,
     parts: &Parts,
     (grain, method): (GrainName, &str),
@@ -36,16 +36,15 @@ pub(crate) async fn call<H, B>(
     admitted: &mut AdmittedCall<'_>,
 ) -> Result<Response, HttpError>
 where
-    H: Backend,
     B: Body<Data = Bytes> + Unpin,
 {
     // A caller that may not even read isn't told which methods there are.
     caller.may_read(&grain)?;
     let timeout = headers::timeout(&parts.headers, &api.config)?.saturating_sub(admitted.waited());
-    let found = deployed_within(&api.backend, &grain.kind, parts, timeout).await;
+    let found = deployed_within(api, &grain.kind, parts, timeout).await;
     let found = found.map_err(|error| caller.hide_unknown_type(error, &grain, Action::Call(method)));
     let (deployment, timeout) = found.map_err(|error| error.for_request(parts))?;
-    let invalid = |error: HttpError| match api.backend.history(&grain.kind).len() {
+    let invalid = |error: HttpError| match api.services.deploy.history(&grain.kind).len() {
         0 | 1 => error,
         _ => error.for_request_after_deploy(parts),
     };
@@ -92,7 +91,11 @@ where
         freshness,
         span: caller.span,
     };
-    let reply = api.backend.invoke(invocation, parts.extensions.get()).await;
+    let reply = api
+        .services
+        .calls
+        .invoke_in_order(invocation, parts.extensions.get())
+        .await;
     if reply.by.is_some() {
         admitted.ran_elsewhere();
     }
@@ -112,7 +115,7 @@ where
 }
 
 /// Makes a response of a grain's reply.
-async fn respond<H>(api: &Api<H>, kind: MethodKind, mut reply: Reply) -> Result<Response, HttpError> {
+async fn respond(api: &Api, kind: MethodKind, mut reply: Reply) -> Result<Response, HttpError> {
     let value = match std::mem::replace(&mut reply.result, Ok(Vec::new())) {
         Ok(value) if value.is_empty() => b"null".to_vec(),
         Ok(value) => value,
@@ -129,8 +132,8 @@ async fn respond<H>(api: &Api<H>, kind: MethodKind, mut reply: Reply) -> Result<
 
 /// A type's current module, and how much of `timeout` is left. A host that has not heard of the type needs a quorum
 /// to look it up. A request that is safe to repeat waits for one.
-pub(super) async fn deployed_within<H: Backend>(
-    backend: &H,
+pub(super) async fn deployed_within(
+    api: &Api,
     kind: &GrainType,
     request: &Parts,
     timeout: Duration,
@@ -139,7 +142,7 @@ pub(super) async fn deployed_within<H: Backend>(
     let find = async {
         loop {
             let is_repeatable = || request.method.is_safe() || request.headers.contains_key(headers::IDEMPOTENCY_KEY);
-            match deployed(backend, kind).await {
+            match deployed(api, kind).await {
                 Err(error) if error.code() == Code::NoQuorum && is_repeatable() => cause = Some(error),
                 found => return found,
             }
@@ -157,8 +160,8 @@ pub(super) async fn deployed_within<H: Backend>(
 }
 
 /// A type's current module.
-pub(crate) async fn deployed<H: Backend>(backend: &H, kind: &GrainType) -> Result<Deployed, HttpError> {
-    backend.find(kind).await.map_err(|failure| {
+pub(crate) async fn deployed(api: &Api, kind: &GrainType) -> Result<Deployed, HttpError> {
+    api.services.deploy.find(kind).await.map_err(|failure| {
         if failure.code != Code::UnknownType {
             return failure.into();
         }
@@ -168,12 +171,12 @@ pub(crate) async fn deployed<H: Backend>(backend: &H, kind: &GrainType) -> Resul
 }
 
 /// The current module of the type that a path names. The path takes no query.
-pub(crate) async fn deployed_by<H: Backend>(backend: &H, kind: &str, uri: &Uri) -> Result<Deployed, HttpError> {
+pub(crate) async fn deployed_by(api: &Api, kind: &str, uri: &Uri) -> Result<Deployed, HttpError> {
     query::none(uri)?;
-    deployed(backend, &grain_type(kind)?).await
+    deployed(api, &grain_type(kind)?).await
 }
 
-/// A type's method, if the caller may call it. A user's call still has to pass its hook, which the backend runs.
+/// A type's method, if the caller may call it. A user's call still has to pass its hook, which the runtime runs.
 pub(crate) fn method_of<'a>(
     deployment: &'a Deployed,
     grain: &GrainName,

@@ -17,14 +17,14 @@ use granary_api::encode;
 use granary_api::logs::{self as body, LostRecords, SilentHosts};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainType, HostId, RequestId};
-use granary_services::{LEVELS, LogCursor, LogFilter, LogPage, LogRecord};
+use granary_runtime::activation::{LEVELS, LogFilter, LogRecord};
+use granary_services::inspect::{LogCursor, LogPage};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::access::Act;
-use crate::api::{Api, Caller, refuse};
-use crate::arguments::query;
-use crate::backend::Backend;
+use crate::api::{Api, Caller, Shared};
+use crate::arguments::options::{self, bad};
 use crate::error::HttpError;
 use crate::memory::{SMALL, Share};
 
@@ -55,29 +55,19 @@ pub(crate) fn followers() -> Arc<Semaphore> {
 }
 
 /// `GET /v1/logs`.
-pub(crate) async fn read<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(crate) async fn read(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
-) -> Response {
-    let answered = answer(&api, &caller, query.as_deref().unwrap_or_default(), &headers).await;
-    answered.unwrap_or_else(|refusal| refuse(refusal, &caller))
-}
-
-async fn answer<H: Backend>(
-    api: &Arc<Api<H>>,
-    caller: &Caller,
-    query: &str,
-    headers: &HeaderMap,
 ) -> Result<Response, HttpError> {
-    let options = Options::read(query)?;
+    let options = Options::read(query.as_deref().unwrap_or_default())?;
     caller.may(options.filter.kind.as_ref().map_or(Act::Watch, Act::Read))?;
     if let Some(kind) = &options.filter.kind {
-        api.backend.find(kind).await?;
+        api.services.deploy.find(kind).await?;
     }
     if !options.follow {
-        return last(api, &options).await;
+        return last(&api, &options).await;
     }
     let cursor = headers.get(LAST_EVENT_ID).map(cursor_of).transpose()?;
     let place = api.followers.clone().try_acquire_owned();
@@ -95,7 +85,7 @@ async fn answer<H: Backend>(
     Ok(response)
 }
 
-async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, HttpError> {
+async fn last(api: &Api, options: &Options) -> Result<Response, HttpError> {
     let page = recent(api, options).await;
     let document = encode(&body::LogPage {
         records: page.records.iter().map(|(host, record)| shown(*host, record)).collect(),
@@ -109,15 +99,16 @@ async fn last<H: Backend>(api: &Api<H>, options: &Options) -> Result<Response, H
 }
 
 /// The last records that pass the filter and the search.
-async fn recent<H: Backend>(api: &Api<H>, options: &Options) -> LogPage {
+async fn recent(api: &Api, options: &Options) -> LogPage {
     if options.search.is_empty() {
-        return api.backend.logs(&options.filter, None, options.limit).await;
+        return api.services.inspect.logs(&options.filter, None, options.limit).await;
     }
     // This host searches the pages itself, which also works with peers of older releases.
     let mut found = LogPage::default();
     for _ in 0..SEARCH_PAGES {
         let page = api
-            .backend
+            .services
+            .inspect
             .logs(&options.filter, Some(&found.next), RECORDS_LIMIT)
             .await;
         (found.next, found.silent) = (page.next, page.silent);
@@ -134,8 +125,8 @@ async fn recent<H: Backend>(api: &Api<H>, options: &Options) -> LogPage {
 }
 
 /// The records behind a cursor, or the last ones, and then those that follow.
-fn follow<H: Backend>(
-    api: Arc<Api<H>>,
+fn follow(
+    api: Arc<Api>,
     options: Options,
     cursor: Option<LogCursor>,
     place: OwnedSemaphorePermit,
@@ -161,8 +152,8 @@ fn follow<H: Backend>(
 }
 
 /// A stream of records.
-struct Following<H> {
-    api: Arc<Api<H>>,
+struct Following {
+    api: Arc<Api>,
     options: Options,
     /// How far the records were read; `None` before the first round and after the last.
     cursor: Option<LogCursor>,
@@ -179,7 +170,7 @@ struct Following<H> {
     _place: OwnedSemaphorePermit,
 }
 
-impl<H: Backend> Following<H> {
+impl Following {
     async fn next(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -203,7 +194,8 @@ impl<H: Backend> Following<H> {
                 Some(cursor) => {
                     let mut page = self
                         .api
-                        .backend
+                        .services
+                        .inspect
                         .logs(&self.options.filter, Some(cursor), RECORDS_LIMIT)
                         .await;
                     self.is_behind = page.records.len() >= RECORDS_LIMIT;
@@ -284,43 +276,22 @@ struct Options {
 
 impl Options {
     fn read(query: &str) -> Result<Options, CallFailure> {
-        let (mut kind, mut key, mut limit, mut follow) = (None, None, None, None);
-        let (mut severity, mut since_ms, mut search) = (None, None, None);
-        for pair in query::pairs(query) {
-            let (name, value) = pair?;
-            let wrong = |why: &dyn std::fmt::Display| bad(format!("`{name}`: {why}"));
-            let twice = match &*name {
-                "type" => kind
-                    .replace(GrainType::new(&value).map_err(|why| wrong(&why))?)
-                    .is_some(),
-                "key" => key.replace(GrainKey::new(&value).map_err(|why| wrong(&why))?).is_some(),
-                "level" => severity.replace(severity_of(&value)?).is_some(),
-                "since" => since_ms.replace(since(&value)?).is_some(),
-                "search" => search.replace(value.to_lowercase()).is_some(),
-                "limit" => limit.replace(limit_of(&value)?).is_some(),
-                "follow" => follow.replace(flag_of(&value)?).is_some(),
-                _ => {
-                    let taken = "This path takes `type`, `key`, `level`, `since`, `search`, `limit` and `follow`";
-                    return Err(query::unknown(&name, taken));
-                }
-            };
-            if twice {
-                return Err(bad(format!("`{name}` is given twice")));
-            }
-        }
-        if key.is_some() && kind.is_none() {
-            return Err(bad("`key` requires `type`".into()));
+        let given = options::Options::read(query, &["type", "key", "level", "since", "search", "limit", "follow"])?;
+        let since = given.parsed("since", granary_base::duration::parse)?;
+        let filter = LogFilter {
+            kind: given.parsed("type", GrainType::new)?,
+            key: given.parsed("key", GrainKey::new)?,
+            severity: given.text("level").map_or(Ok(0), severity_of)?,
+            since_ms: since.map_or(0, LogFilter::time_of),
+        };
+        if filter.key.is_some() && filter.kind.is_none() {
+            return Err(bad("`key` requires `type`"));
         }
         Ok(Options {
-            filter: LogFilter {
-                kind,
-                key,
-                severity: severity.unwrap_or(0),
-                since_ms: since_ms.unwrap_or(0),
-            },
-            search: search.unwrap_or_default(),
-            limit: limit.unwrap_or(RECORDS_DEFAULT),
-            follow: follow.unwrap_or(false),
+            filter,
+            search: given.text("search").unwrap_or_default().to_lowercase(),
+            limit: given.number_in("limit", 1..=RECORDS_LIMIT)?.unwrap_or(RECORDS_DEFAULT),
+            follow: given.flag("follow")?,
         })
     }
 
@@ -339,26 +310,6 @@ fn severity_of(text: &str) -> Result<u8, CallFailure> {
     let severity = LEVELS.iter().position(|level| level.eq_ignore_ascii_case(text));
     let severity = severity.and_then(|severity| u8::try_from(severity).ok());
     severity.ok_or_else(|| bad(format!("`level` must be one of {}", LEVELS.join(", "))))
-}
-
-/// The time so long ago, in milliseconds since 1970.
-fn since(text: &str) -> Result<u64, CallFailure> {
-    let ago = granary_base::duration::parse(text).map_err(|cause| bad(format!("`since`: {cause}")))?;
-    Ok(LogFilter::time_of(ago))
-}
-
-fn limit_of(text: &str) -> Result<usize, CallFailure> {
-    let limit = text.parse().ok().filter(|limit| (1..=RECORDS_LIMIT).contains(limit));
-    limit.ok_or_else(|| bad(format!("`limit` must be a number from 1 to {RECORDS_LIMIT}")))
-}
-
-fn flag_of(text: &str) -> Result<bool, CallFailure> {
-    text.parse()
-        .map_err(|_| bad("`follow` must be `true` or `false`".into()))
-}
-
-fn bad(detail: String) -> CallFailure {
-    CallFailure::before(Code::BadArguments, detail)
 }
 
 #[cfg(test)]

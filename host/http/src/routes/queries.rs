@@ -7,28 +7,29 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Extension, Path, Request, State};
+use axum::http::header;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{Stream, unfold};
-use granary_api::queries::{self as result, GrainCounts, HostCounts, QueryFailure};
+use granary_api::queries::{self as result, GrainCounts, HostCounts, QueryFailure, Warning};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::HostId;
 use granary_protocol::query::{Completeness, Cut};
 use granary_schema::description::MethodKind;
-use granary_services::{GrainFailure, QueryOrder, QueryResult, Reduction, Row, Warning};
+use granary_services::query::{QueryOrder, QueryResult, Reduction, Row};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::invoke::deployed;
 use crate::access::Act;
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Api, Caller, Shared};
+use crate::arguments::options::bad;
 use crate::arguments::path::grain_type;
 use crate::arguments::{self, body, query};
-use crate::backend::{Backend, QueryResults};
 use crate::error::HttpError;
 use crate::headers;
 use crate::memory::{SMALL, Share};
+use crate::services::Query;
 
 /// The most queries at a time that came in here: each may hold megabytes, and has all hosts at work.
 const QUERIES_LIMIT: usize = 4;
@@ -41,37 +42,30 @@ pub(crate) fn places() -> Arc<Semaphore> {
 }
 
 /// `POST /v1/query/{type}/{method}`.
-pub(crate) async fn ask<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(crate) async fn ask(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     Path((kind, method)): Path<(String, String)>,
     request: Request,
-) -> Response {
+) -> Result<Response, HttpError> {
     let (parts, mut body) = request.into_parts();
-    match begin(&api, &caller, (&kind, &method), &parts, &mut body).await {
-        Ok(lines) => {
-            let ndjson = HeaderValue::from_static("application/x-ndjson");
-            let fresh = HeaderValue::from_static("no-store");
-            let headers = [(header::CONTENT_TYPE, ndjson), (header::CACHE_CONTROL, fresh)];
-            (headers, Body::from_stream(lines)).into_response()
-        }
-        Err(refusal) => {
-            if refusal.code() != Code::SlowClient {
-                body::discard(&mut body, &parts.headers, api.config.body_timeout).await;
-            }
-            refuse(refusal, &caller)
-        }
-    }
+    let result = begin(&api, &caller, (&kind, &method), &parts, &mut body).await;
+    let lines = api.finish(result, &parts.headers, body).await?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/x-ndjson"),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    Ok((headers, Body::from_stream(lines)).into_response())
 }
 
 /// Begins a query, and waits for the first part of its result: what is wrong with a query then has a status of its own.
-async fn begin<H: Backend>(
-    api: &Arc<Api<H>>,
+async fn begin(
+    api: &Arc<Api>,
     caller: &Caller,
     (kind, method): (&str, &str),
     parts: &Parts,
     body: &mut Body,
-) -> Result<impl Stream<Item = Result<Bytes, Infallible>> + use<H>, HttpError> {
+) -> Result<impl Stream<Item = Result<Bytes, Infallible>> + use<>, HttpError> {
     let kind = grain_type(kind)?;
     caller.may(Act::Read(&kind))?;
     let options = Options::read(parts.uri.query().unwrap_or_default())?;
@@ -80,7 +74,7 @@ async fn begin<H: Backend>(
         Some(_) => return Err(bad(format!("`deadline` must be at most {:?}", api.config.deadline_limit)).into()),
         None => headers::timeout(&parts.headers, &api.config)?,
     };
-    let deployment = deployed(&api.backend, &kind).await?;
+    let deployment = deployed(api, &kind).await?;
     let described = deployment.contract.method(method).map(|(_, method)| method);
     let described = described
         .filter(|method| method.kind == MethodKind::Read)
@@ -108,7 +102,7 @@ async fn begin<H: Backend>(
         kind,
     };
     let mut answering = Answering {
-        results: api.backend.query(order).await?,
+        results: api.services.query.query(order).await?,
         room: api.body_memory.share(),
         _place: place,
     };
@@ -123,7 +117,7 @@ async fn begin<H: Backend>(
 
 /// A query whose result is being sent.
 struct Answering {
-    results: QueryResults,
+    results: Query,
     /// The share of memory for the lines that the client hasn't taken yet.
     room: Share,
     _place: OwnedSemaphorePermit,
@@ -162,14 +156,7 @@ fn write(row: &Row, lines: &mut String) {
     };
 }
 
-fn shown(completeness: &Completeness, failures: Vec<GrainFailure>, warnings: Vec<Warning>) -> result::Completeness {
-    let warning = |it: Warning| result::Warning {
-        code: it.code.into(),
-        option: it.option.into(),
-        path: it.path,
-        detail: it.detail,
-    };
-    let failure = |GrainFailure { key, code, detail }| QueryFailure { key, code, detail };
+fn shown(completeness: &Completeness, failures: Vec<QueryFailure>, warnings: Vec<Warning>) -> result::Completeness {
     result::Completeness {
         per_cent: completeness.share().map(|share| f64::from(share) / 100.0),
         grains: GrainCounts {
@@ -187,8 +174,8 @@ fn shown(completeness: &Completeness, failures: Vec<GrainFailure>, warnings: Vec
             Cut::Limit => "limit".into(),
         }),
         oldest_ms: completeness.oldest_nanos.div_ceil(1_000_000),
-        failures: failures.into_iter().map(failure).collect(),
-        warnings: warnings.into_iter().map(warning).collect(),
+        failures,
+        warnings,
     }
 }
 
@@ -244,13 +231,9 @@ impl Options {
     }
 }
 
-fn bad(detail: String) -> CallFailure {
-    CallFailure::before(Code::BadArguments, detail)
-}
-
 #[cfg(test)]
 mod tests {
-    use granary_services::Fold;
+    use granary_services::query::Fold;
 
     use super::*;
 

@@ -1,42 +1,32 @@
 //! `POST /v1/restore/{type}[/{key}]`: brings earlier states back into the running cluster.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use granary_api::states::{RestorePage, RestoreSummary};
 use granary_core::api::Code;
-use granary_services::RestoreOptions;
+use granary_services::history::RestoreOptions;
 use serde_json::json;
 
 use super::grains::{cursor, key_of};
 use super::import::grain_failure;
 use super::invoke::deployed;
-use super::states::operations;
 use crate::access::{About, Act};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Caller, Shared};
 use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
-use crate::backend::Backend;
 use crate::error::HttpError;
 
-pub(super) async fn post<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(super) async fn post(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     uri: Uri,
-) -> Response {
-    restore(&api, &caller, &uri)
-        .await
-        .unwrap_or_else(|refusal| refuse(refusal, &caller))
-}
-
-async fn restore<H: Backend>(api: &Api<H>, caller: &Caller, uri: &Uri) -> Result<Response, HttpError> {
+) -> Result<Response, HttpError> {
     let query = uri.query().unwrap_or_default();
     let target = path::parse(uri.path().strip_prefix("/v1/restore/").unwrap_or_default())?;
     caller.may(Act::Deploy(target.kind()))?;
-    deployed(&api.backend, target.kind()).await?;
+    deployed(&api, target.kind()).await?;
     let own: &[&str] = if matches!(target, Target::Type(_)) {
         &["at_ms", "confirm", "cursor"]
     } else {
@@ -60,12 +50,14 @@ async fn restore<H: Backend>(api: &Api<H>, caller: &Caller, uri: &Uri) -> Result
                 .number("at_ms")?
                 .ok_or_else(|| bad("`at_ms` is required".to_owned()))?;
             let after = given.text("cursor").map(key_of).transpose()?;
-            operations(api)?
+            api.services
+                .history
                 .restore_type(&kind, (time_ms, after.as_ref()), options)
                 .await?
         }
         Target::Grain(grain) => {
-            operations(api)?
+            api.services
+                .history
                 .restore_grain(grain, given.required_moment()?, options)
                 .await?
         }

@@ -1,6 +1,5 @@
 //! Durable messages from clients: `POST /v1/send/{type}/{key}/{method}`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,31 +13,25 @@ use granary_runtime::calls::{Freshness, Invocation};
 
 use super::invoke::{deployed_within, method_of};
 use crate::access::Act;
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Api, Caller, Shared};
 use crate::arguments::{self, body, path, query};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::headers;
 
 /// Answers 202 once the message is durable.
-pub(super) async fn post<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(super) async fn post(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     request: Request,
-) -> Response {
+) -> Result<Response, HttpError> {
     let (parts, mut body) = request.into_parts();
-    match accept(&api, &caller, &parts, &mut body).await {
-        Ok(()) => StatusCode::ACCEPTED.into_response(),
-        Err(refusal) => {
-            if refusal.code() != Code::SlowClient {
-                body::discard(&mut body, &parts.headers, api.config.body_timeout).await;
-            }
-            refuse(refusal.for_request(&parts), &caller)
-        }
-    }
+    let result = accept(&api, &caller, &parts, &mut body).await;
+    let result = api.finish(result, &parts.headers, body).await;
+    result.map_err(|refusal| refusal.for_request(&parts))?;
+    Ok(StatusCode::ACCEPTED.into_response())
 }
 
-async fn accept<H: Backend>(api: &Api<H>, caller: &Caller, parts: &Parts, body: &mut Body) -> Result<(), HttpError> {
+async fn accept(api: &Api, caller: &Caller, parts: &Parts, body: &mut Body) -> Result<(), HttpError> {
     let rest = parts.uri.path().strip_prefix("/v1/send/").unwrap_or_default();
     let path::Target::Method(grain, method) = path::parse(rest)? else {
         return Err(HttpError::new(
@@ -52,7 +45,7 @@ async fn accept<H: Backend>(api: &Api<H>, caller: &Caller, parts: &Parts, body: 
     let timeout = headers::timeout(&parts.headers, &api.config)?;
     let admitted = api.admission_control.admit(Source::Client, &grain, timeout).await?;
     let timeout = timeout.saturating_sub(admitted.waited());
-    let (deployment, timeout) = deployed_within(&api.backend, &grain.kind, parts, timeout).await?;
+    let (deployment, timeout) = deployed_within(api, &grain.kind, parts, timeout).await?;
     let described = method_of(&deployment, &grain, &method, caller)?;
     let _place = api.place()?;
     let read = body::read(body, api.body_limits(), &api.body_memory).await?;
@@ -67,7 +60,7 @@ async fn accept<H: Backend>(api: &Api<H>, caller: &Caller, parts: &Parts, body: 
         freshness: Freshness::ByMethod,
         span: caller.span,
     };
-    let mut reply = api.backend.post(invocation, delay).await;
+    let mut reply = api.services.calls.post(invocation, delay).await;
     admitted.answered();
     let result = std::mem::replace(&mut reply.result, Ok(Vec::new()));
     result.map(drop).map_err(|failure| HttpError::of_reply(failure, reply))

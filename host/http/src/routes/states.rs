@@ -2,8 +2,6 @@
 //!
 //! Reading one needs the right to inspect the type. Changing one needs the right to deploy it, and is audited.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::Extension;
@@ -12,7 +10,8 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, Seq};
-use granary_services::{GrainImage, Operations, StateFormat};
+use granary_runtime::activation::{GrainImage, StateFormat};
+use granary_services::history::HistoryService;
 use serde_json::json;
 
 use super::import;
@@ -22,32 +21,26 @@ use crate::api::{Api, Caller};
 use crate::arguments::body::{self, Limits};
 use crate::arguments::options::{MOMENT, Options};
 use crate::arguments::path::{self, Target};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::state_lines;
 
 const REMEDY: &str = ": start the host with a larger --http-memory";
 
-pub(super) async fn route<H: Backend>(
-    api: &Api<H>,
-    caller: &Caller,
-    parts: &Parts,
-    body: &mut Body,
-) -> Result<Response, HttpError> {
+pub(super) async fn route(api: &Api, caller: &Caller, parts: &Parts, body: &mut Body) -> Result<Response, HttpError> {
     let target = path::parse(parts.uri.path().strip_prefix("/v1/states/").unwrap_or_default())?;
     let kind = target.kind();
     caller.may(Act::Inspect(kind))?;
     // An image brings its own module.
     if parts.method != Method::PUT {
-        deployed(&api.backend, kind).await?;
+        deployed(api, kind).await?;
     }
-    let (operations, query) = (operations(api)?, parts.uri.query().unwrap_or_default());
+    let (service, query) = (&api.services.history, parts.uri.query().unwrap_or_default());
     let sees = matches!(parts.method, Method::GET | Method::HEAD);
     let _place = api.place()?;
     match target {
         Target::Type(kind) if parts.method == Method::POST => {
             let read = body::read(body, large_body(api), &api.body_memory).await?;
-            import::import(operations, kind, query, read.bytes).await
+            import::import(service, kind, query, read.bytes).await
         }
         Target::Type(_) => Err(HttpError::verb("POST", "use POST to import states")),
         Target::Grain(grain) if sees => show(api, &grain, query).await,
@@ -55,18 +48,18 @@ pub(super) async fn route<H: Backend>(
         Target::Method(grain, action) => match &*action {
             "image" if sees => {
                 let options = Options::read(query, &MOMENT)?;
-                let (image, _) = existing(operations, &grain, &options).await?;
-                let bundle = keep(api, operations.bundle(image).await?).await?;
+                let (image, _) = existing(service, &grain, &options).await?;
+                let bundle = keep(api, service.bundle(image).await?).await?;
                 Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bundle).into_response())
             }
             "image" if parts.method == Method::PUT => {
                 let overwrites = Options::read(query, &["overwrite"])?.flag("overwrite")?;
                 let read = body::read(body, large_body(api), &api.body_memory).await?;
-                let image = operations.unbundle(&grain.kind, &read.bytes).await?;
-                create(operations, &grain, (image, None), overwrites).await
+                let image = service.unbundle(&grain.kind, &read.bytes).await?;
+                create(service, &grain, (image, None), overwrites).await
             }
             "image" => Err(HttpError::verb("GET, HEAD, PUT", "use GET or PUT for an image")),
-            "fork" if parts.method == Method::POST => fork(operations, &grain, query).await,
+            "fork" if parts.method == Method::POST => fork(service, &grain, query).await,
             "fork" => Err(HttpError::verb("POST", "use POST to fork a grain")),
             _ => Err(HttpError::new(
                 Code::NotFound,
@@ -76,13 +69,8 @@ pub(super) async fn route<H: Backend>(
     }
 }
 
-pub(super) fn operations<H: Backend>(api: &Api<H>) -> Result<&Arc<Operations>, HttpError> {
-    let missing = || HttpError::new(Code::NotImplemented, "this host gives no access to whole states");
-    api.backend.operations().ok_or_else(missing)
-}
-
 /// A state is limited by the grain's memory, not by what a call may carry.
-fn large_body<H>(api: &Api<H>) -> Limits {
+fn large_body(api: &Api) -> Limits {
     Limits {
         bytes: api.config.body_memory_limit,
         time: api.config.body_timeout,
@@ -92,7 +80,7 @@ fn large_body<H>(api: &Api<H>) -> Limits {
 }
 
 /// Holds a response while it is sent.
-pub(super) async fn keep<H>(api: &Api<H>, mut bytes: Vec<u8>) -> Result<Bytes, HttpError> {
+pub(super) async fn keep(api: &Api, mut bytes: Vec<u8>) -> Result<Bytes, HttpError> {
     let (len, limit) = (bytes.len(), api.config.body_memory_limit);
     if len > limit {
         let detail = format!("the response of {len} bytes is larger than the limit of {limit} bytes{REMEDY}");
@@ -110,18 +98,18 @@ pub(super) async fn keep<H>(api: &Api<H>, mut bytes: Vec<u8>) -> Result<Bytes, H
 
 /// The grain's memory now, or at the moment that the options name, with the number of its commit.
 async fn image(
-    operations: &Operations,
+    service: &HistoryService,
     grain: &GrainName,
     options: &Options,
 ) -> Result<Option<(GrainImage, Seq)>, HttpError> {
     Ok(match options.moment()? {
-        None => operations.snapshot(grain).await?,
-        Some(moment) => operations.past_image(grain, moment).await?,
+        None => service.snapshot(grain).await?,
+        Some(moment) => service.past_image(grain, moment).await?,
     })
 }
 
 pub(super) async fn existing(
-    operations: &Operations,
+    service: &HistoryService,
     grain: &GrainName,
     options: &Options,
 ) -> Result<(GrainImage, Seq), HttpError> {
@@ -131,10 +119,10 @@ pub(super) async fn existing(
         "does not exist"
     };
     let missing = || HttpError::new(Code::NotFound, format!("`{grain}` {when}"));
-    image(operations, grain, options).await?.ok_or_else(missing)
+    image(service, grain, options).await?.ok_or_else(missing)
 }
 
-async fn show<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
+async fn show(api: &Api, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
     let options = Options::read(query, &[&MOMENT[..], &["format", "digest"]].concat())?;
     let format = match options.text("format").unwrap_or("json") {
         "json" => StateFormat::Json,
@@ -147,12 +135,12 @@ async fn show<H: Backend>(api: &Api<H>, grain: &GrainName, query: &str) -> Resul
             ));
         }
     };
-    let (operations, with_digest) = (operations(api)?, options.flag("digest")?);
-    let Some((image, seq)) = image(operations, grain, &options).await? else {
+    let (service, with_digest) = (&api.services.history, options.flag("digest")?);
+    let Some((image, seq)) = image(service, grain, &options).await? else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let (stamp, digest) = (stamp(&image, seq), with_digest.then(|| image.digest()));
-    let Some(state) = operations.save_image(grain, image, format).await? else {
+    let Some(state) = service.save_image(grain, image, format).await? else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
     let mut line = state_lines::write(&grain.key, &state, format == StateFormat::Binary);
@@ -173,23 +161,23 @@ pub(super) fn stamp(image: &GrainImage, seq: Seq) -> [(&'static str, String); 3]
     ]
 }
 
-async fn fork(operations: &Operations, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
+async fn fork(service: &HistoryService, grain: &GrainName, query: &str) -> Result<Response, HttpError> {
     let options = Options::read(query, &[&MOMENT[..], &["to", "overwrite"]].concat())?;
     let invalid = |error| HttpError::new(Code::BadArguments, format!("`to` must be the new grain's key: {error}"));
     let key = GrainKey::new(options.text("to").unwrap_or_default()).map_err(invalid)?;
     let (fork, overwrites) = (GrainName::new(grain.kind.clone(), key), options.flag("overwrite")?);
-    let (image, seq) = existing(operations, grain, &options).await?;
-    create(operations, &fork, (image, Some(seq)), overwrites).await
+    let (image, seq) = existing(service, grain, &options).await?;
+    create(service, &fork, (image, Some(seq)), overwrites).await
 }
 
 /// Commits an image, which may be that of another grain's commit `from`.
 async fn create(
-    operations: &Operations,
+    service: &HistoryService,
     grain: &GrainName,
     (image, from): (GrainImage, Option<Seq>),
     overwrites: bool,
 ) -> Result<Response, HttpError> {
-    let seq = operations.replace(grain, image, overwrites).await?;
+    let seq = service.replace(grain, image, overwrites).await?;
     let done = json!({
         "type": grain.kind.as_str(),
         "key": grain.key.as_str(),

@@ -2,8 +2,6 @@
 //!
 //! No response, error or audit record contains a secret's value.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, State};
@@ -16,64 +14,48 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::access::{About, Act};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Api, Caller, Shared};
 use crate::arguments::body;
 use crate::arguments::path::grain_type;
-use crate::backend::Backend;
 use crate::error::HttpError;
 
-type Shared<H> = State<Arc<Api<H>>>;
 /// The type, the section and the name or origin.
 type EntryPath = Path<(String, String, String)>;
 
 /// `GET /v1/config/{type}`. Whoever can deploy the type's code could make it return the values anyway.
-pub(crate) async fn show<H: Backend>(
-    State(api): Shared<H>,
+pub(crate) async fn show(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     Path(kind): Path<String>,
-) -> Response {
-    let shown = async {
-        let kind = grain_type(&kind)?;
-        caller.may(Act::Inspect(&kind))?;
-        api.backend.configs().refresh().await;
-        Ok(Json(document(api.backend.configs(), &kind)).into_response())
-    };
-    shown.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+) -> Result<Response, HttpError> {
+    let kind = grain_type(&kind)?;
+    caller.may(Act::Inspect(&kind))?;
+    api.services.parts().configs.refresh().await;
+    Ok(Json(document(&api.services.parts().configs, &kind)).into_response())
 }
 
 /// `PUT /v1/config/{type}/{section}/{name}`.
-pub(crate) async fn put<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
+pub(crate) async fn put(
+    State(api): Shared,
     Path((kind, section, name)): EntryPath,
     mut body: Body,
-) -> Response {
-    let changed = async {
-        let body = body::read(&mut body, api.body_limits(), &api.body_memory).await?;
-        let (change, about) = change_of(section_of(&section)?, name, &body.bytes)?;
-        apply(&api, &kind, change, about).await
-    };
-    changed.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+) -> Result<Response, HttpError> {
+    let body = body::read(&mut body, api.body_limits(), &api.body_memory).await?;
+    let (change, about) = change_of(section_of(&section)?, name, &body.bytes)?;
+    apply(&api, &kind, change, about).await
 }
 
 /// `DELETE /v1/config/{type}/{section}/{name}`.
-pub(crate) async fn delete<H: Backend>(
-    State(api): Shared<H>,
-    Extension(caller): Extension<Caller>,
-    Path((kind, section, name)): EntryPath,
-) -> Response {
-    let changed = async {
-        let change = match section_of(&section)? {
-            Section::Origins => Change::Remove(Section::Origins, origin_of(&name)?.to_string()),
-            section => Change::Remove(section, name),
-        };
-        apply(&api, &kind, change, Value::Null).await
+pub(crate) async fn delete(State(api): Shared, Path((kind, section, name)): EntryPath) -> Result<Response, HttpError> {
+    let change = match section_of(&section)? {
+        Section::Origins => Change::Remove(Section::Origins, origin_of(&name)?.to_string()),
+        section => Change::Remove(section, name),
     };
-    changed.await.unwrap_or_else(|refusal| refuse(refusal, &caller))
+    apply(&api, &kind, change, Value::Null).await
 }
 
-async fn apply<H: Backend>(api: &Api<H>, kind: &str, change: Change, about: Value) -> Result<Response, HttpError> {
-    let (kind, configs) = (grain_type(kind)?, api.backend.configs());
+async fn apply(api: &Api, kind: &str, change: Change, about: Value) -> Result<Response, HttpError> {
+    let (kind, configs) = (grain_type(kind)?, &api.services.parts().configs);
     configs.change(kind.clone(), change).await?;
     Ok((Extension(About(about)), Json(document(configs, &kind))).into_response())
 }

@@ -13,7 +13,6 @@ use tokio::task::JoinSet;
 
 use crate::access::request_id;
 use crate::api::Api;
-use crate::backend::Backend;
 use crate::config::HttpConfig;
 use crate::connection::arrival::Entrance;
 use crate::connection::listener::{Accepted, Listener, Stream};
@@ -33,8 +32,8 @@ const NO_ROOM_PAUSE: Duration = Duration::from_millis(50);
 const NO_ROOM_SAID_EVERY: Duration = Duration::from_secs(10);
 
 /// The tasks that serve a listener's connections.
-pub(super) struct Connections<H, S> {
-    api: Arc<Api<H>>,
+pub(super) struct Connections<S> {
+    api: Arc<Api>,
     routes: axum::Router,
     /// A task returns its connection if a restart finds it idle.
     tasks: JoinSet<Option<Accepted<S>>>,
@@ -45,8 +44,8 @@ pub(super) struct Connections<H, S> {
     no_room: NoRoom,
 }
 
-impl<H: Backend, S: Stream> Connections<H, S> {
-    pub(super) fn new(api: Arc<Api<H>>) -> Connections<H, S> {
+impl<S: Stream> Connections<S> {
+    pub(super) fn new(api: Arc<Api>) -> Connections<S> {
         Connections {
             routes: routes::table(api.clone()),
             tasks: JoinSet::new(),
@@ -86,7 +85,7 @@ impl<H: Backend, S: Stream> Connections<H, S> {
 
     /// Tells the open connections to take no further requests. The future completes when they have finished their
     /// current ones. Connections that are accepted or resumed later are not affected.
-    pub(super) fn end(&mut self, ending: Ending) -> impl Future<Output = ()> + use<H, S> {
+    pub(super) fn end(&mut self, ending: Ending) -> impl Future<Output = ()> + use<S> {
         let told = std::mem::replace(&mut self.ending, watch::Sender::new(None));
         told.send_replace(Some(ending));
         async move { told.closed().await }

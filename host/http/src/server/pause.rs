@@ -12,7 +12,6 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connections::Connections;
-use crate::backend::Backend;
 use crate::connection::Ending;
 use crate::connection::listener::Listener;
 
@@ -24,8 +23,8 @@ const LAST_GRACE: Duration = Duration::from_secs(1);
 
 /// Returns when all connections are suspended, closed, or to be aborted. `running_work` notes the work that is in
 /// progress without a connection, and its future completes when that work has ended.
-pub(super) async fn pause<H: Backend, L: Listener, W: Future<Output = ()>>(
-    connections: &mut Connections<H, L::Stream>,
+pub(super) async fn pause<L: Listener, W: Future<Output = ()>>(
+    connections: &mut Connections<L::Stream>,
     listener: &mut L,
     running_work: impl Fn() -> W,
     drain_timeout: Duration,

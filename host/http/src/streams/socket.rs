@@ -4,8 +4,6 @@ mod calls;
 mod output;
 mod session;
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::request::Parts;
@@ -16,21 +14,16 @@ use hyper::upgrade::OnUpgrade;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use super::places::{Carrier, restarting};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Caller, Shared};
 use crate::arguments::query;
-use crate::backend::Backend;
 use crate::error::HttpError;
 
 /// The route. Its host name and origin have been checked as for any request.
-pub(crate) async fn get<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(crate) async fn get(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
-    request: Parts,
-) -> Response {
-    upgrade(api, &caller, request).unwrap_or_else(|refusal| refuse(refusal, &caller))
-}
-
-fn upgrade<H: Backend>(api: Arc<Api<H>>, caller: &Caller, mut request: Parts) -> Result<Response, HttpError> {
+    mut request: Parts,
+) -> Result<Response, HttpError> {
     query::none(&request.uri)?;
     let lists = |name: HeaderName, word: &str| {
         let values = request

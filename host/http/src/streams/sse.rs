@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -19,9 +18,8 @@ use tokio::time::{Instant, Sleep};
 use super::encoding::{error_event, event};
 use super::places::{Carrier, HEARTBEAT, Place};
 use super::subscriptions::{Source, Subscriptions, Wish, check};
-use crate::api::{Api, Caller, refuse};
+use crate::api::{Caller, Shared};
 use crate::arguments::{path, query};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::routes::logs::Endless;
 
@@ -31,25 +29,20 @@ const EVENTS: &str = "/v1/events/";
 const CHUNK_BYTES: usize = 32 << 10;
 
 /// Both routes.
-pub(crate) async fn get<H: Backend>(
-    State(api): State<Arc<Api<H>>>,
+pub(crate) async fn get(
+    State(api): Shared,
     Extension(caller): Extension<Caller>,
     request: Parts,
-) -> Response {
-    let answered = answer(&api, &caller, request).await;
-    answered.unwrap_or_else(|refusal| refuse(refusal, &caller))
-}
-
-async fn answer<H: Backend>(api: &Arc<Api<H>>, caller: &Caller, request: Parts) -> Result<Response, HttpError> {
+) -> Result<Response, HttpError> {
     let wish = wish(&request)?;
-    let checked = check(api, caller, &wish).await?;
+    let checked = check(&api, &caller, &wish).await?;
     let carrier = match request.version {
         Version::HTTP_2 => Carrier::Http2,
         _ => Carrier::Http1,
     };
     let mut events = Events {
         _place: api.streams.take(caller.client.address, carrier)?,
-        subscriptions: Subscriptions::new(api),
+        subscriptions: Subscriptions::new(&api),
         interruption: api.streams.interruption(&api.draining, &caller.by),
         heartbeat: Box::pin(tokio::time::sleep(HEARTBEAT)),
         caller: caller.clone(),
@@ -57,7 +50,7 @@ async fn answer<H: Backend>(api: &Arc<Api<H>>, caller: &Caller, request: Parts) 
         first: b"retry: 500\n\n",
         has_ended: false,
     };
-    events.subscriptions.add(caller, 0, wish, Some(checked))?;
+    events.subscriptions.add(&caller, 0, wish, Some(checked))?;
     let chunks =
         futures_util::stream::poll_fn(move |cx| events.poll_chunk(cx).map(|chunk| chunk.map(Ok::<_, Infallible>)));
     let mut response = Response::new(Body::from_stream(chunks));
@@ -106,8 +99,8 @@ fn cursor(request: &Parts, given: &str) -> Result<Option<Cursor>, HttpError> {
     }
 }
 
-struct Events<H> {
-    subscriptions: Subscriptions<H>,
+struct Events {
+    subscriptions: Subscriptions,
     caller: Caller,
     interruption: BoxFuture<'static, HttpError>,
     heartbeat: Pin<Box<Sleep>>,
@@ -116,7 +109,7 @@ struct Events<H> {
     _place: Place,
 }
 
-impl<H: Backend> Events<H> {
+impl Events {
     /// All events that are waiting, in one chunk.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         if self.has_ended {

@@ -22,7 +22,6 @@ use tokio::time::Instant;
 use super::places::Permit;
 use crate::api::{Api, Caller};
 use crate::arguments::{self, query};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::routes::invoke::method_of;
 
@@ -68,8 +67,8 @@ pub(super) type Next = (u64, Result<Arc<Shared>, HttpError>);
 type Check = BoxFuture<'static, (u64, u64, Result<Checked, HttpError>)>;
 
 /// One connection's streams, by the ids that its client has chosen.
-pub(super) struct Subscriptions<H> {
-    api: Arc<Api<H>>,
+pub(super) struct Subscriptions {
+    api: Arc<Api>,
     inbox: Arc<Inbox>,
     entries: BTreeMap<u64, Box<Entry>>,
     /// The client's id for each id in the inbox.
@@ -96,7 +95,7 @@ struct Entry {
 }
 
 /// Authorizes a wish, and converts its arguments for the current revision.
-pub(super) async fn check<H: Backend>(api: &Api<H>, caller: &Caller, wish: &Wish) -> Result<Checked, HttpError> {
+pub(super) async fn check(api: &Api, caller: &Caller, wish: &Wish) -> Result<Checked, HttpError> {
     let (began, bad) = (Instant::now(), |detail: String| {
         HttpError::new(Code::BadArguments, detail)
     });
@@ -132,8 +131,8 @@ pub(super) async fn check<H: Backend>(api: &Api<H>, caller: &Caller, wish: &Wish
     Ok(Checked { began, revision, args })
 }
 
-impl<H: Backend> Subscriptions<H> {
-    pub(super) fn new(api: &Arc<Api<H>>) -> Subscriptions<H> {
+impl Subscriptions {
+    pub(super) fn new(api: &Arc<Api>) -> Subscriptions {
         Subscriptions {
             api: api.clone(),
             inbox: Arc::default(),
@@ -263,7 +262,7 @@ impl<H: Backend> Subscriptions<H> {
         let Some(entry) = self.entries.get_mut(&id) else {
             return Ok(());
         };
-        let (streams, wish, identity) = (self.api.backend.streams()?, &entry.wish, caller.identity());
+        let (streams, wish, identity) = (&self.api.services.streams, &entry.wish, caller.identity());
         let opened = match wish.source {
             Source::Topic(_) if entry.stream.is_some() => None,
             Source::Topic(cursor) => {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use granary_services::LogRecord;
+use granary_runtime::activation::LogRecord;
 
 use super::super::HttpConfig;
 use super::script::Served;
 
 fn written(served: &Served, kind: &str, message: &str) {
-    let mut written = served.api.backend.written.lock().unwrap();
+    let mut written = served.api.services.inspect.written.lock().unwrap();
     let number = written.len() as u64;
     written.push(LogRecord {
         number,

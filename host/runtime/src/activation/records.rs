@@ -51,7 +51,7 @@ pub struct LogRecord {
 pub const LEVELS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
 
 /// Which records somebody wants.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogFilter {
     /// The grains' type; all types if `None`.
     pub kind: Option<GrainType>,

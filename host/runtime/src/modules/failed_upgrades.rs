@@ -7,6 +7,7 @@ use std::sync::Mutex;
 
 use granary_core::api::Code;
 use granary_core::id::{GrainId, GrainKey, GrainType, Revision};
+use serde::{Deserialize, Serialize};
 
 /// The most failures with reasons. Stops a revision that refuses all grains from filling the memory.
 const REASONS: usize = 1000;
@@ -24,6 +25,13 @@ pub struct UpgradeStatus {
     pub kind: GrainType,
     /// The current revision.
     pub revision: Revision,
+    /// The counts of all hosts.
+    pub progress: UpgradeProgress,
+}
+
+/// The counts of a bulk upgrade, on one host or on all. This is also their wire format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeProgress {
     /// Grains that the last bulk upgrade has to do with.
     pub total: u64,
     /// Grains of `total` that are on the current revision.
@@ -40,9 +48,9 @@ pub struct UpgradeStatus {
     pub failures: Vec<UpgradeFailure>,
 }
 
-impl UpgradeStatus {
-    /// Adds another host's status.
-    pub fn add(&mut self, other: UpgradeStatus) {
+impl UpgradeProgress {
+    /// Adds another host's counts.
+    pub fn add(&mut self, other: UpgradeProgress) {
         let sum = |count: &mut u64, more: u64| *count = count.saturating_add(more);
         sum(&mut self.total, other.total);
         sum(&mut self.moved, other.moved);
@@ -65,7 +73,7 @@ impl UpgradeStatus {
 }
 
 /// A grain that could not be upgraded to its type's current revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpgradeFailure {
     /// The grain's key.
     pub key: GrainKey,

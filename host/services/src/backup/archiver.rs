@@ -13,9 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 use super::round::Series;
-use super::tapes::{ARCHIVE_READER, TapeRequest, TapeResponse};
-use super::{ArchiveConfig, ArchiveStatus, on_own_thread};
-use crate::Operations;
+use super::tapes::{ARCHIVE_READER, GetArchiveStatus};
+use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -38,10 +37,10 @@ struct Writing {
     collected: Instant,
 }
 
-impl Operations {
+impl BackupService {
     /// Starts the continuous archive, if one is configured. A cluster member must have joined its cluster before.
     pub fn start_archiver(self: &Arc<Self>) -> io::Result<Option<Archiver>> {
-        let Some(config) = self.archiving.config.get().cloned() else {
+        let Some(config) = self.config.clone() else {
             return Ok(None);
         };
         let (this, (stop, stopped)) = (self.clone(), oneshot::channel());
@@ -78,18 +77,18 @@ impl Operations {
     }
 
     /// Whether no lower host has an archive. If one has, takes over its status.
-    async fn is_archive_writer(&self) -> bool {
-        let (me, mut lower) = (self.parts().storage.host(), self.live_holders());
+    async fn is_archive_writer(self: &Arc<Self>) -> bool {
+        let (me, mut lower) = (self.host.id, self.live_holders());
         // The others do not ask a host that is joining or was drained, so it must not write.
-        let config = self.cluster().map(|cluster| cluster.config());
+        let config = self.host.cluster().map(|cluster| cluster.config());
         let is_member = config.is_none_or(|config| config.is_some_and(|config| config.holders().contains(&me)));
         lower.retain(|host| {
-            (*host < me || !is_member) && *host != me && self.parts().format_level() >= FormatLevel::EFFECTS
+            (*host < me || !is_member) && *host != me && self.host.parts.format_level() >= FormatLevel::EFFECTS
         });
-        let mut responses = self.ask_tapes(lower.into_iter().map(|host| (host, TapeRequest::Status)), 2 * PAUSE);
+        let mut responses = self.request_each(lower.into_iter().map(|host| (host, GetArchiveStatus)), 2 * PAUSE);
         let mut statuses = Vec::new();
         while let Some(response) = responses.next().await {
-            if let (host, TapeResponse::Status(Some(status))) = response {
+            if let (host, Ok(Some(status))) = response {
                 statuses.push((host, status));
             }
         }
@@ -98,7 +97,7 @@ impl Operations {
         };
         // A host that has just started knows less than this one.
         if status.writer.is_some() {
-            self.archiving.set_status(status);
+            self.set_status(status);
         }
         false
     }
@@ -119,7 +118,7 @@ impl Operations {
             _ => {}
         }
         let mut status = ArchiveStatus {
-            writer: Some(self.parts().storage.host()),
+            writer: Some(self.host.id),
             error: outcome.clone().err(),
             ..before
         };
@@ -130,15 +129,15 @@ impl Operations {
             status.age_ms = (status.newest_ms).map_or(status.age_ms, |newest| wall_millis().saturating_sub(newest));
             status.gaps = windows.len().saturating_sub(1) as u64;
             (status.bytes, status.is_imaging) = (writer.bytes(), series.progress.base.is_some());
-            self.archiving.count(writer.take_requests(), 0);
+            self.count(writer.take_requests(), 0);
         }
-        self.archiving.count(0, outcome.is_err().into());
+        self.count(0, outcome.is_err().into());
         let pause = match outcome {
             Ok(()) if status.is_imaging => Duration::ZERO,
             Ok(()) => config.interval,
             Err(_) => config.interval.min(PAUSE),
         };
-        self.archiving.set_status(status);
+        self.set_status(status);
         *writing = state;
         pause
     }
@@ -161,7 +160,7 @@ impl Operations {
         }
         let (ours, cluster) = (
             self.archive_owner(),
-            self.cluster().and_then(|cluster| cluster.config()),
+            self.host.cluster().and_then(|cluster| cluster.config()),
         );
         let is_ours = |owner: &Owner| match &owner.cluster {
             Some(_) => owner.cluster == ours.cluster,
@@ -220,10 +219,10 @@ impl Operations {
     }
 
     fn archive_owner(&self) -> Owner {
-        let config = self.cluster().and_then(|cluster| cluster.config());
+        let config = self.host.cluster().and_then(|cluster| cluster.config());
         Owner {
             cluster: config.map(|config| config.cluster.to_string()),
-            host: self.parts().storage.host(),
+            host: self.host.id,
         }
     }
 }

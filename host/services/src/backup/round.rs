@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use granary_archive::{Batch, Catalog};
 use granary_base::clock::wall_millis;
+use granary_cluster::{Handler, Rpc, RpcError, RpcResult};
 use granary_core::id::{GrainName, HostId, ModuleHash};
 use granary_core::system::{Listing, SystemWork};
 use granary_protocol::archive::{Floors, Freeze, Mark, Progress, Start};
@@ -17,9 +18,11 @@ use granary_protocol::replication::body::Body;
 use granary_storage::TapeRecord;
 use tokio::time::{Instant, timeout_at};
 
+use super::BackupService;
 use super::gathered::Gathered;
-use super::tapes::{FREEZE_LIMIT, PAGE, TapeRequest, TapeResponse, grain_name};
-use crate::Operations;
+use super::tapes::{
+    FREEZE_LIMIT, FreezeTape, ListStoredKeys, OpenTape, PAGE, ReadTape, ReleaseTape, Restate, Restated, grain_name,
+};
 
 /// For requests that read no disk. A host that takes longer is left out of the point.
 const QUICK: Duration = Duration::from_secs(2);
@@ -46,7 +49,7 @@ pub(super) struct Series {
 
 /// One point in the making.
 struct Round<'a> {
-    operations: &'a Arc<Operations>,
+    service: &'a Arc<BackupService>,
     reader: u64,
     config: Option<Arc<Config>>,
     progress: Progress,
@@ -67,7 +70,7 @@ struct Reading {
     answers: Option<u64>,
 }
 
-impl Operations {
+impl BackupService {
     /// Collects the changes since the last point of `series`, which it advances. `known` are the modules to leave out.
     /// The caller keeps the advanced series only if it has stored the batch.
     pub(super) async fn collect_point(
@@ -113,7 +116,7 @@ impl Operations {
         let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
         let mut all = Vec::new();
         for module in modules.difference(known) {
-            let bytes = self.parts().modules.any_bytes(*module).await;
+            let bytes = self.host.parts.modules.any_bytes(*module).await;
             let bytes = bytes.map_err(|failure| format!("cannot read module {module}: {}", failure.detail))?;
             all.push(bytes.into());
         }
@@ -123,26 +126,36 @@ impl Operations {
     /// The hosts that may have replicas and seem to be alive.
     pub(super) fn live_holders(&self) -> BTreeSet<HostId> {
         let config = self
+            .host
             .cluster()
             .and_then(|cluster| Some((cluster.config()?, cluster.others())));
         let mut hosts = config.map_or_else(BTreeSet::new, |(config, others)| &config.holders() & &*others);
-        hosts.insert(self.parts().storage.host());
+        hosts.insert(self.host.id);
         hosts
     }
 
-    /// Asks hosts at once. The responses come as they are ready.
-    pub(super) fn ask_tapes(
-        &self,
-        requests: impl IntoIterator<Item = (HostId, TapeRequest)>,
+    /// Sends requests to hosts, which may include this one. The responses come as they are ready.
+    pub(super) fn request_each<R: Rpc>(
+        self: &Arc<Self>,
+        requests: impl IntoIterator<Item = (HostId, R)>,
         timeout: Duration,
-    ) -> FuturesUnordered<impl Future<Output = (HostId, TapeResponse)>> {
-        let ask = |(host, request)| async move { (host, self.ask_tape(host, request, timeout).await) };
-        requests.into_iter().map(ask).collect()
+    ) -> FuturesUnordered<impl Future<Output = (HostId, RpcResult<R>)>>
+    where
+        Self: Handler<R>,
+    {
+        let send = |(host, request)| async move {
+            match self.host.cluster().filter(|_| host != self.host.id) {
+                // Not retried: a second freeze would wait for the first one.
+                Some(cluster) => (host, cluster.request_once(host, &request, timeout).await),
+                None => (host, self.handle(host, request).await),
+            }
+        };
+        requests.into_iter().map(send).collect()
     }
 
     /// The revisions and configuration. Asks a quorum if `is_fresh`, or if one of `modules` is unknown here.
     pub(super) async fn catalog_with(&self, modules: &BTreeSet<ModuleHash>, is_fresh: bool) -> Result<Catalog, String> {
-        let parts = self.parts();
+        let parts = &self.host.parts;
         let failed = |failure: granary_core::api::CallFailure| format!("cannot read the revisions: {}", failure.detail);
         let mut agreed = parts.modules.agreed_revisions(is_fresh).await.map_err(failed)?;
         if !modules.is_subset(&agreed.0.iter().map(|record| record.module).collect()) {
@@ -164,14 +177,14 @@ impl Operations {
 }
 
 impl<'a> Round<'a> {
-    async fn open(operations: &'a Arc<Operations>, series: &Series) -> Result<Round<'a>, String> {
-        if operations.parts().format_level() < FormatLevel::EFFECTS {
+    async fn open(service: &'a Arc<BackupService>, series: &Series) -> Result<Round<'a>, String> {
+        if service.host.parts.format_level() < FormatLevel::EFFECTS {
             return Err("backups and the archive need cluster format level 2: upgrade every host".to_owned());
         }
-        let config = operations.cluster().map(|cluster| cluster.config());
+        let config = service.host.cluster().map(|cluster| cluster.config());
         let config = config.map(|config| config.ok_or("this host has not joined its cluster yet"));
         let mut round = Round {
-            operations,
+            service,
             reader: series.reader,
             config: config.transpose()?,
             progress: series.progress.clone(),
@@ -181,16 +194,16 @@ impl<'a> Round<'a> {
         };
         let open = |host| {
             let (reader, mark) = (series.reader, series.progress.mark(host));
-            (host, TapeRequest::Open { reader, mark })
+            (host, OpenTape { reader, mark })
         };
-        let mut responses = operations.ask_tapes(operations.live_holders().into_iter().map(open), QUICK);
+        let mut responses = service.request_each(service.live_holders().into_iter().map(open), QUICK);
         while let Some((host, response)) = responses.next().await {
             match response {
-                TapeResponse::Opened(next) => {
+                Ok(next) => {
                     let (partial, answers) = (Vec::new(), None);
                     round.tapes.insert(host, Reading { next, partial, answers });
                 }
-                other => round.leave_out(host, other),
+                other => round.leave_out(host, other.err()),
             }
         }
         Ok(round)
@@ -211,7 +224,7 @@ impl<'a> Round<'a> {
         let Some(mut after) = self.progress.base.as_ref().map(|base| base.after.clone()) else {
             return Ok((Vec::new(), false));
         };
-        let catalog = self.operations.catalog_with(&BTreeSet::new(), true).await?;
+        let catalog = self.service.catalog_with(&BTreeSet::new(), true).await?;
         let (mut imaged, mut bytes, began) = (Vec::new(), 0, Instant::now());
         let mut is_complete = true;
         'types: for kind in catalog.currents.keys() {
@@ -242,17 +255,17 @@ impl<'a> Round<'a> {
     /// The first grains after a key that any host has, and whether there are more.
     async fn next_page(&mut self, kind: &str, after: Option<String>) -> (Vec<(String, String)>, bool) {
         let (mut all, mut has_more) = (BTreeSet::new(), false);
-        let request = TapeRequest::Keys {
+        let request = ListStoredKeys {
             kind: kind.to_owned(),
             after,
         };
-        for (host, response) in self.ask_all(request, SLOW).await {
+        for (host, response) in self.request_all(request, SLOW).await {
             match response {
-                TapeResponse::Keys { keys, more } => {
+                Ok((keys, more)) => {
                     all.extend(keys);
                     has_more |= more;
                 }
-                other => self.leave_out(host, other),
+                other => self.leave_out(host, other.err()),
             }
         }
         has_more |= all.len() > PAGE;
@@ -264,21 +277,21 @@ impl<'a> Round<'a> {
     async fn restate(&mut self, grains: &[(String, String)], all: bool) -> (usize, usize) {
         let (mut least, mut most) = (grains.len(), 0);
         let (grains, number) = (grains.to_vec(), self.config_number());
-        for (host, response) in self.ask_all(TapeRequest::Restate { grains, all }, SLOW).await {
+        for (host, response) in self.request_all(Restate { grains, all }, SLOW).await {
             match response {
                 // Under another configuration, a host may lack a grain only because its slot has moved.
-                TapeResponse::Restated {
+                Ok(Restated {
                     count,
                     bytes,
                     from,
                     config,
-                } if config == number => {
+                }) if config == number => {
                     (least, most) = (least.min(count), most.max(bytes));
                     if let Some(tape) = self.tapes.get_mut(&host).filter(|_| all) {
                         tape.answers.get_or_insert(from.offset);
                     }
                 }
-                other => self.leave_out(host, other),
+                other => self.leave_out(host, other.err()),
             }
         }
         (least, most)
@@ -287,11 +300,11 @@ impl<'a> Round<'a> {
     /// Stops all hosts for one round trip, and has them mark their tapes.
     async fn mark(&mut self) -> Result<(), String> {
         let token = getrandom::u64().map_err(|error| error.to_string())?;
-        let requests = self.tapes.keys().map(|host| (*host, TapeRequest::Freeze { token }));
-        let mut responses = self.operations.ask_tapes(requests, QUICK);
+        let requests = self.tapes.keys().map(|host| (*host, FreezeTape { token }));
+        let mut responses = self.service.request_each(requests, QUICK);
         let (mut freeze, mut deadline) = (Freeze::default(), Instant::now() + FREEZE_LIMIT / 2);
         while let Ok(Some((host, response))) = timeout_at(deadline, responses.next()).await {
-            if let TapeResponse::Stopped { mark, config } = response
+            if let Ok((mark, config)) = response
                 && config == self.config_number()
             {
                 freeze.stopped(host, mark);
@@ -302,10 +315,10 @@ impl<'a> Round<'a> {
         }
         drop(responses);
         freeze.release();
-        for (host, response) in self.ask_all(TapeRequest::Release { token }, QUICK).await {
+        for (host, response) in self.request_all(ReleaseTape { token }, QUICK).await {
             match response {
-                TapeResponse::Released { has_waited } => freeze.released(host, has_waited),
-                other => self.leave_out(host, other),
+                Ok(has_waited) => freeze.released(host, has_waited),
+                other => self.leave_out(host, other.err()),
             }
         }
         self.marks = freeze.marks();
@@ -324,16 +337,16 @@ impl<'a> Round<'a> {
                 |(host, tape): &(&HostId, &Reading)| ends.get(host).is_none_or(|end| tape.next.offset < *end);
             let read = |(host, tape): (&HostId, &Reading)| {
                 let (reader, from) = (self.reader, tape.next);
-                (*host, TapeRequest::Read { reader, from })
+                (*host, ReadTape { reader, from })
             };
             let requests: Vec<_> = self.tapes.iter().filter(is_unread).map(read).collect();
             if requests.is_empty() {
                 return self.check_cover(self.marks.keys().copied());
             }
-            let mut responses = self.operations.ask_tapes(requests, SLOW);
+            let mut responses = self.service.request_each(requests, SLOW);
             while let Some((host, response)) = responses.next().await {
-                let (TapeResponse::Bytes(bytes, end), Some(tape)) = (&response, self.tapes.get_mut(&host)) else {
-                    self.leave_out(host, response);
+                let (Ok((bytes, end)), Some(tape)) = (&response, self.tapes.get_mut(&host)) else {
+                    self.leave_out(host, response.err());
                     continue;
                 };
                 ends.entry(host).or_insert(*end);
@@ -368,13 +381,13 @@ impl<'a> Round<'a> {
         for grains in grains.chunks(ACTIVATIONS) {
             let mut tasks = tokio::task::JoinSet::new();
             for grain in grains {
-                let (calls, grain) = (self.operations.calls.clone(), grain.clone());
+                let (calls, grain) = (self.service.host.calls.clone(), grain.clone());
                 let look = async move {
                     calls
                         .peek::<Listing>(&grain, SystemWork::List { after: u64::MAX })
                         .await
                 };
-                tasks.spawn_on(look, &self.operations.parts().runtime);
+                tasks.spawn_on(look, &self.service.host.parts.runtime);
             }
             if timeout_at(deadline, tasks.join_all()).await.is_err() {
                 return;
@@ -382,15 +395,18 @@ impl<'a> Round<'a> {
         }
     }
 
-    async fn ask_all(&self, request: TapeRequest, timeout: Duration) -> Vec<(HostId, TapeResponse)> {
+    async fn request_all<R: Rpc + Clone>(&self, request: R, timeout: Duration) -> Vec<(HostId, RpcResult<R>)>
+    where
+        BackupService: Handler<R>,
+    {
         let requests: Vec<_> = self.tapes.keys().map(|host| (*host, request.clone())).collect();
-        self.operations.ask_tapes(requests, timeout).collect().await
+        self.service.request_each(requests, timeout).collect().await
     }
 
-    fn leave_out(&mut self, host: HostId, response: TapeResponse) {
-        self.problem = match response {
-            TapeResponse::Failed(why) => format!(" (host {host}: {why})"),
-            _ => format!(" (host {host} has another configuration)"),
+    fn leave_out(&mut self, host: HostId, error: Option<RpcError>) {
+        self.problem = match error {
+            Some(why) => format!(" (host {host}: {why})"),
+            None => format!(" (host {host} has another configuration)"),
         };
         self.tapes.remove(&host);
         self.marks.remove(&host);

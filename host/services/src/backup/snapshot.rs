@@ -10,9 +10,8 @@ use granary_protocol::archive::{Base, Progress};
 use granary_storage::{SharedStore, Snapshot};
 use tokio::time::Instant;
 
-use super::BackupCursor;
 use super::tapes::grain_name;
-use crate::Operations;
+use super::{BackupCursor, BackupService};
 
 /// How long a snapshot is kept for a client that does not return. The store cannot clean up meanwhile.
 const LEASE: Duration = Duration::from_secs(120);
@@ -45,14 +44,14 @@ impl Sessions {
     }
 }
 
-impl Operations {
+impl BackupService {
     /// Collects the next batch. If this host does not have the cursor's snapshot any more, the backup starts over.
     pub(super) async fn back_up_snapshot(
         &self,
         store: &dyn SharedStore,
         cursor: BackupCursor,
     ) -> Result<(Vec<u8>, BackupCursor), String> {
-        let sessions = &self.archiving.snapshots;
+        let sessions = &self.snapshots;
         // Taken out, so that a snapshot whose connection has failed is not used again.
         let open = sessions.lock().remove(&cursor.reader);
         let starts_base = open.is_none();
@@ -103,7 +102,7 @@ impl Operations {
     }
 
     async fn open_snapshot(&self, store: &dyn SharedStore) -> Result<Session, String> {
-        if self.archiving.snapshots.lock().len() >= SESSIONS_LIMIT {
+        if self.snapshots.lock().len() >= SESSIONS_LIMIT {
             return Err(format!("{SESSIONS_LIMIT} backups are already running on this host"));
         }
         let time_ms = wall_millis();

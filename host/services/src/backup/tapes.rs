@@ -1,9 +1,10 @@
-//! A host's side of a recovery point: it opens, marks and reads its tape, and restates grains on it.
+//! A host's side of a recovery point: it opens, marks and reads its tape, and restates grains on it. These RPCs are
+//! sent only at format level 2.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use granary_cluster::{Frozen, Topic, decode, encode_request};
+use granary_cluster::{Frozen, Handler, RpcError, RpcResult, rpc};
 use granary_core::commit::Commit;
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_protocol::archive::Mark;
@@ -11,8 +12,7 @@ use granary_protocol::replication::body::Body;
 use granary_storage::{Storage, StorageError};
 use serde::{Deserialize, Serialize};
 
-use super::ArchiveStatus;
-use crate::Operations;
+use super::{ArchiveStatus, BackupService};
 
 /// The reader of the continuous archive. Each backup has a random one.
 pub(super) const ARCHIVE_READER: u64 = 0;
@@ -25,173 +25,122 @@ pub(super) const PAGE: usize = 2048;
 /// Bytes of a tape in one response, and of the states after which a page of a base is cut short.
 pub(super) const PAGE_BYTES: usize = 2 << 20;
 
-/// A request to a host. Sent only at format level 2.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetArchiveStatus;
+rpc!(GetArchiveStatus => Option<ArchiveStatus>, Tapes(0, 0), since V6);
+
+/// Keeps the tape from this mark on. The response is where reading starts.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OpenTape {
+    pub(super) reader: u64,
+    pub(super) mark: Option<Mark>,
+}
+rpc!(OpenTape => Mark, Tapes(1, 1), since V6);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CloseTape {
+    pub(super) reader: u64,
+}
+rpc!(CloseTape => (), Tapes(2, 2), since V6);
+
+/// Asks for the next keys of a type, including those of deleted grains, and whether there are more.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) enum TapeRequest {
-    Status,
-    /// Keep the tape from this mark on.
-    Open {
-        reader: u64,
-        mark: Option<Mark>,
-    },
-    Close {
-        reader: u64,
-    },
-    /// The next keys of a type, including those of deleted grains.
-    Keys {
-        kind: String,
-        after: Option<String>,
-    },
-    /// Put these grains' states on the tape: all of them, or else about one page.
-    Restate {
-        grains: Vec<(String, String)>,
-        all: bool,
-    },
-    Freeze {
-        token: u64,
-    },
-    Release {
-        token: u64,
-    },
-    Read {
-        reader: u64,
-        from: Mark,
-    },
+pub(crate) struct ListStoredKeys {
+    pub(super) kind: String,
+    pub(super) after: Option<String>,
+}
+rpc!(ListStoredKeys => (Vec<String>, bool), Tapes(3, 3), since V6);
+
+/// Puts these grains' states on the tape: all of them, or else about one page.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Restate {
+    pub(super) grains: Vec<(String, String)>,
+    pub(super) all: bool,
+}
+rpc!(Restate => Restated, Tapes(4, 4), since V6);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Restated {
+    pub(super) count: usize,
+    pub(super) bytes: usize,
+    /// The tape's end before the first state.
+    pub(super) from: Mark,
+    /// The number of the host's configuration afterwards; `None` on a standalone host.
+    pub(super) config: Option<u64>,
 }
 
-/// `config` is the number of the host's configuration afterwards; `None` on a standalone host.
+/// Stops the cluster task. The response is the tape's end and the number of the host's configuration.
 #[derive(Serialize, Deserialize)]
-pub(super) enum TapeResponse {
-    Status(Option<ArchiveStatus>),
-    Opened(Mark),
-    Closed,
-    Keys {
-        keys: Vec<String>,
-        more: bool,
-    },
-    /// `from` is the tape's end before the first state.
-    Restated {
-        count: usize,
-        bytes: usize,
-        from: Mark,
-        config: Option<u64>,
-    },
-    Stopped {
-        mark: Mark,
-        config: Option<u64>,
-    },
-    Released {
-        has_waited: bool,
-    },
-    /// Durable bytes, and the tape's end.
-    Bytes(Body, u64),
-    Failed(String),
+pub(crate) struct FreezeTape {
+    pub(super) token: u64,
 }
+rpc!(FreezeTape => (Mark, Option<u64>), Tapes(5, 5), since V6);
+
+/// Ends a freeze. The response says whether the host was stopped all the time.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ReleaseTape {
+    pub(super) token: u64,
+}
+rpc!(ReleaseTape => bool, Tapes(6, 6), since V6);
+
+/// The response is the next durable bytes, and the tape's end.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadTape {
+    pub(super) reader: u64,
+    pub(super) from: Mark,
+}
+rpc!(ReadTape => (Body, u64), Tapes(7, 7), since V6);
 
 /// The freeze in progress, or the last one that was released, which must not start late.
 #[derive(Debug, Default)]
 pub(super) struct Freezer(Mutex<(u64, Option<Frozen>)>);
 
-impl Operations {
-    /// Answers another host; `None` if the request cannot be decoded.
-    pub async fn handle_tape_rpc(&self, request: &[u8]) -> Option<bytes::Bytes> {
-        Some(granary_cluster::encode(&self.answer_tape(decode(request)?).await))
+impl Handler<GetArchiveStatus> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, _: GetArchiveStatus) -> RpcResult<GetArchiveStatus> {
+        Ok(self.archive_status())
     }
+}
 
-    /// Asks a host, which may be this one.
-    pub(super) async fn ask_tape(&self, host: HostId, request: TapeRequest, timeout: Duration) -> TapeResponse {
-        let Some(cluster) = self.cluster().filter(|_| host != self.parts().storage.host()) else {
-            return self.answer_tape(request).await;
-        };
-        // Not retried: a second freeze would wait for the first one.
-        let response = cluster.call(host, encode_request(Topic::Tapes, &request), timeout);
-        let response = tokio::time::timeout(timeout, response).await;
-        let response = response.ok().and_then(|response| decode(&response.ok()?));
-        response.unwrap_or_else(|| TapeResponse::Failed("no response".to_owned()))
+impl Handler<OpenTape> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, OpenTape { reader, mark }: OpenTape) -> RpcResult<OpenTape> {
+        let lease = (reader != ARCHIVE_READER).then_some(BACKUP_LEASE);
+        Ok(self
+            .host
+            .parts
+            .storage
+            .tape()
+            .open(reader, mark, self.tape_limit(), lease))
     }
+}
 
-    async fn answer_tape(&self, request: TapeRequest) -> TapeResponse {
-        let tape = self.parts().storage.tape();
-        let answered = match request {
-            TapeRequest::Status => Ok(TapeResponse::Status(self.archive_status())),
-            TapeRequest::Open { reader, mark } => {
-                let holds = (reader != ARCHIVE_READER).then_some(BACKUP_LEASE);
-                Ok(TapeResponse::Opened(tape.open(reader, mark, self.tape_limit(), holds)))
-            }
-            TapeRequest::Close { reader } => {
-                tape.close(reader);
-                Ok(TapeResponse::Closed)
-            }
-            TapeRequest::Keys { kind, after } => self.stored_keys(&kind, after.as_deref()).await,
-            TapeRequest::Restate { grains, all } => self.restate(&grains, all).await,
-            TapeRequest::Freeze { token } => self.freeze(token).await,
-            TapeRequest::Release { token } => {
-                let has_waited = match self.replace_freeze(token, None) {
-                    (held, Some(frozen)) => frozen.release().await && held == token,
-                    (_, None) => self.cluster().is_none(),
-                };
-                Ok(TapeResponse::Released { has_waited })
-            }
-            TapeRequest::Read { reader, from } => {
-                let read = move |storage: &dyn Storage| {
-                    let bytes = storage.tape().read(reader, from, PAGE_BYTES)?;
-                    let end = storage.tape().end().offset;
-                    // A commit that a crash could take back is no vote.
-                    storage.settle().then(|| TapeResponse::Bytes(bytes.into(), end))
-                };
-                let overflowed = || "its buffer has overflowed".to_owned();
-                self.parts().read(read).await.ok_or_else(overflowed)
-            }
-        };
-        answered.unwrap_or_else(TapeResponse::Failed)
+impl Handler<CloseTape> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, CloseTape { reader }: CloseTape) -> RpcResult<CloseTape> {
+        self.host.parts.storage.tape().close(reader);
+        Ok(())
     }
+}
 
-    async fn freeze(&self, token: u64) -> Result<TapeResponse, String> {
-        let frozen = match self.cluster() {
-            Some(cluster) => Some(cluster.freeze(FREEZE_LIMIT).await.ok_or("it is shutting down")?),
-            None => None,
-        };
-        let mark = self.parts().storage.tape().end();
-        if self.replace_freeze(token, frozen).0 == token {
-            self.replace_freeze(token, None);
-            return Err("it was released before it stopped".to_owned());
-        }
-        let config = self.config_number();
-        Ok(TapeResponse::Stopped { mark, config })
-    }
-
-    fn replace_freeze(&self, token: u64, frozen: Option<Frozen>) -> (u64, Option<Frozen>) {
-        let mut held = self.archiving.freezer.0.lock().expect("no panic under this lock");
-        std::mem::replace(&mut *held, (token, frozen))
-    }
-
-    pub(super) fn config_number(&self) -> Option<u64> {
-        Some(self.cluster()?.config().map_or(0, |config| config.n.0))
-    }
-
-    async fn stored_keys(&self, kind: &str, after: Option<&str>) -> Result<TapeResponse, String> {
-        let kind = GrainType::new(kind).map_err(|error| error.to_string())?;
-        let after = after
-            .map(GrainKey::new)
-            .transpose()
-            .map_err(|error| error.to_string())?;
+impl Handler<ListStoredKeys> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: ListStoredKeys) -> RpcResult<ListStoredKeys> {
+        let kind = GrainType::new(&request.kind).map_err(RpcError::refused)?;
+        let after = request.after.as_deref().map(GrainKey::new);
+        let after = after.transpose().map_err(RpcError::refused)?;
         let list = move |storage: &dyn Storage| storage.list_stored(&kind, after.as_ref(), PAGE);
-        let listing = self.parts().read(list).await.map_err(|error| error.to_string())?;
-        Ok(TapeResponse::Keys {
-            keys: listing.keys.iter().map(ToString::to_string).collect(),
-            more: listing.more,
-        })
+        let listing = self.host.parts.read(list).await.map_err(RpcError::refused)?;
+        Ok((listing.keys.iter().map(ToString::to_string).collect(), listing.more))
     }
+}
 
-    async fn restate(&self, grains: &[(String, String)], all: bool) -> Result<TapeResponse, String> {
+impl Handler<Restate> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, Restate { grains, all }: Restate) -> RpcResult<Restate> {
         let grains: Option<Vec<_>> = grains.iter().map(|(kind, key)| grain_name(kind, key)).collect();
-        let grains = grains.ok_or("invalid grain name")?;
-        let accepted = match self.cluster() {
+        let grains = grains.ok_or_else(|| RpcError::refused("invalid grain name"))?;
+        let accepted = match self.host.cluster() {
             Some(cluster) => cluster.accepted(grains.iter().map(GrainName::id).collect()).await,
             None => Some(vec![None; grains.len()]),
         };
-        let accepted = accepted.ok_or("it is shutting down")?;
-        let from = self.parts().storage.tape().end();
+        let accepted = accepted.ok_or_else(shutting_down)?;
+        let from = self.host.parts.storage.tape().end();
         let restate = move |storage: &dyn Storage| {
             let (mut count, mut bytes) = (0, 0);
             for (grain, accepted) in grains.into_iter().zip(accepted) {
@@ -211,8 +160,8 @@ impl Operations {
             }
             Ok::<_, StorageError>((count, bytes))
         };
-        let (count, bytes) = self.parts().read(restate).await.map_err(|error| error.to_string())?;
-        Ok(TapeResponse::Restated {
+        let (count, bytes) = self.host.parts.read(restate).await.map_err(RpcError::refused)?;
+        Ok(Restated {
             count,
             bytes,
             from,
@@ -221,19 +170,59 @@ impl Operations {
     }
 }
 
-pub(super) fn grain_name(kind: &str, key: &str) -> Option<GrainName> {
-    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
+impl Handler<FreezeTape> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, FreezeTape { token }: FreezeTape) -> RpcResult<FreezeTape> {
+        let frozen = match self.host.cluster() {
+            Some(cluster) => Some(cluster.freeze(FREEZE_LIMIT).await.ok_or_else(shutting_down)?),
+            None => None,
+        };
+        let mark = self.host.parts.storage.tape().end();
+        if self.freezer.replace(token, frozen).0 == token {
+            self.freezer.replace(token, None);
+            return Err(RpcError::refused("it was released before it stopped"));
+        }
+        Ok((mark, self.config_number()))
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use granary_wire_schema::WireSchema;
-
-    use super::*;
-
-    #[test]
-    fn forms_of_tape_messages_are_those_that_other_hosts_know() {
-        let schema = WireSchema::default().with::<TapeRequest>().with::<TapeResponse>();
-        schema.check("tapes");
+impl Handler<ReleaseTape> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, ReleaseTape { token }: ReleaseTape) -> RpcResult<ReleaseTape> {
+        Ok(match self.freezer.replace(token, None) {
+            (held, Some(frozen)) => frozen.release().await && held == token,
+            (_, None) => self.host.cluster().is_none(),
+        })
     }
+}
+
+impl Handler<ReadTape> for BackupService {
+    async fn handle(self: &Arc<Self>, _: HostId, ReadTape { reader, from }: ReadTape) -> RpcResult<ReadTape> {
+        let read = move |storage: &dyn Storage| {
+            let bytes = storage.tape().read(reader, from, PAGE_BYTES)?;
+            let end = storage.tape().end().offset;
+            // A commit that a crash could take back is no vote.
+            storage.settle().then(|| (bytes.into(), end))
+        };
+        let overflowed = || RpcError::refused("its buffer has overflowed");
+        self.host.parts.read(read).await.ok_or_else(overflowed)
+    }
+}
+
+impl BackupService {
+    fn config_number(&self) -> Option<u64> {
+        Some(self.host.cluster()?.config().map_or(0, |config| config.n.0))
+    }
+}
+
+impl Freezer {
+    fn replace(&self, token: u64, frozen: Option<Frozen>) -> (u64, Option<Frozen>) {
+        std::mem::replace(&mut *self.0.lock().expect("no panic under this lock"), (token, frozen))
+    }
+}
+
+fn shutting_down() -> RpcError {
+    RpcError::refused("it is shutting down")
+}
+
+pub(super) fn grain_name(kind: &str, key: &str) -> Option<GrainName> {
+    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
 }

@@ -1,4 +1,4 @@
-//! Takes a host out of its cluster. The host takes no new grains, and gives those that it has to hosts with copies of
+//! Takes a host out of its cluster. The host takes no new grains, and gives those that it has to hosts with replicas of
 //! them. Then it asks the others to go on without it, and waits until its slots have found other hosts. Until the host
 //! is stopped, it passes calls on.
 
@@ -13,23 +13,24 @@ use granary_protocol::slot::Slot;
 use granary_protocol::stopping::Company;
 use tokio::task::JoinSet;
 
-use crate::{Operations, alone};
+use super::BalanceService;
+use crate::local_host::alone;
 
 /// How many grains are on their way at a time.
 const PARALLEL: usize = 16;
 /// Pause between looks at what is left to migrate.
 const PAUSE: Duration = Duration::from_millis(100);
 
-impl Operations {
+impl BalanceService {
     /// Begins to migrate everything off this host, in the background; doesn't begin twice.
     pub fn drain(self: &Arc<Self>) -> Result<(), CallFailure> {
-        let member = self.member()?;
-        if !member.has_live_peer() && !self.parts().draining.load(Ordering::Acquire) {
+        let member = self.host.member()?;
+        if !member.has_live_peer() && !self.host.parts.draining.load(Ordering::Acquire) {
             let detail = "cannot drain the cluster's only host: add another host for its grains to migrate to";
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
-        let cluster = self.cluster().ok_or_else(alone)?.clone();
-        if !self.parts().draining.swap(true, Ordering::AcqRel) {
+        let cluster = self.host.cluster().ok_or_else(alone)?.clone();
+        if !self.host.parts.draining.swap(true, Ordering::AcqRel) {
             tracing::info!("draining");
             member.spawn("drain", drain(self.clone(), cluster, member.clone()));
         }
@@ -37,8 +38,8 @@ impl Operations {
     }
 }
 
-async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<ClusterMember>) {
-    let catalog = operations.catalog();
+async fn drain(service: Arc<BalanceService>, cluster: Handle, member: Arc<ClusterMember>) {
+    let catalog = &service.host.catalog;
     member.report_load();
     while !catalog.is_empty() || member.peer_presence() != Company::Others {
         let draining = member.draining().await;
@@ -51,9 +52,9 @@ async fn drain(operations: Arc<Operations>, cluster: Handle, member: Arc<Cluster
                 if leaving.len() >= PARALLEL {
                     leaving.join_next().await;
                 }
-                let (operations, cluster) = (operations.clone(), cluster.clone());
+                let (service, cluster) = (service.clone(), cluster.clone());
                 leaving.spawn(async move {
-                    operations.migrate_out_or_log(&cluster, &driver, to).await;
+                    service.migrate_out_or_log(&cluster, &driver, to).await;
                 });
             }
         }

@@ -1,57 +1,69 @@
 //! Migrates a grain to another host. The grain finishes here what it has begun. Then the other host takes it over at
-//! once, from its own copy or from another replica's.
+//! once, from its own replica or another.
 //!
-//! Requests that come here meanwhile wait a moment for the other host's answer. Then routing sends them on and tells
+//! Requests that come here meanwhile wait a moment for the other host's response. Then routing sends them on and tells
 //! their senders. When the other host doesn't take the grain, the next host that is asked for it does.
 //!
-//! **Not here:** the decision that a grain migrates (an operator's, [`drain`](crate::balance::drain)'s, or a stopping host's).
+//! **Not here:** the decision that a grain migrates (an operator's, [`drain`](super::drain)'s, or a stopping host's).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use granary_cluster::Handle;
+use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{Ballot, GrainName, HostId, RequestId};
 use granary_core::message::Work;
+use granary_protocol::balance::Input;
 use granary_runtime::activation::Driver;
+use serde::{Deserialize, Serialize};
 
-use crate::local_host::{ask, ask_within, silent};
-use crate::wire::{ViewRequest, ViewResponse};
-use crate::{Operations, alone};
+use super::BalanceService;
+use crate::local_host::{RPC_TIMEOUT, alone, silent};
 
 /// How long the running turn may take, and the commits before it.
 const LAST_TURN: Duration = Duration::from_secs(60);
 /// How long the other host has to take the grain.
-const TAKE_PATIENCE: Duration = Duration::from_secs(3);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between tries to take a grain: replicas may not know yet that it was let go.
 const TAKE_PAUSE: Duration = Duration::from_millis(2);
 
-impl Operations {
+/// Asks a grain's owner to migrate it. The response is the microseconds without an owner, or the failure.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MigrateGrain {
+    grain: GrainName,
+    to: HostId,
+}
+rpc!(MigrateGrain => Result<u64, (Code, String)>, Services(2, 4), since V4);
+
+/// Asks a host to activate a grain that the sender has released. The response is its ballot there, if it has.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TakeGrain(GrainName);
+rpc!(TakeGrain => Option<Ballot>, Services(3, 5), since V4);
+
+impl BalanceService {
     /// Migrates a grain to a host, wherever it is. Returns for how many microseconds no host had it; 0 when it was
     /// there already.
     pub async fn migrate(&self, grain: &GrainName, to: HostId) -> Result<u64, CallFailure> {
-        let member = self.member()?;
+        let member = self.host.member()?;
         if member.config().is_none_or(|config| config.member(to).is_none()) {
             let detail = format!("the cluster has no host {to}; `granary status` lists its hosts");
             return Err(CallFailure::before(Code::BadArguments, detail));
         }
-        let cluster = self.cluster().ok_or_else(alone)?;
-        match self.holder(cluster, grain).await {
-            // The holder is asked also when it seems to be `to` already: this host's news may be old.
-            Some(host) => migrate_there(cluster, host, grain, to).await,
-            None => self.migrate_from_here(cluster, grain, to).await,
-        }
+        let cluster = self.host.cluster().ok_or_else(alone)?;
+        // The owner is asked even if it seems to be `to` already: this host's information may be stale.
+        let Some(owner) = self.host.owner(grain).await else {
+            return self.migrate_local(cluster, grain, to).await;
+        };
+        let grain = grain.clone();
+        let migrated = cluster.request(owner, &MigrateGrain { grain, to }, RPC_TIMEOUT).await;
+        let migrated = migrated.map_err(|_| silent(owner))?;
+        migrated.map_err(|(code, detail)| CallFailure::before(code, detail))
     }
 
-    pub(crate) async fn migrate_from_here(
-        &self,
-        cluster: &Handle,
-        grain: &GrainName,
-        to: HostId,
-    ) -> Result<u64, CallFailure> {
-        match self.catalog().find(grain.id()) {
-            Some(_) if to == self.parts().storage.host() => Ok(0),
+    async fn migrate_local(&self, cluster: &Handle, grain: &GrainName, to: HostId) -> Result<u64, CallFailure> {
+        match self.host.catalog.find(grain.id()) {
+            Some(_) if to == self.host.id => Ok(0),
             Some(driver) => {
                 let pause = self.migrate_out(cluster, &driver, to).await?;
                 Ok(u64::try_from(pause.as_micros()).unwrap_or(u64::MAX))
@@ -66,7 +78,7 @@ impl Operations {
     /// Migrates a grain that is in memory here to another host. Returns for how long it was on neither.
     async fn migrate_out(&self, cluster: &Handle, driver: &Arc<Driver>, to: HostId) -> Result<Duration, CallFailure> {
         let (id, name) = (driver.id(), driver.name().clone());
-        let Some(migration) = self.calls.migrations.begin(id, LAST_TURN + TAKE_PATIENCE) else {
+        let Some(migration) = self.host.calls.migrations.begin(id, LAST_TURN + TAKE_TIMEOUT) else {
             let detail = format!("`{name}` is already migrating, or too many migrations are in progress: retry later");
             return Err(CallFailure::before(Code::Overloaded, detail));
         };
@@ -76,18 +88,12 @@ impl Operations {
             return Err(CallFailure::before(Code::Deadline, detail));
         }
         let began = Instant::now();
-        let take = ViewRequest::Take {
-            kind: name.kind.as_str().to_owned(),
-            key: name.key.as_str().to_owned(),
-        };
-        let taken = match ask_within(cluster, to, &take, TAKE_PATIENCE).await {
-            Some(ViewResponse::Taken(ballot)) => ballot,
-            _ => None,
-        };
+        let taken = cluster.request(to, &TakeGrain(name.clone()), TAKE_TIMEOUT).await;
+        let taken = taken.ok().flatten();
         let pause = began.elapsed();
         if let Some(ballot) = taken {
             cluster.record_handover(id, ballot);
-            self.calls.note_migration(id, to);
+            self.host.calls.note_migration(id, to);
             driver.note(format!(
                 "migrated to host {to}, unavailable for {} ms",
                 pause.as_millis()
@@ -113,20 +119,23 @@ impl Operations {
     }
 
     /// Takes over a grain that another host has let go. Returns its ballot here, if it's here now.
-    pub(crate) async fn take(&self, cluster: &Handle, grain: GrainName) -> Option<Ballot> {
-        if self.parts().draining.load(Ordering::Relaxed) {
+    async fn take(&self, cluster: &Handle, grain: GrainName) -> Option<Ballot> {
+        if self.host.parts.draining.load(Ordering::Relaxed) {
             return None;
         }
-        let (id, limit) = (grain.id(), Instant::now() + TAKE_PATIENCE);
+        let (id, limit) = (grain.id(), Instant::now() + TAKE_TIMEOUT);
         let request = RequestId([0; 16]);
-        let envelope = self.calls.envelope(request, grain, Work::Upgrade, None, TAKE_PATIENCE);
+        let envelope = self
+            .host
+            .calls
+            .envelope(request, grain, Work::Upgrade, None, TAKE_TIMEOUT);
         while Instant::now() < limit {
-            match self.calls.serve_here(cluster, &envelope, None).await.result {
+            match self.host.calls.serve_here(cluster, &envelope, None).await.result {
                 Err(failure) if failure.code == Code::Moved => tokio::time::sleep(TAKE_PAUSE).await,
                 _ => {
-                    self.calls.note_migration(id, self.parts().storage.host());
-                    self.balancing.note_arrival(self.parts().clock.time(), id);
-                    return self.catalog().find(id)?.ballot();
+                    self.host.calls.note_migration(id, self.host.id);
+                    self.tell(Input::Arrived(id));
+                    return self.host.catalog.find(id)?.ballot();
                 }
             }
         }
@@ -134,15 +143,18 @@ impl Operations {
     }
 }
 
-/// Asks the host that holds a grain to migrate it.
-async fn migrate_there(cluster: &Handle, holder: HostId, grain: &GrainName, to: HostId) -> Result<u64, CallFailure> {
-    let (kind, key) = (grain.kind.as_str().to_owned(), grain.key.as_str().to_owned());
-    match ask(cluster, holder, &ViewRequest::Migrate { kind, key, to }).await {
-        Some(ViewResponse::Migrated(Ok(pause))) => Ok(pause),
-        Some(ViewResponse::Migrated(Err((code, detail)))) => Err(CallFailure::before(
-            Code::from_word(&code).unwrap_or(Code::Internal),
-            detail,
-        )),
-        _ => Err(silent(holder)),
+impl Handler<MigrateGrain> for BalanceService {
+    async fn handle(self: &Arc<Self>, _: HostId, MigrateGrain { grain, to }: MigrateGrain) -> RpcResult<MigrateGrain> {
+        let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
+        self.host.redirect(&grain).await?;
+        let migrated = self.migrate_local(cluster, &grain, to).await;
+        Ok(migrated.map_err(|failure| (failure.code, failure.detail)))
+    }
+}
+
+impl Handler<TakeGrain> for BalanceService {
+    async fn handle(self: &Arc<Self>, _: HostId, TakeGrain(grain): TakeGrain) -> RpcResult<TakeGrain> {
+        let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
+        Ok(self.take(cluster, grain).await)
     }
 }

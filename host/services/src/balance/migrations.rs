@@ -3,30 +3,58 @@
 //! **Not here:** how they are chosen (`granary_protocol::balance`).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use granary_cluster::Handle;
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
 use granary_protocol::balance::Output;
+use serde::{Deserialize, Serialize};
 
-use crate::Operations;
-use crate::local_host::ask_all;
-use crate::views::{Migration, MigrationList};
-use crate::wire::{ViewRequest, ViewResponse};
+use super::BalanceService;
 
 /// How many migrations a host remembers.
 const REMEMBERED: usize = 100;
-/// How long another host may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long another host may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A grain that has left its host for balance, or would.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Migration {
+    /// The grain's type.
+    pub kind: String,
+    /// The grain's key.
+    pub key: String,
+    /// The host that has taken it, or would.
+    pub to: HostId,
+    /// `cpu` or `memory` where its host had more work than others, `calls` where it calls grains on the other host.
+    pub why: String,
+    /// How long ago it left; zero for one that would leave now.
+    pub ago: Duration,
+}
+
+/// Migrations for balance, of all hosts.
+#[derive(Clone, Debug, Default)]
+pub struct MigrationList {
+    /// Each with the host that it leaves, the latest first.
+    pub grains: Vec<(HostId, Migration)>,
+    /// Hosts of the cluster that do not respond.
+    pub silent: Vec<HostId>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ListMigrations {
+    planned: bool,
+}
+rpc!(ListMigrations => Vec<Migration>, Services(13, 14), since V4);
 
 /// The last grains that have left this host for balance.
 #[derive(Debug, Default)]
-pub(crate) struct RecentMigrations(Mutex<VecDeque<(Time, Migration)>>);
+pub(super) struct RecentMigrations(Mutex<VecDeque<(Time, Migration)>>);
 
 impl RecentMigrations {
-    pub(crate) fn note(&self, now: Time, migration: Migration) {
+    pub(super) fn note(&self, now: Time, migration: Migration) {
         let mut all = self.all();
         all.truncate(REMEMBERED - 1);
         all.push_front((now, migration));
@@ -47,7 +75,7 @@ impl RecentMigrations {
 }
 
 impl Migration {
-    pub(crate) fn new(grain: &GrainName, to: HostId, why: &str) -> Migration {
+    pub(super) fn new(grain: &GrainName, to: HostId, why: &str) -> Migration {
         Migration {
             kind: grain.kind.as_str().to_owned(),
             key: grain.key.as_str().to_owned(),
@@ -58,52 +86,34 @@ impl Migration {
     }
 }
 
-impl Operations {
+impl BalanceService {
     /// Returns the last migrations for balance from all hosts, or with `planned` those for load that would come next.
-    pub async fn migrations(&self, planned: bool) -> MigrationList {
-        let me = self.parts().storage.host();
-        let mut found = MigrationList::default();
-        if let Some(cluster) = self.cluster() {
-            let (there, away) = self.others(cluster);
-            found.silent = away;
-            let asked = ViewRequest::Migrations { planned };
-            let mut asking = ask_all(cluster, there.into_iter(), asked, PATIENCE);
-            while let Some(Ok((host, told))) = asking.join_next().await {
-                match told {
-                    Some(ViewResponse::Migrations(migrations)) => found.add(host, migrations),
-                    _ => found.silent.push(host),
-                }
-            }
-        }
-        found.add(me, self.migrations_here(planned).await);
-        found.grains.sort_by_key(|(host, migration)| (migration.ago, *host));
-        found
+    pub async fn migrations(self: &Arc<Self>, planned: bool) -> MigrationList {
+        let (responses, silent) = self.host.gather(self, |_| ListMigrations { planned }, TIMEOUT).await;
+        let with_host = |(host, all): (HostId, Vec<Migration>)| all.into_iter().map(move |migration| (host, migration));
+        let mut grains: Vec<_> = responses.into_iter().flat_map(with_host).collect();
+        grains.sort_by_key(|(host, migration)| (migration.ago, *host));
+        MigrationList { grains, silent }
     }
+}
 
-    /// Returns this host's part of that.
-    pub(crate) async fn migrations_here(&self, planned: bool) -> Vec<Migration> {
-        match self.cluster() {
-            Some(cluster) if planned => self.planned(cluster).await,
-            _ => self.balancing.recent.list(self.parts().clock.time()),
-        }
-    }
-
-    async fn planned(&self, cluster: &Handle) -> Vec<Migration> {
+impl Handler<ListMigrations> for BalanceService {
+    async fn handle(
+        self: &Arc<Self>,
+        _: HostId,
+        ListMigrations { planned }: ListMigrations,
+    ) -> RpcResult<ListMigrations> {
+        let Some(cluster) = self.host.cluster().filter(|_| planned) else {
+            return Ok(self.recent.list(self.host.now()));
+        };
         let named = |output| {
             let Output::Migrate { grain, to, why } = output else {
                 return None;
             };
-            let driver = self.catalog().find(grain)?;
+            let driver = self.host.catalog.find(grain)?;
             Some(Migration::new(driver.name(), to, why.as_str()))
         };
-        self.preview(cluster).await.into_iter().filter_map(named).collect()
-    }
-}
-
-impl MigrationList {
-    fn add(&mut self, from: HostId, migrations: Vec<Migration>) {
-        self.grains
-            .extend(migrations.into_iter().map(|migration| (from, migration)));
+        Ok(self.preview(cluster).await.into_iter().filter_map(named).collect())
     }
 }
 

@@ -2,21 +2,29 @@
 //!
 //! **Not here:** what follows from it (`granary_protocol::placement`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::id::HostId;
 use granary_protocol::placement::Health;
 use granary_runtime::activation::Parts;
 use granary_storage::StorageError;
+use serde::{Deserialize, Serialize};
 
-use crate::Operations;
-use crate::local_host::ask_within;
-use crate::wire::ViewRequest;
+use super::ClusterService;
 
 /// A shorter compile is not worth skewing placement for.
 const COMPILING_AFTER: Duration = Duration::from_secs(1);
 /// How long a peer has to take a report. The next one follows soon.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ReportHealth {
+    host: HostId,
+    health: Health,
+}
+rpc!(ReportHealth => (), Services(18, 19), since V6);
 
 /// Reports this host's health while it is impaired, and once more when it recovers. Does not block.
 pub fn report_health(parts: &Parts) {
@@ -35,10 +43,10 @@ pub fn report_health(parts: &Parts) {
     if health.is_impaired() || before.is_impaired() {
         cluster.note_health(now, host, health);
         for &peer in cluster.others().iter() {
-            let (cluster, report) = (cluster.clone(), ViewRequest::Health { host, health });
+            let (cluster, report) = (cluster.clone(), ReportHealth { host, health });
             parts
                 .runtime
-                .spawn(async move { ask_within(&cluster, peer, &report, REPORT_TIMEOUT).await });
+                .spawn(async move { cluster.request(peer, &report, REPORT_TIMEOUT).await });
         }
     }
     let impaired = cluster.impaired(now);
@@ -47,12 +55,25 @@ pub fn report_health(parts: &Parts) {
     parts.metrics.compiling_hosts.set(count(|health| health.compiling));
 }
 
-impl Operations {
+impl ClusterService {
     /// Returns what a host of the cluster reports about itself.
     pub fn health(&self, host: HostId) -> Health {
-        let now = self.parts().clock.time();
-        self.cluster()
+        let now = self.host.now();
+        self.host
+            .cluster()
             .map(|cluster| cluster.health(now, host))
             .unwrap_or_default()
+    }
+}
+
+impl Handler<ReportHealth> for ClusterService {
+    async fn handle(
+        self: &Arc<Self>,
+        _: HostId,
+        ReportHealth { host, health }: ReportHealth,
+    ) -> RpcResult<ReportHealth> {
+        let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
+        cluster.note_health(self.host.now(), host, health);
+        Ok(())
     }
 }

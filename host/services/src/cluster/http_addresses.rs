@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::id::HostId;
+use serde::{Deserialize, Serialize};
 
-use crate::Operations;
-use crate::local_host::ask_all;
-use crate::wire::{ViewRequest, ViewResponse};
+use super::ClusterService;
 
 /// How long a peer has to respond.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,6 +21,11 @@ pub struct HttpAddress {
     pub socket: SocketAddr,
     pub is_tls: bool,
 }
+
+/// The response is a URL.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetHttpAddress;
+rpc!(GetHttpAddress => String, Services(21, 22), since V6);
 
 impl HttpAddress {
     fn parse(url: &str) -> Option<HttpAddress> {
@@ -37,28 +43,22 @@ impl fmt::Display for HttpAddress {
     }
 }
 
-impl Operations {
+impl ClusterService {
     /// Records where this host listens for HTTP.
     pub fn set_http_address(&self, address: HttpAddress) {
         self.http_address.get_or_init(|| address);
     }
 
     /// Returns the address of this host and of each peer that responds. Peers of older releases do not.
-    pub async fn http_addresses(&self) -> BTreeMap<HostId, HttpAddress> {
-        let own = self
-            .http_address
-            .get()
-            .map(|address| (self.parts().storage.host(), *address));
-        let mut addresses: BTreeMap<HostId, HttpAddress> = own.into_iter().collect();
-        if let Some(cluster) = self.cluster() {
-            let (peers, _) = self.others(cluster);
-            let responses = ask_all(cluster, peers.into_iter(), ViewRequest::HttpAddress, TIMEOUT);
-            for (host, response) in responses.join_all().await {
-                if let Some(ViewResponse::HttpAddress(address)) = response {
-                    addresses.extend(HttpAddress::parse(&address).map(|address| (host, address)));
-                }
-            }
-        }
-        addresses
+    pub async fn http_addresses(self: &Arc<Self>) -> BTreeMap<HostId, HttpAddress> {
+        let (urls, _) = self.host.gather(self, |_| GetHttpAddress, TIMEOUT).await;
+        let parse = |(host, url): (HostId, String)| Some((host, HttpAddress::parse(&url)?));
+        urls.into_iter().filter_map(parse).collect()
+    }
+}
+
+impl Handler<GetHttpAddress> for ClusterService {
+    async fn handle(self: &Arc<Self>, _: HostId, _: GetHttpAddress) -> RpcResult<GetHttpAddress> {
+        Ok(self.http_address.get().ok_or(RpcError::Unsupported)?.to_string())
     }
 }

@@ -5,22 +5,22 @@ use std::time::Duration;
 
 use granary_protocol::readiness::{self, NotReady};
 
-use crate::Operations;
+use super::ClusterService;
 
 /// How long each check may take. Longer than the longest sync of a disk that works.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause between looks at the log.
 const LOOK: Duration = Duration::from_millis(10);
 
-impl Operations {
-    /// Checks that this host takes calls; an error says what doesn't answer.
+impl ClusterService {
+    /// Checks that this host takes calls; an error says what does not respond.
     pub async fn ready(&self) -> Result<(), &'static str> {
         let (log, memory, cluster) = tokio::join!(self.log_goes_on(), self.memory_has_room(), self.cluster_serves());
         log.and(memory).and(cluster)
     }
 
     async fn log_goes_on(&self) -> Result<(), &'static str> {
-        let storage = &self.parts().storage;
+        let storage = &self.host.parts.storage;
         let before = storage.durable();
         let goes_on = async {
             while storage.is_writing() && storage.durable() == before {
@@ -28,28 +28,30 @@ impl Operations {
             }
         };
         let late = "the commit log is stalled: its disk is not responding";
-        tokio::time::timeout(PATIENCE, goes_on).await.map_err(|_| late)
+        tokio::time::timeout(TIMEOUT, goes_on).await.map_err(|_| late)
     }
 
     async fn memory_has_room(&self) -> Result<(), &'static str> {
-        match self.parts().budget.is_relieved_within(PATIENCE).await {
+        match self.host.parts.budget.is_relieved_within(TIMEOUT).await {
             true => Ok(()),
             false => Err("the memory budget is exhausted: no grain can be activated"),
         }
     }
 
     async fn cluster_serves(&self) -> Result<(), &'static str> {
-        let Some(cluster) = self.cluster() else { return Ok(()) };
-        if !cluster.is_responsive(PATIENCE).await {
+        let Some(cluster) = self.host.cluster() else {
+            return Ok(());
+        };
+        if !cluster.is_responsive(TIMEOUT).await {
             return Err("the cluster task is not responding");
         }
         if cluster.check_available().is_err() {
             return Err("the database is unavailable or too slow; see `granary status`");
         }
-        if self.parts().modules.is_warming_up() {
+        if self.host.parts.modules.is_warming_up() {
             return Err("this host is still compiling the deployed modules");
         }
-        let me = self.parts().storage.host();
+        let me = self.host.id;
         readiness::check(me, cluster.config().as_deref(), &cluster.others()).map_err(NotReady::reason)
     }
 }

@@ -1,19 +1,28 @@
 //! Measures what a new grain of a type costs, on a throwaway grain.
 
+use granary_api::modules::Footprint;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
-pub use granary_wasm::Footprint;
 
-use crate::Operations;
+use super::DeployService;
 
-impl Operations {
+impl DeployService {
     /// The cost of a new grain of the type's current revision. Nothing is stored.
     pub async fn footprint(&self, kind: &GrainType) -> Result<Footprint, CallFailure> {
-        let parts = self.parts();
+        let parts = &self.host.parts;
         let deployment = parts.modules.revisions(kind)?.current();
         // As for an upgrade: this runs a guest outside of any mailbox, so nothing else bounds how many do.
         let _one_of_few = parts.upgrades.acquire().await;
         let measured = parts.pool.footprint(deployment.code()).await;
-        measured.map_err(|why| CallFailure::before(Code::Trap, format!("cannot create a grain of `{kind}`: {why}")))
+        let failed = |why| CallFailure::before(Code::Trap, format!("cannot create a grain of `{kind}`: {why}"));
+        let measured = measured.map_err(failed)?;
+        Ok(Footprint {
+            commit_bytes: measured.commit_bytes,
+            resident_bytes: measured.resident_bytes,
+            parked: measured.parked,
+            base_bytes: measured.base_bytes,
+            clears_arguments: measured.clears_arguments,
+            clears_stack: measured.clears_stack,
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use granary_api::states::Change;
 use serde_json::value::RawValue;
 
 /// Further differences are only counted.
@@ -13,23 +13,12 @@ const VALUE_CHARS: usize = 200;
 const DEPTH_LIMIT: usize = 16;
 
 /// What a commit changed in a state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Changes {
     /// The first differences.
     pub listed: Vec<Change>,
     /// The number of further ones.
     pub omitted: u64,
-}
-
-/// One value that was added, changed or removed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Change {
-    /// A JSON pointer.
-    pub path: String,
-    /// The old value as JSON text, which ends in `…` if it was cut; `None` if the value was added.
-    pub before: Option<String>,
-    /// The same for the new value; `None` if the value was removed.
-    pub after: Option<String>,
 }
 
 impl Changes {

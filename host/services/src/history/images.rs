@@ -16,19 +16,19 @@ use granary_runtime::activation::{
 };
 use granary_runtime::modules::Deployment;
 
-use crate::Operations;
+use super::HistoryService;
 
 /// Starts a bundle, which continues with a module's length, the module and an encoded [`Image`].
 const BUNDLE: &[u8] = b"granary image 1\n";
 
-impl Operations {
+impl HistoryService {
     /// Copies a grain's current memory, with the number of its last commit; `None` if the grain does not exist.
     pub async fn snapshot(&self, grain: &GrainName) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
         self.stateful(&grain.kind).await?;
-        let Some((image, seq)) = self.calls.snapshot(grain).await? else {
+        let Some((image, seq)) = self.host.calls.snapshot(grain).await? else {
             return Ok(None);
         };
-        let (modules, memory) = (&self.parts().modules, image.memory);
+        let (modules, memory) = (&self.host.parts.modules, image.memory);
         let revisions = modules.revisions(&grain.kind)?;
         let deployment = modules.revision(&revisions, image.revision, image.module).await?;
         Ok(Some((GrainImage { deployment, memory }, seq)))
@@ -41,7 +41,7 @@ impl Operations {
         image: GrainImage,
         format: StateFormat,
     ) -> Result<Option<SavedState>, CallFailure> {
-        save_image(self.parts(), grain, image, format).await
+        save_image(&self.host.parts, grain, image, format).await
     }
 
     /// Calls a read method of the image's revision, with its arguments by position.
@@ -52,17 +52,17 @@ impl Operations {
         call: (&str, &[u8]),
         timeout: Duration,
     ) -> Result<Vec<u8>, CallFailure> {
-        read_image(self.parts(), request, image, call, timeout).await
+        read_image(&self.host.parts, request, image, call, timeout).await
     }
 
     /// Makes an image of the current revision from a serialized state.
     pub async fn load_image(&self, grain: &GrainName, state: SavedState) -> Result<GrainImage, CallFailure> {
-        load_image(self.parts(), grain, &self.stateful(&grain.kind).await?, state).await
+        load_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, state).await
     }
 
     /// Upgrades an image to the current revision, if it is of another module.
     pub async fn upgrade_image(&self, grain: &GrainName, image: GrainImage) -> Result<GrainImage, CallFailure> {
-        upgrade_image(self.parts(), grain, &self.stateful(&grain.kind).await?, image).await
+        upgrade_image(&self.host.parts, grain, &self.stateful(&grain.kind).await?, image).await
     }
 
     /// Commits an image as a grain's memory, after upgrading it, and returns the commit's number. The grain keeps its
@@ -70,7 +70,7 @@ impl Operations {
     pub async fn replace(&self, grain: &GrainName, image: GrainImage, overwrites: bool) -> Result<Seq, CallFailure> {
         let mut encoded = Vec::new();
         self.upgrade_image(grain, image).await?.encode(&mut encoded);
-        self.calls.replace(grain, encoded, overwrites).await
+        self.host.calls.replace(grain, encoded, overwrites).await
     }
 
     /// Packs an image with its module, for a host that has neither.
@@ -86,14 +86,13 @@ impl Operations {
         let invalid =
             |error| CallFailure::before(Code::BadArguments, format!("the body is not a grain image: {error}"));
         let (module, image) = decode_bundle(bundle).map_err(invalid)?;
-        let modules = &self.parts().modules;
+        let modules = &self.host.parts.modules;
         if self
             .stateful(kind)
             .await
             .is_err_and(|failure| failure.code == Code::UnknownType)
         {
-            self.finish_deletion(kind).await?;
-            modules.deploy(kind.clone(), module.to_vec(), false).await?;
+            self.deploy.deploy(kind.clone(), module.to_vec(), false).await?;
         }
         let (revisions, bytes) = (modules.revisions(kind)?, async { Ok(module.to_vec()) });
         let deployment = modules
@@ -105,7 +104,7 @@ impl Operations {
 
     /// The current revision of a type whose grains have state.
     pub async fn stateful(&self, kind: &GrainType) -> Result<Arc<Deployment>, CallFailure> {
-        let current = self.parts().modules.find(kind).await?.deployed()?;
+        let current = self.host.parts.modules.find(kind).await?.deployed()?;
         if current.contract.description.stateless {
             let detail = format!("`{kind}` is stateless: its grains have no state");
             return Err(CallFailure::before(Code::BadArguments, detail));

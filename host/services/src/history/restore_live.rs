@@ -11,10 +11,10 @@ use granary_archive::At;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::message::Work;
+use granary_runtime::activation::GrainImage;
 use tokio::task::JoinSet;
 
-use crate::history::{check_covered, failure};
-use crate::{GrainImage, Operations};
+use super::{HistoryService, check_covered, failure};
 
 /// A page ends after this many archived or live grains, or after this time.
 const PAGE: usize = 256;
@@ -61,7 +61,7 @@ struct Step {
     exists: bool,
 }
 
-impl Operations {
+impl HistoryService {
     /// Restores one grain to a time or commit.
     pub async fn restore_grain(
         &self,
@@ -71,7 +71,7 @@ impl Operations {
     ) -> Result<RestoreReport, CallFailure> {
         let then = self.past_image(&grain, at).await?.map(|(image, _)| image);
         // The shortest key with a prefix is listed first.
-        let listed = self.list(&grain.kind, grain.key.as_str(), None, 1).await?;
+        let listed = self.inspect.list(&grain.kind, grain.key.as_str(), None, 1).await?;
         let exists = listed.keys.first() == Some(&grain.key);
         if then.is_none() && !exists {
             let detail = format!("`{grain}` does not exist, and did not exist then");
@@ -95,7 +95,7 @@ impl Operations {
         check_covered(&archive, time_ms)?;
         let point = archive.recovery_point(Some(time_ms)).await.map_err(failure)?;
         let mut archived = archive.grains(&point, Some((kind, after))).await.map_err(failure)?;
-        let listed = self.list(kind, "", after, PAGE).await?;
+        let listed = self.inspect.list(kind, "", after, PAGE).await?;
         let mut live: BTreeSet<GrainKey> = listed.keys.into_iter().collect();
         let mut steps = Steps::new(self, options);
         // The page covers the keys up to `end`, or all that remain.
@@ -136,7 +136,7 @@ impl Operations {
                 Some(image) if options.is_dry => self.upgrade_image(&step.grain, image).await.map(drop),
                 Some(image) => self.replace(&step.grain, image, true).await.map(drop),
                 None if options.is_dry || !options.deletes_new => Ok(()),
-                None => self.calls.ask(&step.grain, Work::Delete, RETRY_TIME).await,
+                None => self.host.calls.ask(&step.grain, Work::Delete, RETRY_TIME).await,
             };
             match result {
                 Err(failure) if failure.code.is_retryable() && began.elapsed() < RETRY_TIME => {
@@ -165,7 +165,7 @@ type Ended = (GrainKey, (bool, bool), usize, Result<(), CallFailure>);
 
 /// The steps of a page that are in progress.
 struct Steps<'a> {
-    operations: &'a Arc<Operations>,
+    service: &'a Arc<HistoryService>,
     options: RestoreOptions,
     running: JoinSet<Ended>,
     bytes: usize,
@@ -173,9 +173,9 @@ struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    fn new(operations: &Arc<Operations>, options: RestoreOptions) -> Steps<'_> {
+    fn new(service: &Arc<HistoryService>, options: RestoreOptions) -> Steps<'_> {
         Steps {
-            operations,
+            service,
             options,
             running: JoinSet::new(),
             bytes: 0,
@@ -190,10 +190,10 @@ impl Steps<'_> {
             .as_ref()
             .map_or(0, |image| image.memory.patches.as_bytes().len());
         let (key, kind) = (step.grain.key.clone(), (step.then.is_some(), step.exists));
-        let (operations, options) = (self.operations.clone(), self.options);
+        let (service, options) = (self.service.clone(), self.options);
         self.bytes += bytes;
         self.running
-            .spawn(async move { (key, kind, bytes, operations.restore_step(step, options).await) });
+            .spawn(async move { (key, kind, bytes, service.restore_step(step, options).await) });
         while (self.running.len() == CONCURRENCY || self.bytes > CONCURRENT_BYTES) && self.finish_one().await {}
     }
 

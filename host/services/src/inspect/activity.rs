@@ -1,66 +1,107 @@
 //! What all hosts do now: how long their calls take, which grains have the most work, who waits for whom.
 //!
-//! **Not here:** what guests log (`logs`), figures for a monitoring system (`telemetry`).
+//! **Not here:** what guests log (`logs`), metrics for a monitoring system (`telemetry`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::id::HostId;
+use granary_cluster::{Handler, RpcResult, rpc};
+use granary_core::id::{GrainType, HostId};
 use granary_runtime::activation::{Catalog, Driver, GrainActivity};
+use granary_runtime::calls::{CallCounts, Wait};
+use serde::{Deserialize, Serialize};
 
-use crate::Operations;
-use crate::local_host::ask_all;
-use crate::views::{Activity, ActivityFilter, BusyGrain, HostActivity, WorkOrder};
-use crate::wire::{ViewRequest, ViewResponse};
+use super::InspectService;
 
-/// How long another host may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long another host may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Waits that a host tells of at most.
 const WAITS_MOST: usize = 200;
 
-impl Operations {
-    /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
-    pub async fn activity(&self, filter: &ActivityFilter) -> Activity {
-        let me = self.parts().storage.host();
-        let mut found = Activity::default();
-        if let Some(cluster) = self.cluster() {
-            let (there, away) = self.others(cluster);
-            found.silent = away;
-            let asked = ViewRequest::Activity {
-                kind: filter.kind.as_ref().map(|kind| kind.as_str().to_owned()),
-                order: filter.order,
-                most: filter.most,
-            };
-            let mut asking = ask_all(cluster, there.into_iter(), asked, PATIENCE);
-            while let Some(Ok((host, told))) = asking.join_next().await {
-                match told {
-                    Some(ViewResponse::Activity(activity)) => found.hosts.push((host, activity)),
-                    _ => found.silent.push(host),
-                }
-            }
-        }
-        found.hosts.push((me, self.activity_here(filter).await));
-        found.hosts.sort_unstable_by_key(|(host, _)| *host);
-        found
-    }
+/// A kind of work by which grains are compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WorkOrder {
+    /// The time in which a grain's turns run.
+    #[default]
+    Cpu,
+    /// The number of its turns.
+    Turns,
+    /// The bytes of its memory.
+    Memory,
+    /// The time that the longest of its last turns took.
+    Slowest,
+    /// How many of its last turns have failed.
+    Failed,
+}
 
-    /// Returns this host's part of that.
-    pub(crate) async fn activity_here(&self, filter: &ActivityFilter) -> HostActivity {
+/// Which grains somebody wants among those with the most work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ActivityFilter {
+    /// The grains' type; all types if `None`.
+    pub kind: Option<GrainType>,
+    /// The kind of work.
+    pub order: WorkOrder,
+    /// How many grains.
+    pub most: usize,
+}
+rpc!(ActivityFilter => HostActivity, Services(15, 15), since V4);
+
+/// What all hosts do now.
+#[derive(Clone, Debug, Default)]
+pub struct Activity {
+    /// The hosts that respond, by their ids.
+    pub hosts: Vec<(HostId, HostActivity)>,
+    /// Hosts of the cluster that do not respond.
+    pub silent: Vec<HostId>,
+}
+
+/// What a host does now.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct HostActivity {
+    /// Calls from outside since the host's start.
+    pub calls: CallCounts,
+    /// The host's grains with the most work, the busiest first.
+    pub grains: Vec<BusyGrain>,
+    /// Turns that wait for other grains.
+    pub waits: Vec<Wait>,
+}
+
+/// One of the grains with the most work.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct BusyGrain {
+    /// The grain's type.
+    pub kind: String,
+    /// The grain's key.
+    pub key: String,
+    /// What it does.
+    pub activity: GrainActivity,
+}
+
+impl InspectService {
+    /// Returns what all hosts do now, with the `filter.most` grains that have the most work of a kind.
+    pub async fn activity(self: &Arc<Self>, filter: &ActivityFilter) -> Activity {
+        let (hosts, silent) = self.host.gather(self, |_| filter.clone(), TIMEOUT).await;
+        Activity { hosts, silent }
+    }
+}
+
+impl Handler<ActivityFilter> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, filter: ActivityFilter) -> RpcResult<ActivityFilter> {
         let grains = match filter.most {
             0 => Vec::new(),
             _ => {
                 // There may be very many grains, and calls don't wait for those who look on.
-                let (catalog, filter) = (self.catalog().clone(), filter.clone());
+                let catalog = self.host.catalog.clone();
                 let busiest = async move { busiest(&catalog, &filter).await };
-                self.background.run(busiest).await.unwrap_or_default()
+                self.host.background.run(busiest).await.unwrap_or_default()
             }
         };
-        HostActivity {
-            calls: self.calls().call_times.counts(),
+        Ok(HostActivity {
+            calls: self.host.calls.call_times.counts(),
             grains,
-            waits: self.calls().waits(WAITS_MOST),
-        }
+            waits: self.host.calls.waits(WAITS_MOST),
+        })
     }
 }
 

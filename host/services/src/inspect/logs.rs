@@ -6,15 +6,15 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::id::{GrainKey, GrainType, HostId};
-use granary_runtime::activation::RecordsPage;
+use granary_runtime::activation::{LogFilter, LogRecord, RecordsPage};
+use serde::{Deserialize, Serialize};
 
-use crate::local_host::ask_each;
-use crate::wire::{ViewRequest, ViewResponse};
-use crate::{LogFilter, LogRecord, Operations};
+use super::InspectService;
 
-/// How long another host may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long another host may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How many hosts a cursor may have: more than clusters have.
 const CURSOR_HOSTS: usize = 1000;
 
@@ -27,7 +27,7 @@ pub struct LogPage {
     pub next: LogCursor,
     /// Records of all grains that were dropped before they were asked for.
     pub lost: u64,
-    /// Hosts of the cluster that don't answer: their records are missing.
+    /// Hosts of the cluster that do not respond: their records are missing.
     pub silent: Vec<HostId>,
 }
 
@@ -35,42 +35,46 @@ pub struct LogPage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogCursor(BTreeMap<HostId, u64>);
 
-impl Operations {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetLogs {
+    filter: LogFilter,
+    after: Option<u64>,
+    most: usize,
+}
+rpc!(GetLogs => RecordsPage, Services(14, 7), since V4);
+
+/// Sent only by hosts of earlier releases.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetUnfilteredLogs {
+    kind: Option<GrainType>,
+    key: Option<GrainKey>,
+    after: Option<u64>,
+    most: usize,
+}
+rpc!(GetUnfilteredLogs => RecordsPage, Services(7, 7), since V4);
+
+impl InspectService {
     /// Returns the records behind a cursor, at most `most` of each host; without a cursor the last `most` of all.
-    pub async fn logs(&self, filter: &LogFilter, cursor: Option<&LogCursor>, most: usize) -> LogPage {
-        // A host that the cursor doesn't have has come since: all its records are new.
-        let after = |host: &HostId| cursor.map(|cursor| cursor.0.get(host).copied().unwrap_or(0));
-        let me = self.parts().storage.host();
+    pub async fn logs(self: &Arc<Self>, filter: &LogFilter, cursor: Option<&LogCursor>, most: usize) -> LogPage {
+        let request = |host| GetLogs {
+            filter: filter.clone(),
+            // A host that the cursor doesn't have has come since: all its records are new.
+            after: cursor.map(|cursor| cursor.0.get(&host).copied().unwrap_or(0)),
+            most,
+        };
+        let (responses, silent) = self.host.gather(self, request, TIMEOUT).await;
         let mut page = LogPage {
             next: cursor.cloned().unwrap_or_default(),
+            silent,
             ..LogPage::default()
         };
-        if let Some(cluster) = self.cluster() {
-            let (there, away) = self.others(cluster);
-            page.next
-                .0
-                .retain(|host, _| there.contains(host) || away.contains(host));
-            page.silent = away;
-            let asked = there.into_iter().map(|host| {
-                let asked = ViewRequest::FilteredLogs {
-                    kind: filter.kind.as_ref().map(|kind| kind.as_str().to_owned()),
-                    key: filter.key.as_ref().map(|key| key.as_str().to_owned()),
-                    severity: filter.severity,
-                    since_ms: filter.since_ms,
-                    after: after(&host),
-                    most,
-                };
-                (host, Arc::new(asked))
-            });
-            let mut asking = ask_each(cluster, asked, PATIENCE);
-            while let Some(Ok((host, told))) = asking.join_next().await {
-                match told {
-                    Some(ViewResponse::Logs(records)) => page.add(host, records),
-                    _ => page.silent.push(host),
-                }
-            }
+        if self.host.cluster().is_some() {
+            // Hosts that have left the cluster leave the cursor too.
+            page.next.0.retain(|host, _| page.silent.contains(host));
         }
-        page.add(me, self.parts().records.page(filter, after(&me), most));
+        for (host, records) in responses {
+            page.add(host, records);
+        }
         page.records
             .sort_by_key(|(host, record)| (record.at_ms, *host, record.number));
         if cursor.is_none() {
@@ -78,28 +82,26 @@ impl Operations {
         }
         page
     }
+}
 
-    /// Answers another host's question for this host's records; `None` if it's none.
-    pub(crate) fn logs_here(&self, asked: ViewRequest) -> Option<RecordsPage> {
-        let (kind, key, severity, since_ms, after, most) = match asked {
-            ViewRequest::Logs { kind, key, after, most } => (kind, key, 0, 0, after, most),
-            ViewRequest::FilteredLogs {
-                kind,
-                key,
-                severity,
-                since_ms,
-                after,
-                most,
-            } => (kind, key, severity, since_ms, after, most),
-            _ => return None,
-        };
+impl Handler<GetLogs> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: GetLogs) -> RpcResult<GetLogs> {
+        Ok(self
+            .host
+            .parts
+            .records
+            .page(&request.filter, request.after, request.most))
+    }
+}
+
+impl Handler<GetUnfilteredLogs> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: GetUnfilteredLogs) -> RpcResult<GetUnfilteredLogs> {
         let filter = LogFilter {
-            kind: kind.map(|kind| GrainType::new(&kind)).transpose().ok()?,
-            key: key.map(|key| GrainKey::new(&key)).transpose().ok()?,
-            severity,
-            since_ms,
+            kind: request.kind,
+            key: request.key,
+            ..LogFilter::default()
         };
-        Some(self.parts().records.page(&filter, after, most))
+        Ok(self.host.parts.records.page(&filter, request.after, request.most))
     }
 }
 

@@ -1,37 +1,47 @@
-//! A grain's committed state as its code saves it, for people to look at, and what its last turns did.
+//! A grain's committed state as its code saves it and as a digest, and what its last turns did.
 //!
 //! **Not here:** reads by methods (`calls`), states on their way to another revision (`activation`).
 
+use std::sync::Arc;
+
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::GrainName;
+use granary_core::id::{GrainName, HostId};
 use granary_runtime::activation::{TurnRecord, saved_copy};
+use granary_storage::Stored;
+use granary_wasm::snapshot::digest;
+use serde::{Deserialize, Serialize};
 
-use crate::Operations;
-use crate::local_host::unknown;
-use crate::wire::{ViewRequest, ViewResponse};
+use super::{InspectService, owner_failed};
 
-/// The longest state that is shown: 1 MiB. Nobody reads more, and it passes between hosts in one answer.
+/// The longest state that is shown: 1 MiB. Nobody reads more, and it passes between hosts in one response.
 const STATE_LIMIT: usize = 1 << 20;
 
-impl Operations {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetState(GrainName);
+rpc!(GetState => Option<Vec<u8>>, Services(16, 16), since V4);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetDigest(GrainName);
+rpc!(GetDigest => Option<Option<String>>, Services(1, 1), since V4);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetLastTurns(GrainName);
+rpc!(GetLastTurns => Vec<TurnRecord>, Services(17, 17), since V4);
+
+impl InspectService {
     /// Returns a grain's last commit as its code saves it, which is JSON for the SDK's guests; `None` when the grain has
     /// none.
     pub async fn state(&self, grain: &GrainName) -> Result<Option<Vec<u8>>, CallFailure> {
-        let question = |kind, key| ViewRequest::State { kind, key };
-        match self.ask_holder(grain, question).await? {
-            None => self.state_here(grain).await,
-            Some(ViewResponse::State(state)) => Ok(state),
-            Some(ViewResponse::Refused(code, detail)) => {
-                let code = Code::from_word(&code).unwrap_or(Code::Internal);
-                Err(CallFailure::before(code, detail))
-            }
-            Some(_) => Err(unknown()),
+        match self.host.request_owner(grain, GetState(grain.clone())).await? {
+            Some(state) => Ok(state),
+            None => self.local_state(grain).await,
         }
     }
 
-    pub(crate) async fn state_here(&self, grain: &GrainName) -> Result<Option<Vec<u8>>, CallFailure> {
-        let revisions = self.parts().modules.revisions(&grain.kind)?;
-        let state = saved_copy(self.parts(), &revisions, grain).await?;
+    async fn local_state(&self, grain: &GrainName) -> Result<Option<Vec<u8>>, CallFailure> {
+        let revisions = self.host.parts.modules.revisions(&grain.kind)?;
+        let state = saved_copy(&self.host.parts, &revisions, grain).await?;
         if let Some(state) = &state
             && state.len() > STATE_LIMIT
         {
@@ -45,19 +55,61 @@ impl Operations {
         Ok(state)
     }
 
-    /// Returns what a grain's last turns did, the latest first: those that changed it, failed or took long since it's in
-    /// memory.
-    pub async fn last_turns(&self, grain: &GrainName) -> Result<Vec<TurnRecord>, CallFailure> {
-        let question = |kind, key| ViewRequest::LastTurns { kind, key };
-        match self.ask_holder(grain, question).await? {
-            None => Ok(self.last_turns_here(grain)),
-            Some(ViewResponse::LastTurns(turns)) => Ok(turns),
-            Some(_) => Err(unknown()),
+    /// Returns a hash of a grain's last commit, which is equal for equal states; `None` when it has none. Reads the whole
+    /// state.
+    pub async fn digest(&self, grain: &GrainName) -> Result<Option<String>, CallFailure> {
+        match self.host.request_owner(grain, GetDigest(grain.clone())).await? {
+            Some(digest) => digest.ok_or_else(owner_failed),
+            None => self.local_digest(grain).await,
         }
     }
 
-    pub(crate) fn last_turns_here(&self, grain: &GrainName) -> Vec<TurnRecord> {
-        let driver = self.catalog().find(grain.id());
+    /// Returns the digest of a grain's committed state in hexadecimal; `None` when there is none.
+    async fn local_digest(&self, grain: &GrainName) -> Result<Option<String>, CallFailure> {
+        let parts = &self.host.parts;
+        let revisions = parts.modules.revisions(&grain.kind)?;
+        // A digest reads a whole state, as a restore does, and shares its bound.
+        let _one_of_few = parts.restores.acquire().await;
+        let stored = parts.load(grain).await?;
+        let Some(stored) = stored.filter(Stored::exists) else {
+            return Ok(None);
+        };
+        let head = &stored.head;
+        let deployment = parts.modules.revision(&revisions, head.revision, head.module).await?;
+        let hash = tokio::task::spawn_blocking(move || digest(deployment.code().base(), &stored.parts)).await;
+        Ok(Some(hash.expect("hashing doesn't panic").to_hex().to_string()))
+    }
+
+    /// Returns what a grain's last turns did, the latest first: those that changed it, failed or took long since it's in
+    /// memory.
+    pub async fn last_turns(&self, grain: &GrainName) -> Result<Vec<TurnRecord>, CallFailure> {
+        let turns = self.host.request_owner(grain, GetLastTurns(grain.clone())).await?;
+        Ok(turns.unwrap_or_else(|| self.local_last_turns(grain)))
+    }
+
+    fn local_last_turns(&self, grain: &GrainName) -> Vec<TurnRecord> {
+        let driver = self.host.catalog.find(grain.id());
         driver.map_or_else(Vec::new, |driver| driver.last_turns())
+    }
+}
+
+impl Handler<GetState> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, GetState(grain): GetState) -> RpcResult<GetState> {
+        self.host.redirect(&grain).await?;
+        Ok(self.local_state(&grain).await?)
+    }
+}
+
+impl Handler<GetDigest> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, GetDigest(grain): GetDigest) -> RpcResult<GetDigest> {
+        self.host.redirect(&grain).await?;
+        Ok(self.local_digest(&grain).await.ok())
+    }
+}
+
+impl Handler<GetLastTurns> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, GetLastTurns(grain): GetLastTurns) -> RpcResult<GetLastTurns> {
+        self.host.redirect(&grain).await?;
+        Ok(self.local_last_turns(&grain))
     }
 }

@@ -1,62 +1,97 @@
-//! Status of a grain, known without running it, and how much memory the host takes.
+//! Status of a grain, known without running it.
 
-use granary_core::api::CallFailure;
+use std::sync::Arc;
+
+use granary_api::grains::GrainStatus;
+use granary_cluster::{Handler, RpcResult, rpc};
+use granary_core::api::{CallFailure, Durability};
 use granary_core::id::{GrainId, GrainName, HostId, Revision, Seq};
-use granary_protocol::format_level::FormatLevel;
+use granary_runtime::modules::UpgradeFailure;
 use granary_storage::StoredHead;
+use serde::{Deserialize, Serialize};
 
-use crate::local_host::{ask, unknown};
-use crate::wire::{ViewRequest, ViewResponse};
-use crate::{GrainStatus, MemoryStatus, Operations, unreadable};
+use super::{InspectService, owner_failed};
+use crate::local_host::{RPC_TIMEOUT, unreadable};
+use crate::upgrade::upgrade_failure;
 
-impl Operations {
-    /// Returns a grain's status from the host that has it.
+/// A grain's status on its owner, in its wire format: a new field is a [`Since`](granary_cluster::Since). The fields
+/// are those of [`GrainStatus`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Status {
+    host: HostId,
+    exists: bool,
+    resident: bool,
+    revision: Revision,
+    ballot: u64,
+    seq: Seq,
+    memory_bytes: u64,
+    #[serde(skip)]
+    parked_bytes: Option<u64>,
+    idle_ms: Option<u64>,
+    durability: Durability,
+    last_error: Option<String>,
+    queued: usize,
+    upgrade_failure: Option<UpgradeFailure>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetStatus(GrainName);
+rpc!(GetStatus => Option<Status>, Services(0, 0), since V4);
+
+/// Asks for [`GrainStatus::parked_bytes`], which the status of wire version 6 does not carry.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GetParkedBytes(GrainId);
+rpc!(GetParkedBytes => Option<u64>, Services(25, 26), since V6);
+
+impl InspectService {
+    /// Returns a grain's status from the host that has it, without the parts that have to be asked for.
     pub async fn status(&self, grain: &GrainName) -> Result<GrainStatus, CallFailure> {
-        let question = |kind, key| ViewRequest::Status { kind, key };
-        match self.ask_holder(grain, question).await? {
-            None => self.status_here(grain).await,
-            Some(ViewResponse::Status(Some(status))) => {
-                let mut status = status.open();
-                if status.resident {
-                    status.parked_bytes = self.parked_bytes_at(status.host, grain.id()).await;
-                }
-                Ok(status)
-            }
-            Some(_) => Err(unknown()),
+        let status = self.owner_status(grain).await?;
+        let current = self.host.parts.modules.current(&grain.kind);
+        let replicas = self.host.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
+        Ok(GrainStatus {
+            r#type: grain.kind.to_string(),
+            key: grain.key.to_string(),
+            host: status.host.to_string(),
+            replicas: replicas.iter().flatten().map(HostId::to_string).collect(),
+            exists: status.exists,
+            resident: status.resident,
+            revision: status.revision.0,
+            current_revision: current.map_or(0, |current| current.revision.0),
+            ballot: status.ballot,
+            seq: status.seq.0,
+            memory_bytes: status.memory_bytes,
+            parked_bytes: status.parked_bytes,
+            idle_ms: status.idle_ms,
+            queued: status.queued,
+            durability: status.durability.as_str().into(),
+            last_error: status.last_error,
+            upgrade_failure: status.upgrade_failure.as_ref().map(upgrade_failure),
+            ..GrainStatus::default()
+        })
+    }
+
+    async fn owner_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
+        let Some(status) = self.host.request_owner(grain, GetStatus(grain.clone())).await? else {
+            return self.local_status(grain).await;
+        };
+        let mut status = status.ok_or_else(owner_failed)?;
+        if let Some(cluster) = self.host.cluster().filter(|_| status.resident) {
+            let request = GetParkedBytes(grain.id());
+            status.parked_bytes = cluster.request(status.host, &request, RPC_TIMEOUT).await.ok().flatten();
         }
+        Ok(status)
     }
 
-    /// A separate request, because the wire format of the status is that of 8bdc53f.
-    async fn parked_bytes_at(&self, host: HostId, grain: GrainId) -> Option<u64> {
-        let cluster = self
-            .cluster()
-            .filter(|cluster| cluster.format_level() >= FormatLevel::EFFECTS)?;
-        match ask(cluster, host, &ViewRequest::ParkedBytes(grain)).await? {
-            ViewResponse::ParkedBytes(bytes) => bytes,
-            _ => None,
-        }
-    }
-
-    pub(crate) fn parked_bytes_here(&self, grain: GrainId) -> Option<u64> {
-        self.catalog().find(grain)?.status().parked_bytes
-    }
-
-    /// Returns the hosts that keep a grain's copies, the slot's primary first; none when this host is alone or
-    /// uses a shared store.
-    pub fn replicas(&self, grain: &GrainName) -> Vec<HostId> {
-        let hosts = self.cluster().map(|cluster| cluster.replica_hosts(grain.id()));
-        hosts.unwrap_or_default()
-    }
-
-    pub(crate) async fn status_here(&self, grain: &GrainName) -> Result<GrainStatus, CallFailure> {
-        let parts = self.parts();
+    async fn local_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
+        let parts = &self.host.parts;
         let revisions = parts.modules.revisions(&grain.kind)?;
         let current = revisions.current();
         let upgrade_failure = revisions.failed_upgrades().find(grain.id());
-        if let Some(driver) = self.catalog().find(grain.id()) {
+        if let Some(driver) = self.host.catalog.find(grain.id()) {
             let status = driver.status();
             if status.is_loaded {
-                return Ok(GrainStatus {
+                return Ok(Status {
                     host: parts.storage.host(),
                     exists: status.exists,
                     resident: true,
@@ -78,7 +113,7 @@ impl Operations {
         let stored = stored.map_err(|error| unreadable(&error))?;
         let head = stored.as_ref().map(|stored| &stored.head);
         let durability = current.contract.durability;
-        Ok(GrainStatus {
+        Ok(Status {
             host: parts.storage.host(),
             exists: stored.as_ref().is_some_and(StoredHead::exists),
             resident: false,
@@ -94,23 +129,21 @@ impl Operations {
             upgrade_failure,
         })
     }
+}
 
-    /// Returns how much memory the host takes.
-    pub fn memory(&self) -> MemoryStatus {
-        let parts = self.parts();
-        let view = parts.budget.view();
-        let evictions = &parts.metrics.evictions;
-        MemoryStatus {
-            budget_bytes: view.limit,
-            taken_bytes: view.taken.bytes(),
-            private_bytes: view.taken.private,
-            grain_bytes: view.taken.memories,
-            table_bytes: view.taken.tables,
-            waiting: view.waiting,
-            grains: u64::try_from(parts.metrics.activations.get()).unwrap_or(0),
-            evicted_idle: evictions.idle.get(),
-            evicted_for_memory: evictions.budget.get(),
-            evicted_for_slots: evictions.slots.get(),
-        }
+impl Handler<GetStatus> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, GetStatus(grain): GetStatus) -> RpcResult<GetStatus> {
+        self.host.redirect(&grain).await?;
+        Ok(self.local_status(&grain).await.ok())
+    }
+}
+
+impl Handler<GetParkedBytes> for InspectService {
+    async fn handle(self: &Arc<Self>, _: HostId, GetParkedBytes(grain): GetParkedBytes) -> RpcResult<GetParkedBytes> {
+        Ok(self
+            .host
+            .catalog
+            .find(grain)
+            .and_then(|driver| driver.status().parked_bytes))
     }
 }

@@ -1,13 +1,15 @@
 //! Reads grains of one batch on this host, for a query that came in here or on another host.
 //!
-//! Calls go first. Reads have threads of their own, of low priority, and core's [`Pace`] says when they rest: a
-//! processor that's shared by many is slower also for those that go first.
+//! Calls go first. Reads have threads of their own, of low priority, and [`Pace`] says when they rest: a
+//! CPU that's shared by many is slower also for those that go first.
 
-use std::sync::MutexGuard;
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
+use granary_api::queries::QueryFailure;
+use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::CallFailure;
-use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId, RequestId, Revision};
 use granary_protocol::query::plan::Way;
 use granary_protocol::query::{BATCH_TIME, Pace, Tally};
 use granary_runtime::activation::{CopyRead, read_commit};
@@ -15,22 +17,22 @@ use granary_runtime::modules::{Deployment, Target};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::QueryService;
 use super::combine::Combiner;
 use super::findings::Findings;
 use super::folder::Folder;
 use super::reduction::{Partial, Reduction};
-use crate::Operations;
 
-/// Bytes of values after which a batch ends early: an answer is held as a whole, here and on the host that asked.
+/// Bytes of values after which a batch ends early: a response is held as a whole, here and on the host that asked.
 const LIST_BYTES: usize = 1 << 20;
-/// Failures that an answer tells of; the others are counted.
+/// Failures that a response tells of; the others are counted.
 const FAILURES: usize = 5;
 
 /// Grains to read, and how.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Batch {
     pub(super) id: [u8; 16],
-    pub(super) kind: String,
+    pub(super) kind: GrainType,
     pub(super) method: String,
     /// The revision of the method's parameters.
     pub(super) revision: u32,
@@ -38,8 +40,15 @@ pub(crate) struct Batch {
     pub(super) reduction: Reduction,
     /// After this time the batch ends early.
     pub(super) millis: u64,
-    pub(super) keys: Vec<String>,
+    pub(super) keys: Vec<GrainKey>,
 }
+// By itself, a batch is sent only by hosts of earlier releases.
+rpc!(Batch => BatchResult, Services(9, 10), since V4);
+
+/// Asks a host to read a batch, each grain in its way.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadPlanned(pub(super) Batch, pub(super) Vec<Way>);
+rpc!(ReadPlanned => PlannedResult, Services(20, 21), since V6);
 
 /// What has become of a batch.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,7 +57,7 @@ pub(crate) struct BatchResult {
     failed: u64,
     gone: u64,
     pub(super) partial: Partial,
-    pub(super) failures: Vec<GrainFailure>,
+    pub(super) failures: Vec<QueryFailure>,
 }
 
 /// What has become of a batch whose grains each had a [`Way`].
@@ -58,17 +67,6 @@ pub(crate) struct PlannedResult {
     pub(super) findings: Findings,
     /// The places of the grains that have to be called.
     deferred: Vec<usize>,
-}
-
-/// A grain that could not answer a query.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GrainFailure {
-    /// The grain's key.
-    pub key: String,
-    /// The failure's code.
-    pub code: String,
-    /// What went wrong.
-    pub detail: String,
 }
 
 impl PlannedResult {
@@ -113,7 +111,7 @@ impl PlannedResult {
             Err(failure) => {
                 result.failed += 1;
                 if result.failures.len() < FAILURES {
-                    result.failures.push(GrainFailure {
+                    result.failures.push(QueryFailure {
                         key: key.as_str().to_owned(),
                         code: failure.code.as_str().to_owned(),
                         detail: failure.detail,
@@ -130,16 +128,16 @@ pub(super) fn result_schema<'a>(deployment: &'a Deployment, method: &str) -> &'a
     method.map_or(&Value::Null, |(_, method)| &method.result)
 }
 
-impl Operations {
+impl QueryService {
     fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.query_pace.lock().expect("no panic under this lock")
+        self.pace.lock().expect("no panic under this lock")
     }
 
-    /// Reads the grains of a batch from its beginning, as many as fit into its time. `None` when another host has sent
-    /// names that there can't be, or this host doesn't know the type.
-    pub(super) async fn read_batch(&self, batch: &Batch, ways: &[Way]) -> Option<PlannedResult> {
-        let (kind, grains) = names(batch)?;
-        let revisions = self.parts().modules.find(&kind).await.ok()?;
+    /// Reads the grains of a batch from its beginning, as many as fit into its time. `None` when this host doesn't know
+    /// the type.
+    async fn read_batch(self: Arc<Self>, ReadPlanned(batch, ways): ReadPlanned) -> Option<PlannedResult> {
+        let (kind, grains) = (batch.kind.clone(), batch.names());
+        let revisions = self.host.parts.modules.find(&kind).await.ok()?;
         let (current, mut planned) = (revisions.current(), PlannedResult::new(&batch.reduction));
         if current.revision.0 != batch.revision {
             // During a deploy only a call can tell which code answers.
@@ -148,11 +146,11 @@ impl Operations {
         }
         let folder = Folder::new(&batch.reduction, result_schema(&current, &batch.method));
         let time = Duration::from_millis(batch.millis);
-        let residents = grains.iter().zip(ways).filter(|(_, way)| **way == Way::Resident);
+        let residents = grains.iter().zip(&ways).filter(|(_, way)| **way == Way::Resident);
         let residents: Vec<_> = residents.map(|(grain, _)| grain.id()).collect();
-        let confirmed = self.calls().confirm_activations(residents.into_iter(), time).await;
+        let confirmed = self.host.calls.confirm_activations(residents.into_iter(), time).await;
         let began = Instant::now();
-        for (at, (grain, way)) in grains.iter().zip(ways).enumerate() {
+        for (at, (grain, way)) in grains.iter().zip(&ways).enumerate() {
             let turn = Instant::now();
             let read = CopyRead {
                 id: RequestId(batch.id),
@@ -162,17 +160,18 @@ impl Operations {
                 args: batch.args.clone(),
                 // The method must not notice the batch's short time. If it needs longer, the batch goes on without it.
                 timeout: time * (100 / BATCH_TIME) as u32,
-                restores: &self.parts().query_restores,
+                restores: &self.host.parts.query_restores,
             };
             let reading = async {
                 match way {
                     Way::Resident => Some(
-                        self.calls()
+                        self.host
+                            .calls
                             .read_in_place(&read, *confirmed.get(&grain.id())?)
                             .await?
                             .result,
                     ),
-                    Way::Stored(hash) => read_commit(self.parts(), &revisions, read, *hash).await,
+                    Way::Stored(hash) => read_commit(&self.host.parts, &revisions, read, *hash).await,
                 }
             };
             match tokio::time::timeout(time, reading).await {
@@ -203,22 +202,16 @@ impl Operations {
 
     /// Calls the grains of a batch for a host of an earlier release, which has not compared their replicas and cannot
     /// decode decimals.
-    pub(super) async fn call_batch(&self, batch: &Batch) -> Option<BatchResult> {
-        let (_, grains) = names(batch)?;
+    async fn call_batch(self: Arc<Self>, batch: Batch) -> Option<BatchResult> {
         let folder = Folder::new(&batch.reduction, &Value::Null);
         let mut planned = PlannedResult::new(&batch.reduction);
         let work = Target::read(&batch.method, Revision(batch.revision)).work(batch.args.clone());
-        let in_time = || {
-            self.parts()
-                .clock
-                .time()
-                .plus_nanos(batch.millis.saturating_mul(1_000_000))
-        };
+        let in_time = || self.host.now().plus_nanos(batch.millis.saturating_mul(1_000_000));
         let ends = in_time();
-        for grain in grains {
+        for grain in batch.names() {
             let outcome = self.call_for_query(RequestId(batch.id), &grain, &work, in_time()).await;
             planned.add(&folder, &grain.key, outcome);
-            if self.parts().clock.time() >= ends || planned.result.partial.list_bytes() >= LIST_BYTES {
+            if self.host.now() >= ends || planned.result.partial.list_bytes() >= LIST_BYTES {
                 break;
             }
         }
@@ -226,9 +219,21 @@ impl Operations {
     }
 }
 
-fn names(batch: &Batch) -> Option<(GrainType, Vec<GrainName>)> {
-    let kind = GrainType::new(&batch.kind).ok()?;
-    let name = |key: &String| Some(GrainName::new(kind.clone(), GrainKey::new(key).ok()?));
-    let grains = batch.keys.iter().map(name).collect::<Option<_>>()?;
-    Some((kind, grains))
+impl Batch {
+    fn names(&self) -> Vec<GrainName> {
+        let name = |key: &GrainKey| GrainName::new(self.kind.clone(), key.clone());
+        self.keys.iter().map(name).collect()
+    }
+}
+
+impl Handler<ReadPlanned> for QueryService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: ReadPlanned) -> RpcResult<ReadPlanned> {
+        self.in_background(|service| service.read_batch(request)).await
+    }
+}
+
+impl Handler<Batch> for QueryService {
+    async fn handle(self: &Arc<Self>, _: HostId, batch: Batch) -> RpcResult<Batch> {
+        self.in_background(|service| service.call_batch(batch)).await
+    }
 }

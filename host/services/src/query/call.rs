@@ -7,12 +7,12 @@ use granary_core::id::{GrainName, RequestId};
 use granary_core::message::Work;
 use granary_core::time::Time;
 
-use crate::Operations;
+use super::QueryService;
 
 /// The first and the longest pause before a call is repeated.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
-impl Operations {
+impl QueryService {
     /// Calls a read method, and repeats the call until `ends` while it fails for a passing reason. `None` when the grain
     /// does not exist.
     pub(super) async fn call_for_query(
@@ -22,8 +22,8 @@ impl Operations {
         work: &Work,
         ends: Time,
     ) -> Result<Option<Vec<u8>>, CallFailure> {
-        let left = || Duration::from_nanos(ends.nanos_since(self.parts().clock.time()));
-        let was_here = self.catalog().find(grain.id()).is_some();
+        let left = || Duration::from_nanos(ends.nanos_since(self.host.now()));
+        let was_here = self.host.catalog.find(grain.id()).is_some();
         let mut pause = PAUSES.0;
         let outcome = loop {
             let attempt = tokio::time::timeout(left(), self.call_once(id, grain, work, left())).await;
@@ -35,7 +35,7 @@ impl Operations {
                 outcome => break outcome,
             }
         };
-        if let Some(driver) = self.catalog().find(grain.id()).filter(|_| !was_here) {
+        if let Some(driver) = self.host.catalog.find(grain.id()).filter(|_| !was_here) {
             // The grain must not take the place of one that clients call.
             driver.evict();
         }
@@ -49,15 +49,15 @@ impl Operations {
         work: &Work,
         timeout: Duration,
     ) -> Result<Option<Vec<u8>>, CallFailure> {
-        let envelope = self.calls.envelope(id, grain.clone(), work.clone(), None, timeout);
-        let reply = self.calls.serve(envelope).await;
+        let envelope = self.host.calls.envelope(id, grain.clone(), work.clone(), None, timeout);
+        let reply = self.host.calls.serve(envelope).await;
         if reply.result.as_ref().is_err_and(|failure| failure.code.is_retryable()) {
             return reply.result.map(Some);
         }
         // A deleted grain answers a call like a new one, and a replica that missed the deletion still lists it. Only
         // the activation knows: the storage of its host may be behind as well.
-        let status = self.status(grain).await?;
-        match (status.resident && status.seq >= reply.seq, status.exists) {
+        let status = self.inspect.status(grain).await?;
+        match (status.resident && status.seq >= reply.seq.0, status.exists) {
             (true, false) => Ok(None),
             (false, _) if reply.result.is_ok() => Err(CallFailure::moved()),
             _ => reply.result.map(Some),

@@ -10,8 +10,8 @@ use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_runtime::activation::{CopyRead, read_copy};
 use granary_runtime::modules::{Target, TypeRevisions};
 
+use super::QueryService;
 use super::reduction::{Fold, Partial};
-use crate::Operations;
 
 /// The key of the new grain.
 const KEY: &str = "reduce";
@@ -43,7 +43,7 @@ pub(super) fn check(revisions: &TypeRevisions, fold: &Fold) -> Result<(), CallFa
     Err(CallFailure::before(Code::BadArguments, detail))
 }
 
-impl Operations {
+impl QueryService {
     /// Makes one value of those that `partial` holds.
     pub(super) async fn combine(&self, by: &Combiner<'_>, partial: &mut Partial) -> Result<(), CallFailure> {
         let (Fold::Method(method), Partial::Values(values, _)) = (by.fold, partial) else {
@@ -60,10 +60,10 @@ impl Operations {
             target: Target::read(method, by.revision),
             args: format!("[[{}]]", values.join(",")).into_bytes(),
             timeout: by.time,
-            restores: &self.parts().query_restores,
+            restores: &self.host.parts.query_restores,
         };
-        let revisions = self.parts().modules.find(by.kind).await?;
-        let combined = tokio::time::timeout(by.time, read_copy(self.parts(), &revisions, read)).await;
+        let revisions = self.host.parts.modules.find(by.kind).await?;
+        let combined = tokio::time::timeout(by.time, read_copy(&self.host.parts, &revisions, read)).await;
         let combined = combined.map_err(|_| CallFailure::before(Code::Deadline, "timed out"));
         let combined = combined.flatten().and_then(|reply| reply.result);
         let combined = combined.map_err(|failure| CallFailure {

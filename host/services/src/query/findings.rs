@@ -1,23 +1,11 @@
 //! What a query's paths have found in the values, and the warnings that follow from it. A misspelled path would
 //! otherwise look like a true zero.
 
+use granary_api::queries::Warning;
 use serde::{Deserialize, Serialize};
 
 use super::path::Path;
 use super::reduction::{Fold, Reduction};
-
-/// A likely mistake in a query.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Warning {
-    /// `path_not_found`, `no_numbers`, `not_numbers` or `not_comparable`.
-    pub code: &'static str,
-    /// The option at fault: `path`, `group` or `where`.
-    pub option: &'static str,
-    /// The path in that option.
-    pub path: String,
-    /// An explanation for people.
-    pub detail: String,
-}
 
 /// What one path has found.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -117,10 +105,10 @@ impl Findings {
     }
 }
 
-fn warning(code: &'static str, option: &'static str, path: &Path, detail: String) -> Warning {
+fn warning(code: &str, option: &str, path: &Path, detail: String) -> Warning {
     Warning {
-        code,
-        option,
+        code: code.to_owned(),
+        option: option.to_owned(),
         path: path.to_string(),
         detail,
     }

@@ -88,7 +88,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::Path;
+    use crate::query::Path;
 
     #[test]
     fn decimals_are_found_wherever_a_schema_puts_them() {

@@ -1,16 +1,17 @@
 //! Shows operators a grain's schedules and pending messages, and lets them list, retry and drop dead letters.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType};
+use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_core::system::{DeadLetter, Listing, SystemWork};
-use granary_protocol::configuration::config::Config;
 use granary_protocol::format_level::FormatLevel;
+use serde::{Deserialize, Serialize};
 
-use crate::local_host::{PATIENCE, ask_all, silent};
-use crate::wire::{ViewRequest, ViewResponse};
-use crate::{Operations, unreadable};
+use super::Scheduler;
+use crate::local_host::unreadable;
 
 /// A page ends once it has this many dead letters, or has looked at this many grains.
 const PAGE: usize = 100;
@@ -35,20 +36,25 @@ pub struct DeadLetterPage {
     pub next: Option<(GrainName, u64)>,
 }
 
-impl Operations {
+/// Asks which grains have dead letters, from this one on. Sent only at format level 2.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ListDeadLetterGrains(Option<GrainName>);
+rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24), since V6);
+
+impl Scheduler {
     /// Lists a grain's effects, with the dead letters whose ids are above `after`.
     pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<Listing, CallFailure> {
-        if self.parts().format_level() < FormatLevel::EFFECTS {
+        if self.host.parts.format_level() < FormatLevel::EFFECTS {
             return Ok(Listing::default());
         }
-        self.calls.peek(grain, SystemWork::List { after }).await
+        self.host.calls.peek(grain, SystemWork::List { after }).await
     }
 
     /// Retries or drops one of a grain's dead letters, or all of them. Returns their count.
     pub async fn resolve(&self, grain: &GrainName, id: Option<u64>, retries: bool) -> Result<u64, CallFailure> {
-        let level = self.parts().format_level();
+        let level = self.host.parts.format_level();
         level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
-        self.calls.system(grain, SystemWork::Resolve { id, retries }).await
+        self.host.calls.system(grain, SystemWork::Resolve { id, retries }).await
     }
 
     /// Lists one page of dead letters.
@@ -81,53 +87,39 @@ impl Operations {
         Ok(page)
     }
 
-    pub(crate) async fn answer_dead_letter_grains(&self, from: Option<&(String, String)>) -> Option<ViewResponse> {
-        let grains = self.dead_letter_grains_here(from.and_then(received_name)).await.ok()?;
-        Some(ViewResponse::Grains(grains.iter().map(sent_name).collect()))
-    }
-
     /// The first grains from `from` on that have dead letters, according to this host's replicas.
-    async fn dead_letter_grains_here(&self, from: Option<GrainName>) -> Result<Vec<GrainName>, CallFailure> {
+    async fn local_dead_letter_grains(&self, from: Option<GrainName>) -> Result<Vec<GrainName>, CallFailure> {
         let grains = self
-            .parts()
+            .host
+            .parts
             .read_grains(move |grains| grains.with_dead_letters(from.as_ref(), PAGE));
         grains.await.map_err(|error| unreadable(&error))
     }
 
-    /// The same for all hosts. Fails if those that answer may have missed a grain.
+    /// The same for all hosts. Fails if those that respond may have missed a grain.
     async fn dead_letter_grains(&self, from: Option<&GrainName>) -> Result<BTreeSet<GrainName>, CallFailure> {
-        let mut grains: BTreeSet<_> = self.dead_letter_grains_here(from.cloned()).await?.into_iter().collect();
-        let has_effects = self.parts().format_level() >= FormatLevel::EFFECTS;
-        let Some(cluster) = self.cluster().filter(|_| has_effects) else {
-            return Ok(grains);
-        };
-        let (config, me) = (cluster.config(), self.parts().storage.host());
-        let holders = config.as_deref().map(Config::holders).unwrap_or_default();
-        let asked = ViewRequest::DeadLetterGrains(from.map(sent_name));
-        let mut asking = ask_all(
-            cluster,
-            holders.iter().copied().filter(|host| *host != me),
-            asked,
-            PATIENCE,
-        );
-        let mut answering = BTreeSet::from([me]);
-        while let Some(Ok((host, told))) = asking.join_next().await {
-            if let Some(ViewResponse::Grains(names)) = told {
-                grains.extend(names.iter().filter_map(received_name));
-                answering.insert(host);
-            }
+        let mut grains: BTreeSet<_> = self
+            .local_dead_letter_grains(from.cloned())
+            .await?
+            .into_iter()
+            .collect();
+        if self.host.parts.format_level() >= FormatLevel::EFFECTS {
+            let request = ListDeadLetterGrains(from.cloned());
+            grains.extend(
+                self.host
+                    .gather_from_replicas(request, Some)
+                    .await?
+                    .into_iter()
+                    .flatten(),
+            );
         }
-        match holders.difference(&answering).next() {
-            Some(host) if config.is_some_and(|config| !config.is_covered_by(&answering)) => Err(silent(*host)),
-            _ => Ok(grains),
-        }
+        Ok(grains)
     }
 }
 
-fn sent_name(grain: &GrainName) -> (String, String) {
-    (grain.kind.to_string(), grain.key.to_string())
-}
-
-fn received_name((kind, key): &(String, String)) -> Option<GrainName> {
-    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
+impl Handler<ListDeadLetterGrains> for Scheduler {
+    async fn handle(self: &Arc<Self>, _: HostId, request: ListDeadLetterGrains) -> RpcResult<ListDeadLetterGrains> {
+        let grains = self.local_dead_letter_grains(request.0).await;
+        grains.map_err(|_| RpcError::Unsupported)
+    }
 }

@@ -12,13 +12,13 @@ use granary_protocol::replication::messages::CommitHash;
 use granary_protocol::slot::Slot;
 use granary_storage::{SharedStore, StorageError};
 
-use crate::Operations;
+use super::Scheduler;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the interval, so that a grain is in the index before its time.
 const AHEAD_MS: u64 = 2500;
 
-impl Operations {
+impl Scheduler {
     /// Polls until the future is dropped.
     pub(super) async fn poll_due_grains(&self, store: &dyn SharedStore) {
         let mut noted = None;
@@ -38,8 +38,8 @@ impl Operations {
         store: &dyn SharedStore,
         noted: Option<&HashSet<CommitHash>>,
     ) -> Result<HashSet<CommitHash>, StorageError> {
-        let (me, config) = (self.parts().storage.host(), self.cluster().and_then(|it| it.config()));
-        let owners: Vec<HostId> = match self.cluster().filter(|_| noted.is_some()) {
+        let (me, config) = (self.host.id, self.host.cluster().and_then(|it| it.config()));
+        let owners: Vec<HostId> = match self.host.cluster().filter(|_| noted.is_some()) {
             Some(cluster) => cluster.others().iter().copied().chain([me]).collect(),
             None => Vec::new(),
         };
@@ -54,7 +54,7 @@ impl Operations {
                     .as_ref()
                     .is_some_and(|config| config.replicas(slot).contains(&me));
                 if is_ours && found.insert(grain.hash) && noted.is_none_or(|noted| !noted.contains(&grain.hash)) {
-                    self.parts().storage.due().hint(&grain.name, grain.agenda);
+                    self.host.parts.storage.due().hint(&grain.name, grain.agenda);
                 }
             }
         }

@@ -6,8 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use granary_cluster::Topic;
+use granary_cluster::{Router, Topic};
 use granary_core::id::{GrainId, HostId};
 use granary_core::stream::{Notice, SessionId, SessionRequest};
 use granary_core::system::Encoding;
@@ -55,15 +54,17 @@ impl Link {
 }
 
 impl Streams {
-    /// Answers another host's session request; `None` if it cannot be decoded.
-    pub async fn handle_rpc(&self, request: &[u8]) -> Option<Bytes> {
-        let (request, parts) = (SessionRequest::from_bytes(request).ok()?, self.parts());
-        Some(parts.hub.serve_peer(parts.clock, &request).await.to_bytes().into())
+    /// Serves other hosts' session requests.
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add_topic(Topic::Streams, self.clone(), |streams, _, request| async move {
+            let (request, parts) = (SessionRequest::from_bytes(&request).ok()?, streams.parts());
+            Some(parts.hub.serve_peer(parts.clock, &request).await.to_bytes().into())
+        });
     }
 
     /// Registers a feed with this host and the grain's replicas. An activation may outlast its host's replica, so the
     /// feed stays registered with earlier ones for as long as they are members.
-    pub(super) fn register(
+    pub(super) fn register_feed(
         self: &Arc<Self>,
         feed: &mut Feed,
         links: &mut HashMap<HostId, Link>,

@@ -9,7 +9,6 @@
 
 mod shares;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -18,15 +17,15 @@ use granary_base::threads;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
 use granary_core::message::Work;
-use granary_runtime::modules::TypeRevisions;
+use granary_runtime::modules::{TypeRevisions, UpgradeProgress};
 use granary_storage::StoredGrains;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-pub(crate) use self::shares::{Division, Share};
-use crate::{Operations, UpgradeStatus};
+pub(super) use self::shares::{Division, Share};
+use super::UpgradeService;
 
-/// Grains that are upgraded at the same time. More would only wait for processors, and take room from grains that are
+/// Grains that are upgraded at the same time. More would only wait for CPUs, and take room from grains that are
 /// called.
 const PARALLEL: usize = 32;
 /// How many keys are listed in one go.
@@ -41,14 +40,8 @@ const LINGER: Duration = Duration::from_secs(30);
 /// How often a finished bulk upgrade looks whether hosts have come or gone.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The last bulk upgrade of each type.
-#[derive(Debug, Default)]
-pub(crate) struct BulkUpgrades {
-    by_type: Mutex<BTreeMap<GrainType, Started>>,
-}
-
 #[derive(Debug)]
-struct Started {
+pub(super) struct Started {
     bulk_upgrade: Arc<BulkUpgrade>,
     task: JoinHandle<()>,
 }
@@ -68,35 +61,31 @@ struct BulkUpgrade {
     is_over: AtomicBool,
 }
 
-impl Operations {
+impl UpgradeService {
     /// Starts a bulk upgrade of a type's grains, unless one to the same revision is going on.
-    pub(crate) fn bulk_upgrade(self: &Arc<Self>, revisions: &Arc<TypeRevisions>) -> UpgradeStatus {
+    pub(super) fn start_bulk_upgrade(self: &Arc<Self>, revisions: &Arc<TypeRevisions>) {
+        let mut bulk_upgrades = self.bulk_upgrades.lock().expect("no panic under this lock");
+        let target = revisions.revision();
+        let division = self.division();
+        let goes_on = |bulk_upgrade: &BulkUpgrade| bulk_upgrade.target == target && bulk_upgrade.is_at_work(&division);
+        if !bulk_upgrades
+            .get(revisions.kind())
+            .is_some_and(|started| goes_on(&started.bulk_upgrade))
         {
-            let mut bulk_upgrades = self.bulk_upgrades.by_type.lock().expect("no panic under this lock");
-            let target = revisions.revision();
-            let division = self.division();
-            let goes_on =
-                |bulk_upgrade: &BulkUpgrade| bulk_upgrade.target == target && bulk_upgrade.is_at_work(&division);
-            if !bulk_upgrades
-                .get(revisions.kind())
-                .is_some_and(|started| goes_on(&started.bulk_upgrade))
-            {
-                let bulk_upgrade = Arc::new(BulkUpgrade::new(target));
-                let task = tokio::spawn(threads::task(
-                    "upgrades",
-                    run(self.clone(), revisions.clone(), bulk_upgrade.clone()),
-                ));
-                if let Some(earlier) = bulk_upgrades.insert(revisions.kind().clone(), Started { bulk_upgrade, task }) {
-                    earlier.task.abort();
-                }
+            let bulk_upgrade = Arc::new(BulkUpgrade::new(target));
+            let task = tokio::spawn(threads::task(
+                "upgrades",
+                run(self.clone(), revisions.clone(), bulk_upgrade.clone()),
+            ));
+            if let Some(earlier) = bulk_upgrades.insert(revisions.kind().clone(), Started { bulk_upgrade, task }) {
+                earlier.task.abort();
             }
         }
-        self.bulk_upgrade_status(revisions)
     }
 
     /// Returns the progress of a type's last bulk upgrade.
-    pub(crate) fn bulk_upgrade_status(&self, revisions: &TypeRevisions) -> UpgradeStatus {
-        let bulk_upgrades = self.bulk_upgrades.by_type.lock().expect("no panic under this lock");
+    pub(super) fn bulk_upgrade_progress(&self, revisions: &TypeRevisions) -> UpgradeProgress {
+        let bulk_upgrades = self.bulk_upgrades.lock().expect("no panic under this lock");
         let revision = revisions.revision();
         let bulk_upgrade = bulk_upgrades.get(revisions.kind()).map(|started| &started.bulk_upgrade);
         let bulk_upgrade = bulk_upgrade.filter(|bulk_upgrade| bulk_upgrade.target == revision);
@@ -109,9 +98,7 @@ impl Operations {
             count(|bulk_upgrade| &bulk_upgrade.failed),
         );
         let total = count(|bulk_upgrade| &bulk_upgrade.total).max(moved + failed);
-        UpgradeStatus {
-            kind: revisions.kind().clone(),
-            revision,
+        UpgradeProgress {
             total,
             moved,
             failed,
@@ -123,25 +110,25 @@ impl Operations {
     }
 
     /// Keeps a type's last bulk upgrade going for a while, since somebody waits for its end.
-    pub(crate) fn watch_bulk_upgrade(&self, kind: &GrainType) {
-        let bulk_upgrades = self.bulk_upgrades.by_type.lock().expect("no panic under this lock");
+    pub(super) fn watch_bulk_upgrade(&self, kind: &GrainType) {
+        let bulk_upgrades = self.bulk_upgrades.lock().expect("no panic under this lock");
         if let Some(started) = bulk_upgrades.get(kind) {
             started.bulk_upgrade.watch();
         }
     }
 
     /// Returns how this host would divide the grains among the hosts now.
-    pub(crate) fn division(&self) -> Division {
+    pub(super) fn division(&self) -> Division {
         self.share().division().clone()
     }
 
-    pub(crate) fn share(&self) -> Share {
-        Share::of(self.parts().storage.host(), self.cluster())
+    pub(super) fn share(&self) -> Share {
+        Share::of(self.host.id, self.host.cluster())
     }
 
     /// Ends all bulk upgrades. A grain that was left out is upgraded with its next call.
     pub async fn stop_bulk_upgrades(&self) {
-        let started = std::mem::take(&mut *self.bulk_upgrades.by_type.lock().expect("no panic under this lock"));
+        let started = std::mem::take(&mut *self.bulk_upgrades.lock().expect("no panic under this lock"));
         for Started { task, .. } in started.into_values() {
             task.abort();
             // An aborted task is as good as one that has ended.
@@ -192,11 +179,11 @@ impl BulkUpgrade {
     }
 }
 
-async fn run(operations: Arc<Operations>, revisions: Arc<TypeRevisions>, bulk_upgrade: Arc<BulkUpgrade>) {
-    let mut next = Some(operations.share());
+async fn run(service: Arc<UpgradeService>, revisions: Arc<TypeRevisions>, bulk_upgrade: Arc<BulkUpgrade>) {
+    let mut next = Some(service.share());
     while let Some(share) = next.take().filter(|_| revisions.revision() == bulk_upgrade.target) {
         bulk_upgrade.begin();
-        if let Err(error) = go_through(&operations, &revisions, &bulk_upgrade, &share).await {
+        if let Err(error) = go_through(&service, &revisions, &bulk_upgrade, &share).await {
             tracing::error!(kind = %revisions.kind(), %error, "bulk upgrade aborted: cannot list keys");
             break;
         }
@@ -206,16 +193,16 @@ async fn run(operations: Arc<Operations>, revisions: Arc<TypeRevisions>, bulk_up
         );
         tracing::info!(kind = %revisions.kind(), revision = bulk_upgrade.target.0, moved, failed, "bulk upgrade finished");
         bulk_upgrade.finish(&share);
-        next = another(&operations, &bulk_upgrade, &share).await;
+        next = another(&service, &bulk_upgrade, &share).await;
     }
     bulk_upgrade.is_over.store(true, Ordering::Release);
 }
 
 /// Returns another share if hosts come or go soon.
-async fn another(operations: &Operations, bulk_upgrade: &BulkUpgrade, swept: &Share) -> Option<Share> {
-    operations.cluster()?;
+async fn another(service: &UpgradeService, bulk_upgrade: &BulkUpgrade, swept: &Share) -> Option<Share> {
+    service.host.cluster()?;
     while bulk_upgrade.is_watched() {
-        let share = operations.share();
+        let share = service.share();
         if share.division() != swept.division() {
             return Some(share);
         }
@@ -225,19 +212,19 @@ async fn another(operations: &Operations, bulk_upgrade: &BulkUpgrade, swept: &Sh
 }
 
 async fn go_through(
-    operations: &Arc<Operations>,
+    service: &Arc<UpgradeService>,
     revisions: &Arc<TypeRevisions>,
     bulk_upgrade: &Arc<BulkUpgrade>,
     share: &Share,
 ) -> Result<(), CallFailure> {
     // First all grains are counted, so that a watcher sees how many there are.
     let mut after = None;
-    while let Some(page) = page(operations, revisions, share, &mut after).await? {
+    while let Some(page) = page(service, revisions, share, &mut after).await? {
         bulk_upgrade.total.fetch_add(page.len() as u64, Ordering::AcqRel);
     }
     let mut upgrading = JoinSet::new();
     let mut after = None;
-    while let Some(page) = page(operations, revisions, share, &mut after).await? {
+    while let Some(page) = page(service, revisions, share, &mut after).await? {
         for grain in page {
             if revisions.revision() != bulk_upgrade.target {
                 return Ok(());
@@ -245,11 +232,11 @@ async fn go_through(
             if upgrading.len() >= PARALLEL {
                 upgrading.join_next().await;
             }
-            upgrading.spawn(one(operations.clone(), revisions.clone(), bulk_upgrade.clone(), grain));
+            upgrading.spawn(one(service.clone(), revisions.clone(), bulk_upgrade.clone(), grain));
         }
     }
     // Grains only in memory aren't among the keys.
-    let catalog = operations.catalog();
+    let catalog = &service.host.catalog;
     for shard in 0..catalog.shard_count() {
         for driver in catalog.shard_activations(shard) {
             let status = driver.status();
@@ -260,7 +247,7 @@ async fn go_through(
                 }
                 bulk_upgrade.total.fetch_add(1, Ordering::AcqRel);
                 upgrading.spawn(one(
-                    operations.clone(),
+                    service.clone(),
                     revisions.clone(),
                     bulk_upgrade.clone(),
                     driver.name().clone(),
@@ -273,8 +260,8 @@ async fn go_through(
 }
 
 /// Returns the share's grains among the next keys behind `after`, which moves on.
-pub(crate) async fn page(
-    operations: &Arc<Operations>,
+pub(super) async fn page(
+    service: &Arc<UpgradeService>,
     revisions: &TypeRevisions,
     share: &Share,
     after: &mut Option<Option<GrainKey>>,
@@ -286,7 +273,7 @@ pub(crate) async fn page(
     };
     let kind = revisions.kind().clone();
     let list = move |grains: &dyn StoredGrains| grains.list(&kind, "", from.as_ref(), PAGE);
-    let listing = operations.parts().read_grains(list).await;
+    let listing = service.host.parts.read_grains(list).await;
     let listing = listing.map_err(|error| CallFailure::before(Code::Internal, error.to_string()))?;
     *after = Some(listing.keys.last().filter(|_| listing.more).cloned());
     let grains = listing
@@ -298,14 +285,14 @@ pub(crate) async fn page(
 
 /// Upgrades one grain, and counts it.
 async fn one(
-    operations: Arc<Operations>,
+    service: Arc<UpgradeService>,
     revisions: Arc<TypeRevisions>,
     bulk_upgrade: Arc<BulkUpgrade>,
     grain: GrainName,
 ) {
     let mut pause = PAUSE;
     for attempt in 1.. {
-        match ask(&operations, &revisions, &grain).await {
+        match ask(&service, &revisions, &grain).await {
             Ok(()) => {
                 bulk_upgrade.moved.fetch_add(1, Ordering::AcqRel);
                 return;
@@ -326,9 +313,9 @@ async fn one(
     }
 }
 
-async fn ask(operations: &Operations, revisions: &TypeRevisions, grain: &GrainName) -> Result<(), CallFailure> {
-    let parts = operations.parts();
-    if operations.catalog().find(grain.id()).is_none() {
+async fn ask(service: &UpgradeService, revisions: &TypeRevisions, grain: &GrainName) -> Result<(), CallFailure> {
+    let parts = &service.host.parts;
+    if service.host.catalog.find(grain.id()).is_none() {
         let name = grain.clone();
         let head = parts.read_grains(move |grains| grains.head(&name)).await;
         let is_current = |module| module == revisions.current().module;
@@ -340,5 +327,5 @@ async fn ask(operations: &Operations, revisions: &TypeRevisions, grain: &GrainNa
         }
     }
     let timeout = parts.upgrade_timeout * 2;
-    operations.calls.ask(grain, Work::Upgrade, timeout).await
+    service.host.calls.ask(grain, Work::Upgrade, timeout).await
 }

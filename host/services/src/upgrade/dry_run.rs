@@ -7,22 +7,32 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainName, GrainType};
+use granary_core::id::{GrainName, GrainType, HostId};
 use granary_runtime::activation::try_upgrade;
 use granary_runtime::modules::{Deployment, TypeRevisions};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::Operations;
-use crate::local_host::ask_all;
-use crate::upgrade::bulk_upgrade::{Share, page};
-use crate::upgrade::dry_run_report::{DryRun, DryRunOptions, DryRunRequest};
-use crate::wire::{ViewRequest, ViewResponse};
+use super::UpgradeService;
+use super::bulk_upgrade::{Division, Share, page};
+use super::dry_run_report::{DryRun, DryRunOptions};
 
 /// How many keys a host draws its sample from, so that a deploy does not list millions.
 const SAMPLE_POOL: usize = 10_000;
 
-impl Operations {
+/// Asks a host to try its share.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct TryShare {
+    kind: GrainType,
+    module: Vec<u8>,
+    division: Division,
+    options: DryRunOptions,
+}
+rpc!(TryShare => DryRun, Services(22, 23), since V6);
+
+impl UpgradeService {
     /// Checks a module as a deploy would, and upgrades copies of the type's grains to it.
     pub async fn dry_run(
         self: &Arc<Self>,
@@ -30,7 +40,7 @@ impl Operations {
         module: Vec<u8>,
         mut options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
-        let parts = self.parts();
+        let parts = &self.host.parts;
         let revisions = match parts.modules.find(&kind).await {
             Err(failure) if failure.code == Code::UnknownType => None,
             found => Some(found?).filter(|revisions| revisions.deployed().is_ok()),
@@ -42,51 +52,30 @@ impl Operations {
         let share = self.share();
         let others: Vec<_> = share.division().others(parts.storage.host()).collect();
         options.sample = options.sample.map(|sample| sample.div_ceil(others.len() + 1));
-        let asking = self.cluster().map(|cluster| {
-            let request = ViewRequest::DryRun(DryRunRequest {
-                kind: kind.as_str().to_owned(),
+        let requests = self.host.cluster().map(|cluster| {
+            let request = TryShare {
+                kind,
                 module,
                 division: share.division().clone(),
                 options,
-            });
+            };
             // A peer compiles first, and finishes the grain that it has started on.
             let timeout = parts.engine.config().compiler.deadline + options.timeout + parts.upgrade_timeout;
-            ask_all(cluster, others.into_iter(), request, timeout)
+            cluster.request_all(others, &request, timeout)
         });
         let mut report = self.try_share(&revisions, &target, &share, options).await?;
         if !share.covers_all_slots() {
             report.skip("too many replicas of some grains are unreachable");
         }
-        let mut asking = asking.unwrap_or_default();
-        while let Some(answered) = asking.join_next().await {
-            match answered.expect("asking doesn't panic") {
-                (_, Some(ViewResponse::DryRun(theirs))) => report.add(theirs),
-                (host, Some(ViewResponse::Refused(_, why))) => report.skip(&format!("host {host}: {why}")),
+        let mut requests = requests.unwrap_or_default();
+        while let Some(joined) = requests.join_next().await {
+            match joined.expect("a request does not panic") {
+                (_, Ok(theirs)) => report.add(theirs),
+                (host, Err(why @ RpcError::Refused(_))) => report.skip(&format!("host {host}: {why}")),
                 (host, _) => report.skip(&format!("host {host} did not respond, or runs an older release")),
             }
         }
         Ok(report)
-    }
-
-    pub(crate) async fn answer_dry_run(self: &Arc<Self>, request: DryRunRequest) -> ViewResponse {
-        match self.dry_run_here(request).await {
-            Ok(report) => ViewResponse::DryRun(report),
-            Err(failure) => ViewResponse::Refused(failure.code.as_str().to_owned(), failure.detail),
-        }
-    }
-
-    async fn dry_run_here(self: &Arc<Self>, request: DryRunRequest) -> Result<DryRun, CallFailure> {
-        let (modules, share) = (&self.parts().modules, self.share());
-        if *share.division() != request.division {
-            return Err(CallFailure::before(
-                Code::NoQuorum,
-                "the cluster's membership is changing",
-            ));
-        }
-        let kind = GrainType::new(&request.kind).map_err(|why| CallFailure::before(Code::Internal, why.to_string()))?;
-        let revisions = modules.find(&kind).await?;
-        let target = modules.candidate(&kind, request.module, true).await?;
-        self.try_share(&revisions, &target, &share, request.options).await
     }
 
     /// Tries one grain at a time, which leaves the other cores to calls.
@@ -101,7 +90,7 @@ impl Operations {
         let mut report = DryRun::default();
         let kind = revisions.kind();
         // Volatile grains may exist only in memory.
-        let in_memory: BTreeSet<_> = self.catalog().uncommitted_keys(kind).into_iter().collect();
+        let in_memory: BTreeSet<_> = self.host.catalog.uncommitted_keys(kind).into_iter().collect();
         let name = |key| GrainName::new(kind.clone(), key);
         let mut grains: Vec<GrainName> = in_memory.iter().cloned().map(name).collect();
         let mut after = None;
@@ -126,7 +115,7 @@ impl Operations {
                     report.skip("the timeout expired");
                     return Ok(report);
                 }
-                match Box::pin(try_upgrade(self.catalog(), revisions, &grain, target)).await {
+                match Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target)).await {
                     Ok(trial) => report.record(grain.key.as_str(), trial),
                     Err(failure) => report.skip(&failure.detail),
                 }
@@ -135,5 +124,17 @@ impl Operations {
                 return Ok(report);
             }
         }
+    }
+}
+
+impl Handler<TryShare> for UpgradeService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: TryShare) -> RpcResult<TryShare> {
+        let (modules, share) = (&self.host.parts.modules, self.share());
+        if *share.division() != request.division {
+            return Err(CallFailure::before(Code::NoQuorum, "the cluster's membership is changing").into());
+        }
+        let revisions = modules.find(&request.kind).await?;
+        let target = modules.candidate(&request.kind, request.module, true).await?;
+        Ok(self.try_share(&revisions, &target, &share, request.options).await?)
     }
 }

@@ -1,12 +1,11 @@
-//! The request and the report of a dry run, which also pass between hosts.
+//! The options and the report of a dry run, which also pass between hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use granary_api::modules::UpgradeFailure;
 use granary_runtime::activation::Trial;
 use serde::{Deserialize, Serialize};
-
-use crate::upgrade::bulk_upgrade::Division;
 
 /// The most failures, and the most dropped fields, in a report.
 const LISTED: usize = 100;
@@ -32,7 +31,7 @@ pub struct DryRun {
     /// Grains of `checked` that would stay on their revision.
     pub failed: u64,
     /// The first of them.
-    pub failures: Vec<DryRunFailure>,
+    pub failures: Vec<UpgradeFailure>,
     /// The fields whose data would be dropped, by path.
     pub drops: BTreeMap<String, DroppedField>,
     /// Whether the module does not report dropped fields.
@@ -41,15 +40,6 @@ pub struct DryRun {
     pub sampled: bool,
     /// Other reasons why grains were not tried.
     pub skipped: BTreeSet<String>,
-}
-
-/// A grain that would stay on its revision.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DryRunFailure {
-    pub key: String,
-    pub revision: u32,
-    pub code: String,
-    pub reason: String,
 }
 
 /// A field whose data an upgrade would drop.
@@ -63,17 +53,8 @@ pub struct DroppedField {
     pub example: String,
 }
 
-/// Asks a host to try its share.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct DryRunRequest {
-    pub(crate) kind: String,
-    pub(crate) module: Vec<u8>,
-    pub(crate) division: Division,
-    pub(crate) options: DryRunOptions,
-}
-
 impl DryRun {
-    pub(crate) fn record(&mut self, key: &str, trial: Trial) {
+    pub(super) fn record(&mut self, key: &str, trial: Trial) {
         let mut one = DryRun {
             checked: 1,
             ..DryRun::default()
@@ -94,7 +75,7 @@ impl DryRun {
             }
             Trial::Failed(revision, failure) => {
                 one.failed = 1;
-                one.failures.push(DryRunFailure {
+                one.failures.push(UpgradeFailure {
                     key: key.to_owned(),
                     revision: revision.0,
                     code: failure.code.as_str().to_owned(),
@@ -105,7 +86,7 @@ impl DryRun {
         self.add(one);
     }
 
-    pub(crate) fn add(&mut self, other: DryRun) {
+    pub(super) fn add(&mut self, other: DryRun) {
         self.checked = self.checked.saturating_add(other.checked);
         self.failed = self.failed.saturating_add(other.failed);
         self.failures.extend(other.failures);
@@ -122,7 +103,7 @@ impl DryRun {
         other.skipped.iter().for_each(|why| self.skip(why));
     }
 
-    pub(crate) fn skip(&mut self, why: &str) {
+    pub(super) fn skip(&mut self, why: &str) {
         if self.skipped.len() < LISTED {
             self.skipped.insert(bounded(why));
         }

@@ -35,7 +35,7 @@ impl Membership {
     /// Answers other hosts from now on, and takes part unless no host has ever joined. Called before any request is
     /// handed to a grain.
     pub(in crate::host) async fn begin(self: &Arc<Self>) -> Result<(), MemberError> {
-        let (parts, takes_part) = (self.operations.parts(), !self.member.is_unknown());
+        let (parts, takes_part) = (self.services.parts(), !self.member.is_unknown());
         let is_empty = parts.modules.all().is_empty();
         if takes_part {
             self.take_part().await?;
@@ -61,7 +61,7 @@ impl Membership {
     /// Loads the deployed types, which an empty directory lacks. From then on, reads the tables whenever they change,
     /// since the host that changed them may be unreachable.
     async fn follow_store(&self, link: &Link, follower: Arc<Follower>) {
-        let (parts, mut tables) = (self.operations.parts(), link.watch_tables());
+        let (parts, mut tables) = (self.services.parts(), link.watch_tables());
         // The first search may have looked into the data directory.
         parts.absent.lock().expect("no panic under this lock").search_again();
         follower.refresh().await;
@@ -79,17 +79,17 @@ impl Membership {
 
     /// Takes part in the cluster from now on, if it doesn't yet. An error says why not; nothing has changed then.
     pub(super) async fn found(&self) -> Result<(), String> {
-        let parts = self.operations.parts();
+        let parts = self.services.parts();
         let limit = Instant::now() + PATIENCE;
         let deploys = tokio::time::timeout_at(limit, parts.modules.without_deploys()).await;
         let _no_deploys = deploys.map_err(|_| "a deploy is in progress".to_owned())?;
-        let closed = tokio::time::timeout_at(limit, self.operations.calls().pause()).await;
+        let closed = tokio::time::timeout_at(limit, self.services.calls.pause()).await;
         let _closed = closed.map_err(|_| "timed out pausing requests".to_owned())?;
         if parts.cluster().is_some() {
             return Ok(());
         }
-        self.operations.stop_bulk_upgrades().await;
-        while self.operations.catalog().evict_all() > 0 {
+        self.services.upgrade.stop_bulk_upgrades().await;
+        while self.services.calls.catalog.evict_all() > 0 {
             if Instant::now() >= limit {
                 return Err("timed out waiting for running calls".to_owned());
             }
@@ -111,7 +111,7 @@ impl Membership {
     }
 
     async fn take_part(&self) -> Result<(), MemberError> {
-        let parts = self.operations.parts();
+        let parts = self.services.parts();
         self.member.participate()?;
         parts.cluster.get_or_init(|| self.handle.clone());
         let revisions = Revisions::new(self.handle.clone(), self.member.me());

@@ -1,32 +1,20 @@
 //! A host without HTTP, with storage in memory, and a guest with a switch for each step of an upgrade.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::clock::Clock;
-use granary_base::spans::Spans;
-use granary_base::telemetry::Metrics;
 use granary_base::threads::Background;
-use granary_core::activation::Limits;
-use granary_core::admission::Settings;
 use granary_core::api::Code;
 use granary_core::commit::Delta;
 use granary_core::id::{GrainKey, GrainName, GrainType, ModuleHash, RequestId, Revision};
 use granary_core::message::Reply;
-use granary_core::reply_table::absent::{self, AbsentTables};
-use granary_core::waits::WaitGraph;
-use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Meter, Parts, Records, WriteStall,
-};
+use granary_runtime::activation::Catalog;
 use granary_runtime::calls::{Calls, Deletion, Freshness, IdempotencyKey, Invocation};
-use granary_runtime::modules::Modules;
+use granary_runtime::modules::{Modules, UpgradeProgress};
 use granary_runtime::restart::restarter;
-use granary_services::{Executable, Operations, UpgradeStatus};
+use granary_services::Services;
 use granary_storage::{MemoryStorage, Storage};
-use granary_wasm::snapshot::{SnapshotConfig, Tracking};
-use granary_wasm::{Engine, WasmConfig};
-use tokio::sync::Semaphore;
 
 /// A type with one digit as state. `add` takes a digit, `get` only reads.
 #[derive(Clone)]
@@ -137,78 +125,19 @@ pub(super) struct World {
     pub(super) catalog: Arc<Catalog>,
     pub(super) modules: Modules,
     pub(super) calls: Arc<Calls>,
-    pub(super) operations: Arc<Operations>,
+    pub(super) services: Arc<Services>,
 }
 
 impl World {
     pub(super) async fn new() -> World {
-        let storage = MemoryStorage::new();
-        let metrics = Arc::new(Metrics::new());
-        let waiting = BacklogLimits {
-            requests: 1 << 10,
-            bytes: 1 << 20,
-        };
-        let backlog = Backlog::new(waiting, metrics.clone());
-        let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
-        storage.set_sink(release.clone());
-        let wasm = WasmConfig {
-            max_instances: 16,
-            memory_limit: 1 << 20,
-            turn_cpu: Duration::from_millis(200),
-            ..WasmConfig::default()
-        };
-        let engine = Engine::new(&wasm).unwrap();
-        let tracking = Tracking::new(&SnapshotConfig::default(), engine.slab().range()).unwrap();
-        let modules = Modules::open(engine.clone(), storage.clone()).await.unwrap();
-        let limits = BudgetLimits {
-            bytes: 1 << 40,
-            wait: Duration::from_secs(1),
-            waiters: 16,
-            large: 1 << 30,
-        };
-        let meter = Meter::new(engine.slab().file()).unwrap();
-        let catalog = Catalog::new(Arc::new(Parts {
-            storage: storage.clone(),
-            budget: Budget::new(limits, meter, metrics.clone()),
-            backlog,
-            stall: WriteStall::default(),
-            restores: Semaphore::new(4),
-            query_restores: Semaphore::new(4),
-            upgrades: Semaphore::new(2),
-            runtime: tokio::runtime::Handle::current(),
-            pool: Arc::new(granary_wasm::Pool::new(&engine, &tracking)),
-            resident_limit: Default::default(),
-            engine,
-            tracking,
-            modules: modules.clone(),
-            configs: Arc::default(),
-            outgoing: granary_outgoing::Client::new(&Default::default()).unwrap(),
-            release: release.clone(),
-            cluster: Arc::default(),
-            call_router: OnceLock::new(),
-            draining: std::sync::atomic::AtomicBool::new(false),
-            handed_over: Arc::default(),
-            records: Arc::new(Records::new()),
-            hub: Default::default(),
-            spans: Spans::new(None, &metrics),
-            waits: Arc::new(Mutex::new(WaitGraph::new())),
-            clock: Clock::started_before(UPTIME),
-            limits: Limits::default(),
-            upgrade_timeout: Duration::from_secs(10),
-            metrics,
-            tokens: AtomicU64::new(1),
-            absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
-        }));
-        tokio::spawn(release.run());
-        catalog.parts.engine.set_gate(Arc::new(GrowthGate::new(&catalog)));
-        let calls = Calls::new(catalog.clone(), Settings::of_threads(1));
-        let executable = Executable::new(restarter().0, false);
+        let (calls, storage) = granary_runtime::testing::in_memory(Clock::started_before(UPTIME)).await;
+        let background = Background::start().unwrap();
         World {
             storage,
-            operations: Operations::new(calls.clone(), None, executable, Background::start().unwrap()),
+            services: Services::new(calls.clone(), None, (restarter().0, false), None, background),
+            catalog: calls.catalog.clone(),
+            modules: calls.catalog.parts.modules.clone(),
             calls,
-            catalog,
-            modules,
         }
     }
 
@@ -269,17 +198,23 @@ impl World {
     }
 
     pub(super) async fn failure(&self, key: &str) -> Option<(Code, String)> {
-        let failure = self.operations.status(&grain(key)).await.unwrap().upgrade_failure?;
-        Some((failure.code, failure.reason))
+        let failure = self
+            .services
+            .inspect
+            .status(&grain(key))
+            .await
+            .unwrap()
+            .upgrade_failure?;
+        Some((Code::from_word(&failure.code)?, failure.reason))
     }
 
-    pub(super) async fn upgrade_status(&self) -> UpgradeStatus {
-        self.operations.upgrade_status(&kind()).await.unwrap()
+    pub(super) async fn upgrade_status(&self) -> UpgradeProgress {
+        self.services.upgrade.upgrade_status(&kind()).await.unwrap().progress
     }
 
     /// Upgrades all grains. Returns (total, moved, failed).
     pub(super) async fn bulk_upgrade(&self) -> (u64, u64, u64) {
-        self.operations.upgrade(&kind()).await.unwrap();
+        self.services.upgrade.upgrade(&kind()).await.unwrap();
         loop {
             let status = self.upgrade_status().await;
             if !status.running {

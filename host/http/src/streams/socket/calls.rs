@@ -26,7 +26,6 @@ use super::output::Output;
 use crate::access::request_id;
 use crate::api::{Api, Caller};
 use crate::arguments::path;
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::streams::protocol::{CallOptions, Target};
 use crate::{exchange, headers};
@@ -53,13 +52,7 @@ impl Calls {
         self.ids.contains(&id)
     }
 
-    pub(super) fn start<H: Backend>(
-        &mut self,
-        api: &Arc<Api<H>>,
-        caller: &Caller,
-        id: u64,
-        call: (Target, CallOptions),
-    ) {
+    pub(super) fn start(&mut self, api: &Arc<Api>, caller: &Caller, id: u64, call: (Target, CallOptions)) {
         let (target, options) = call;
         let (grain, bytes, (queued, next)) = (
             target.grain.clone(),
@@ -144,8 +137,8 @@ fn request(options: CallOptions, queued: Queued) -> Result<Parts, HttpError> {
     Ok(request)
 }
 
-async fn answer<H: Backend>(
-    api: &Arc<Api<H>>,
+async fn answer(
+    api: &Arc<Api>,
     caller: &Caller,
     (request, arrived): (&mut Parts, Instant),
     target: Target,

@@ -25,7 +25,6 @@ use super::calls::Calls;
 use super::output::{Frames, Output};
 use crate::access::{Principal, Rights};
 use crate::api::{Api, Caller};
-use crate::backend::Backend;
 use crate::error::HttpError;
 use crate::streams::encoding::{error_fields, fields};
 use crate::streams::places::HEARTBEAT;
@@ -48,8 +47,8 @@ const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 type Authentication = BoxFuture<'static, (u64, Result<(Principal, Rights), HttpError>)>;
 
-struct Session<H> {
-    api: Arc<Api<H>>,
+struct Session {
+    api: Arc<Api>,
     socket: WebSocketStream<TokioIo<Upgraded>>,
     caller: Caller,
     /// The host requires a token and has not seen one. `caller` then stands for nobody.
@@ -60,7 +59,7 @@ struct Session<H> {
     authentication: Option<Authentication>,
     interruption: BoxFuture<'static, HttpError>,
     calls: Calls,
-    subscriptions: Subscriptions<H>,
+    subscriptions: Subscriptions,
     unsent: VecDeque<Output>,
     frames: Frames,
     heartbeat: Pin<Box<Sleep>>,
@@ -71,7 +70,7 @@ struct Session<H> {
 /// Why a session ends: what to tell the client, or `None` if it is gone.
 type End = Option<HttpError>;
 
-pub(super) async fn run<H: Backend>(api: Arc<Api<H>>, caller: Caller, upgraded: Upgraded) {
+pub(super) async fn run(api: Arc<Api>, caller: Caller, upgraded: Upgraded) {
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BUFFER)
         .write_buffer_size(WRITE_BUFFER)
@@ -109,7 +108,7 @@ pub(super) async fn run<H: Backend>(api: Arc<Api<H>>, caller: Caller, upgraded: 
     Box::pin(session.close(end)).await;
 }
 
-impl<H: Backend> Session<H> {
+impl Session {
     /// Does all that can be done without waiting.
     fn round(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
         if let Poll::Ready(reason) = self.interruption.as_mut().poll(cx) {

@@ -43,7 +43,7 @@ impl Division {
 
 impl Share {
     /// Returns this host's share, as it sees the cluster now, if there's one.
-    pub(super) fn of(me: HostId, cluster: Option<&Handle>) -> Share {
+    pub(crate) fn of(me: HostId, cluster: Option<&Handle>) -> Share {
         let config = cluster.and_then(Handle::config);
         let division = match (&config, cluster) {
             (Some(config), Some(cluster)) => {

@@ -1,0 +1,103 @@
+//! The services' RPCs against the formats that released hosts know.
+
+use granary_base::clock::Clock;
+use granary_base::threads::Background;
+use granary_cluster::{Router, Rpc, Topic, WireVersion, encode};
+use granary_core::api::Code;
+use granary_core::id::HostId;
+use granary_protocol::balance::Resource;
+use granary_protocol::query::plan::Way;
+use granary_runtime::restart::restarter;
+use granary_wire_schema::{WireSchema, rpcs};
+
+use crate::backup::tapes;
+use crate::{Services, balance, cluster, inspect, query, restart, scheduler, tickets, upgrade};
+
+/// The response of `MigrateGrain`.
+type Migrated = Result<u64, (Code, String)>;
+
+/// Checks a topic's RPCs against their golden file, and that none that the services serve is left out.
+async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() -> WireSchema) {
+    let (calls, _) = granary_runtime::testing::in_memory(Clock::start()).await;
+    let services = Services::new(calls, None, (restarter().0, false), None, Background::start().unwrap());
+    let mut router = Router::default();
+    services.register(&mut router);
+    // The golden files have the fields of this version. Later ones must take no bytes in it.
+    let schema = WireVersion::V6.scope(schema);
+    assert_eq!(schema.request_tags(), router.tags(topic), "list every RPC of {topic:?}");
+    schema.check_rpcs(golden, enums);
+}
+
+#[tokio::test]
+async fn the_service_rpcs_have_their_released_formats() {
+    let schema = || {
+        let enums = query::with_form(WireSchema::default())
+            .with::<Way>()
+            .with::<upgrade::Wish>()
+            .with::<Resource>()
+            .with::<inspect::WorkOrder>();
+        let schema = rpcs!(
+            enums,
+            balance::ListMigrations,
+            balance::MigrateGrain,
+            balance::OfferGrains,
+            balance::ReserveRoom,
+            balance::TakeGrain,
+            cluster::GetHttpAddress,
+            cluster::ReportHealth,
+            inspect::ActivityFilter,
+            inspect::GetDigest,
+            inspect::GetLastTurns,
+            inspect::GetLogs,
+            inspect::GetParkedBytes,
+            inspect::GetState,
+            inspect::GetStatus,
+            inspect::GetUnfilteredLogs,
+            inspect::ListKeys,
+            query::Batch,
+            query::ListHeads,
+            query::ListUnplanned,
+            query::ReadPlanned,
+            restart::GetBinaryStatus,
+            scheduler::ListDeadLetterGrains,
+            tickets::RedeemTicket,
+            upgrade::GetUpgrades,
+            upgrade::TryShare,
+        );
+        // A schema has room for only one type called `Result`, so the next test covers this response.
+        let (request, response) = restart::Restart::TAGS.unwrap();
+        let schema = schema
+            .request::<restart::Restart>(request)
+            .response::<Migrated>(response);
+        // The redirect and the refusal.
+        schema.response::<HostId>(3).response::<(Code, String)>(18)
+    };
+    check(Topic::Services, ("views", ["ViewRequest", "ViewResponse"]), schema).await;
+}
+
+#[test]
+fn the_response_to_a_restart_has_its_released_format() {
+    let encoded = |response: <restart::Restart as Rpc>::Response| encode(&response);
+    assert_eq!(encoded(Ok(("/g".to_owned(), true))), b"\x00\x02/g\x01"[..]);
+    assert_eq!(encoded(Err("no".to_owned())), b"\x01\x02no"[..]);
+}
+
+#[tokio::test]
+async fn the_tape_rpcs_have_their_released_formats() {
+    let schema = || {
+        let schema = rpcs!(
+            WireSchema::default(),
+            tapes::CloseTape,
+            tapes::FreezeTape,
+            tapes::GetArchiveStatus,
+            tapes::ListStoredKeys,
+            tapes::OpenTape,
+            tapes::ReadTape,
+            tapes::ReleaseTape,
+            tapes::Restate,
+        );
+        // The refusal.
+        schema.response::<String>(8)
+    };
+    check(Topic::Tapes, ("tapes", ["TapeRequest", "TapeResponse"]), schema).await;
+}
