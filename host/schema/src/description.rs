@@ -3,7 +3,7 @@
 //! The document's form is in `docs/reference/describe.md`.
 
 mod bounds;
-mod form;
+mod format;
 mod meaning;
 mod presence;
 pub mod spelling;
@@ -177,7 +177,7 @@ impl Contract {
     pub fn read_new(document: &[u8]) -> Result<Contract, String> {
         let value: Value =
             serde_json::from_slice(document).map_err(|error| format!("`describe` returned invalid JSON: {error}"))?;
-        form::check(&value)?;
+        format::check(&value)?;
         Contract::read(document)
     }
 

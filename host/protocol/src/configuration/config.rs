@@ -19,9 +19,9 @@
 //! Malkhi, Zhou, *Vertical Paxos and Primary-Backup Replication*, 2009, section 3.
 //!
 //! **Not here:** how a configuration is agreed on ([`super`]), which hosts a slot should have ([`crate::assignment`]),
-//! its form on the wire (`form`).
+//! its wire encoding (`encoding`).
 
-mod form;
+mod encoding;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use self::form::ConfigForm;
+use self::encoding::ConfigForm;
 use crate::slot::{SLOTS, Slot};
 use granary_core::id::HostId;
 
