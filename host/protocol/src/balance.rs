@@ -13,13 +13,13 @@
 //!   ---- Migrate: each of them -------------------->
 //! ```
 //!
-//! Load figures are old when they arrive. If all donors gave to the host that seems idlest, it would be the next one to
+//! Load metrics are old when they arrive. If all donors gave to the host that seems idlest, it would be the next one to
 //! overflow. Three things keep the cluster still. Donors choose between two random hosts. The receiver, which knows its
 //! own load, grants no more than its room and remembers what it has granted. A grain that has just come stays a while.
 //! The scheme is that of Azar, Broder, Karlin, Upfal (*Balanced Allocations*, 1994) with reservations.
 //!
-//! A grain goes to a host that keeps a copy of it, if one of those has room: its commits then wait for one other host.
-//! Otherwise any host will do.
+//! A grain goes to a host that holds a replica of it, if one of those has room: its commits then wait for one other
+//! host. Otherwise any host will do.
 //!
 //! Grains that call each other are brought together by an `exchange` between two hosts, within the same bounds.
 //!
@@ -58,13 +58,13 @@ pub struct Settings {
     pub donor_band: f64,
     /// How far below the mean a host has to be to get any.
     pub receiver_band: f64,
-    /// Below this use of its processors a host gives nothing away: its callers would gain nothing.
+    /// Below this CPU utilization a host gives nothing away: its callers would gain nothing.
     pub least_cpu: f64,
     /// The same for memory. Grains that nobody calls leave a full memory by themselves.
     pub least_memory: f64,
     /// For how many seconds in a row a host has to be above the mean.
-    pub patience: u32,
-    /// The part of the difference that is given away at a time. Less than all, since figures are old.
+    pub sustained_seconds: u32,
+    /// The part of the difference that is given away at a time. Less than all, since load metrics are stale.
     pub part: f64,
     /// The most grains that leave a host each second.
     pub grains: usize,
@@ -72,8 +72,8 @@ pub struct Settings {
     pub residency_nanos: u64,
     /// How long room stays reserved: until the grains have come and show in the host's load.
     pub reservation_nanos: u64,
-    /// How long a host waits for the answer to an offer before it takes part in another exchange.
-    pub answer_nanos: u64,
+    /// How long a host waits for the response to an offer before it takes part in another exchange.
+    pub offer_timeout_nanos: u64,
 }
 
 impl Default for Settings {
@@ -83,12 +83,12 @@ impl Default for Settings {
             receiver_band: 0.01,
             least_cpu: 0.5,
             least_memory: 0.5,
-            patience: 3,
+            sustained_seconds: 3,
             part: 0.7,
             grains: 64,
             residency_nanos: 30_000_000_000,
             reservation_nanos: 3_000_000_000,
-            answer_nanos: 1_000_000_000,
+            offer_timeout_nanos: 1_000_000_000,
         }
     }
 }
@@ -120,9 +120,9 @@ pub enum Input {
         /// How much it would give.
         amount: Amount,
     },
-    /// The answer to [`Output::Ask`].
+    /// The response to [`Output::Ask`].
     Granted {
-        /// The host that has answered.
+        /// The host that has responded.
         by: HostId,
         /// What was asked for.
         resource: Resource,
@@ -151,9 +151,9 @@ pub enum Input {
         /// Their calls.
         edges: Edges,
     },
-    /// The answer to [`Output::Offer`]: grains that the other host takes.
+    /// The response to [`Output::Offer`]: grains that the other host takes.
     Accepted {
-        /// The host that has answered.
+        /// The host that has responded.
         by: HostId,
         /// The grains.
         grains: Vec<GrainId>,
@@ -226,7 +226,7 @@ pub struct Balancer {
     reserved: Room,
     /// Grains that have come lately, or are leaving, and until when they aren't chosen.
     resting: BTreeMap<GrainId, Time>,
-    /// The host that has this host's offer, and until when its answer counts.
+    /// The host that has this host's offer, and until when its response counts.
     offered: Option<(HostId, Time)>,
 }
 
@@ -294,16 +294,16 @@ impl Balancer {
         let is_above = own >= self.settings.least(resource) && own > mean + self.settings.donor_band;
         let ticks = self.above.entry(resource).or_default();
         *ticks = if is_above { *ticks + 1 } else { 0 };
-        if *ticks < self.settings.patience {
+        if *ticks < self.settings.sustained_seconds {
             return;
         }
         let Some(to) = self.receiver(resource, mean) else {
             return;
         };
-        let surplus = self.loads.amount(self.me, resource, own - mean);
+        let excess = self.loads.amount(self.me, resource, own - mean);
         let below = self.loads.share(to, resource).map_or(0.0, |share| mean - share);
         let room = self.loads.amount(to, resource, below);
-        let amount = (surplus.min(room) as f64 * self.settings.part) as Amount;
+        let amount = (excess.min(room) as f64 * self.settings.part) as Amount;
         if amount > 0 {
             out.push(Output::Ask { to, resource, amount });
         }
@@ -371,7 +371,7 @@ impl Balancer {
             let why = Reason::Load(resource);
             out.push(Output::Migrate { grain, to, why });
         }
-        // The next comparison is with what is left, not with a figure from before.
+        // The next comparison is with what is left, not with an earlier measurement.
         self.loads.give(self.me, to, resource, granted - left);
     }
 
@@ -383,14 +383,14 @@ impl Balancer {
         if self.loads.is_full(self.me) || self.loads.is_full(to) {
             return;
         }
-        self.offered = Some((to, now.plus_nanos(self.settings.answer_nanos)));
+        self.offered = Some((to, now.plus_nanos(self.settings.offer_timeout_nanos)));
         let offer = self.own_offer(now, to, work, edges);
         out.push(Output::Offer { to, offer });
     }
 
-    /// Whether this host answers another one's offer with grains. While it waits for an answer itself, the grains that it
-    /// has offered may leave any moment, so it takes none. Of two hosts with offers to each other the one with the lower
-    /// id gets its answer.
+    /// Whether this host responds to another one's offer with grains. While it waits for a response itself, the grains
+    /// that it has offered may leave any moment, so it takes none. Of two hosts with offers to each other the one with
+    /// the lower id gets its response.
     fn takes_part(&self, now: Time, by: HostId) -> bool {
         let waits = self.offered.filter(|(_, until)| *until > now);
         !self.loads.is_full(self.me) && waits.is_none_or(|(to, _)| to == by && by < self.me)

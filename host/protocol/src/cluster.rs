@@ -129,7 +129,7 @@ impl Cluster {
         self.persistence.has_work()
     }
 
-    /// Does a bounded part of the background work: takes out grains that are gone, and writes the journal anew when it
+    /// Does a bounded part of the background work: takes out grains that are gone, and rewrites the journal when it
     /// `is_long`.
     pub fn tidy(&mut self, is_long: bool, files: &mut dyn Files) {
         self.persistence.step(files);

@@ -12,7 +12,7 @@
 //! # Architecture invariants
 //!
 //! - Nothing that a directory says authorises a commit.
-//! - A host that doesn't hold a slot never answers about it: it says whom to ask, and by which configuration.
+//! - A host that doesn't hold a slot never serves a lookup in it: it says whom to ask, and by which configuration.
 //! - An activation that has been outdated hears of it ([`Output::Outdated`]): the loser of a recovery isn't left alive.
 //! - A message of another configuration is never an error; it may show that one side is behind ([`Output::Behind`]).
 //!
@@ -29,7 +29,7 @@ mod settings;
 mod tests;
 
 use self::asker::{Asker, Letter};
-pub use self::event::{Input, Located, Lost, Output, Question};
+pub use self::event::{Input, LocateRequest, Located, Lost, Output};
 use self::host_view::HostView;
 pub use self::message::DirectoryMessage;
 use self::partition::Partition;
@@ -108,7 +108,7 @@ impl Directory {
                     self.send(now, primary, DirectoryMessage::Unregister { grain, ballot }, out);
                 }
             }
-            Input::Holder { question, ballot } => self.settle(now, &question, ballot, out),
+            Input::Holder { request, ballot } => self.settle(now, &request, ballot, out),
         }
         self.fire(now, out);
     }
@@ -154,7 +154,7 @@ impl Directory {
         for letter in letters {
             self.post(now, Some(letter), out);
         }
-        let why = Lost::NoAnswer;
+        let why = Lost::NoResponse;
         out.extend(lost.into_iter().map(|grain| Output::Unlocated { grain, why }));
     }
 
@@ -168,13 +168,13 @@ impl Directory {
                 insist,
             } => {
                 self.compare(from, n, out);
-                let question = Question {
+                let request = LocateRequest {
                     asker: from,
                     grain,
                     not_here,
                     policy,
                 };
-                self.answer(now, question, insist, out);
+                self.respond(now, request, insist, out);
             }
             DirectoryMessage::At { grain, ballot } => self.located(from, grain, Located::At(ballot), out),
             DirectoryMessage::Grant { grain, host, above } => {
@@ -203,42 +203,42 @@ impl Directory {
         }
     }
 
-    fn answer(&mut self, now: Time, question: Question, insist: bool, out: &mut Vec<Output>) {
-        let slot = Slot::of(question.grain);
+    fn respond(&mut self, now: Time, request: LocateRequest, insist: bool, out: &mut Vec<Output>) {
+        let slot = Slot::of(request.grain);
         let primary = self.host_view.primary(slot);
         if !self.host_view.holds(slot) || (primary != Some(self.host_view.me) && !insist) {
             let elsewhere = DirectoryMessage::Elsewhere {
                 n: self.host_view.n(),
-                grain: question.grain,
+                grain: request.grain,
                 primary,
             };
-            self.send(now, question.asker, elsewhere, out);
+            self.send(now, request.asker, elsewhere, out);
             return;
         }
-        match self.partition.locate(now, &question, &self.host_view) {
-            Some(located) => self.tell(now, &question, located, out),
-            None => out.push(Output::AskHolder(question)),
+        match self.partition.locate(now, &request, &self.host_view) {
+            Some(located) => self.tell(now, &request, located, out),
+            None => out.push(Output::AskHolder(request)),
         }
     }
 
-    fn settle(&mut self, now: Time, question: &Question, holder: Option<Ballot>, out: &mut Vec<Output>) {
+    fn settle(&mut self, now: Time, request: &LocateRequest, holder: Option<Ballot>, out: &mut Vec<Output>) {
         let known = (&self.host_view, &self.loads, &mut self.rng);
-        let located = self.partition.settle(now, question, holder, known, &self.settings);
-        self.tell(now, question, located, out);
+        let located = self.partition.settle(now, request, holder, known, &self.settings);
+        self.tell(now, request, located, out);
     }
 
-    fn tell(&mut self, now: Time, question: &Question, located: Located, out: &mut Vec<Output>) {
-        let grain = question.grain;
+    fn tell(&mut self, now: Time, request: &LocateRequest, located: Located, out: &mut Vec<Output>) {
+        let grain = request.grain;
         let message = match located {
             Located::At(ballot) => DirectoryMessage::At { grain, ballot },
             Located::Granted(host, above) => DirectoryMessage::Grant { grain, host, above },
         };
-        self.send(now, question.asker, message, out);
+        self.send(now, request.asker, message, out);
     }
 
     fn register(&mut self, now: Time, from: HostId, mut entries: Vec<(GrainId, Ballot)>, out: &mut Vec<Output>) {
         entries.truncate(BATCH);
-        // Entries for other hosts, or for slots that aren't here, get no answer; the sender repeats them where they
+        // Entries for other hosts, or for slots that aren't here, get no response; the sender repeats them where they
         // belong.
         entries.retain(|(grain, ballot)| ballot.host == from && self.host_view.holds(Slot::of(*grain)));
         for (grain, ballot) in &mut entries {
@@ -252,7 +252,7 @@ impl Directory {
     }
 
     fn located(&mut self, from: HostId, grain: GrainId, located: Located, out: &mut Vec<Output>) {
-        if self.asker.answered(from, grain) {
+        if self.asker.handle_response(from, grain) {
             out.push(Output::Located { grain, located });
         }
     }

@@ -4,7 +4,7 @@
 //! format from its first start, but writes it only once the cluster has raised its level. The level never falls.
 //!
 //! One member, the [`coordinator`], asks all others which level they support, and proposes the [`next`] level when all
-//! have answered in the same round. Earlier answers are not remembered: an absent host may have been put back on its
+//! have responded in the same round. Earlier responses are not remembered: an absent host may have been put back on its
 //! old binary since.
 //!
 //! **Not here:** agreement on the level and its file (`granary_cluster`).
@@ -60,13 +60,13 @@ pub fn coordinator(members: &BTreeSet<HostId>) -> Option<HostId> {
 }
 
 /// Returns the level to propose, if it is above `current`. `hosts` are all members of the configuration, reachable or
-/// not, and the hosts that are joining; `supported` has their answers in this round.
+/// not, and the hosts that are joining; `supported` has their responses in this round.
 pub fn next(
     current: FormatLevel,
     hosts: &BTreeSet<HostId>,
     supported: &BTreeMap<HostId, FormatLevel>,
 ) -> Option<FormatLevel> {
-    // A missing answer is `None`, which sorts below every level.
+    // A missing response is `None`, which sorts below every level.
     let lowest = hosts.iter().map(|host| supported.get(host).copied()).min()??;
     (lowest > current).then_some(lowest)
 }
@@ -75,11 +75,11 @@ pub fn next(
 mod tests {
     use super::*;
 
-    /// Host `n` of `members` answers with `answers[n]`, and 0 stands for no answer.
-    fn proposal(current: u8, members: u8, answers: &[u8]) -> Option<u8> {
+    /// Host `n` of `members` responds with `responses[n]`, and 0 stands for no response.
+    fn proposal(current: u8, members: u8, responses: &[u8]) -> Option<u8> {
         let hosts = (0..members).map(|n| HostId([n; 16])).collect();
-        let answered = (0..).zip(answers).filter(|(_, level)| **level > 0);
-        let supported = answered.map(|(n, level)| (HostId([n; 16]), FormatLevel(*level)));
+        let responded = (0..).zip(responses).filter(|(_, level)| **level > 0);
+        let supported = responded.map(|(n, level)| (HostId([n; 16]), FormatLevel(*level)));
         next(FormatLevel(current), &hosts, &supported.collect()).map(|level| level.0)
     }
 

@@ -4,8 +4,8 @@
 //! finds none. It founds one only when enough hosts confirm that they have none either. Each waiting host repeatedly
 //! asks all hosts that it can find for their [`Report`] (a [`Survey`]) and applies these rules:
 //!
-//! 1. If a member of a cluster answers, the host joins that cluster and takes no further part in elections.
-//! 2. An election needs an answer from every seed address, because a silent one may belong to a member. It also needs
+//! 1. If a member of a cluster responds, the host joins that cluster and takes no further part in elections.
+//! 2. An election needs a response from every seed address, because a silent one may belong to a member. It also needs
 //!    at least the expected number of hosts, which must all expect the same number.
 //! 3. The host with the lowest ID announces a [`Candidacy`] for exactly the hosts in its survey. It withdraws when a
 //!    survey shows anything else, and never announces that candidacy again.
@@ -13,10 +13,11 @@
 //!    itself reports that it has withdrawn. Votes never time out: a silent candidate may have founded its cluster.
 //! 5. The candidate founds the cluster when all of those hosts report a vote for its candidacy.
 //!
-//! Each voter answered before the candidacy was announced and again afterwards, so all of them were without a cluster at
-//! the same moment. A machine that is wiped repeatedly is therefore counted once. By rule 4, two elections that share a
-//! host cannot both succeed. A second cluster thus needs the expected number of hosts to be empty at once while no seed
-//! address leads to a member. That cannot happen in a deployment of the expected size while any member keeps its disk.
+//! Each voter responded before the candidacy was announced and again afterwards, so all of them were without a cluster
+//! at the same moment. A machine that is wiped repeatedly is therefore counted once. By rule 4, two elections that
+//! share a host cannot both succeed. A second cluster thus needs the expected number of hosts to be empty at once while
+//! no seed address leads to a member. That cannot happen in a deployment of the expected size while any member keeps
+//! its disk.
 //!
 //! **Not here:** name resolution, authentication and timing, which are the driver's. No rule depends on time.
 
@@ -73,9 +74,9 @@ pub enum Answer {
 /// The result of asking every known address once. A survey starts only after the previous one's outputs are executed.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// The answers by address. A host may answer at several addresses, and this host's own answer may be included.
+    /// The responses by address. A host may respond at several addresses, and this host's own response may be included.
     pub answers: Vec<(SocketAddr, Answer)>,
-    /// Whether every seed resolved and each of its addresses answered.
+    /// Whether every seed resolved and each of its addresses responded.
     pub is_complete: bool,
 }
 
@@ -84,7 +85,7 @@ pub struct Survey {
 pub enum Output {
     /// Store the vote durably, for [`Founding::new`] after a restart.
     SaveVote(Option<Candidacy>),
-    /// Answer other hosts with this report from now on.
+    /// Respond to other hosts with this report from now on.
     Publish(Report),
     /// Ask the member at this address for admission. If that fails, survey again.
     Join(SocketAddr),
@@ -97,9 +98,9 @@ pub enum Output {
 /// Why a host can neither join nor found a cluster yet. The text names no address, because `/readyz` shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// A cluster exists, but no member that can admit hosts answers.
+    /// A cluster exists, but no member that can admit hosts responds.
     NoAdmitter,
-    /// Members of different clusters answer.
+    /// Members of different clusters respond.
     SeveralClusters,
     /// This host has no expected size, so it only joins.
     JoinOnly,
@@ -112,16 +113,16 @@ pub enum Obstacle {
     },
     /// Two processes report this ID.
     Duplicate(HostId),
-    /// Fewer hosts answer than are expected.
+    /// Fewer hosts respond than are expected.
     TooFew {
-        /// Hosts that answer, including this one.
+        /// Hosts that respond, including this one.
         found: usize,
         /// The expected size.
         size: u32,
     },
-    /// A seed does not resolve, or one of its addresses does not answer.
+    /// A seed does not resolve, or one of its addresses does not respond.
     SilentSeed,
-    /// This host has voted for a candidate that does not answer.
+    /// This host has voted for a candidate that does not respond.
     SilentCandidate(HostId),
     /// The election is in progress.
     Election,

@@ -1,8 +1,8 @@
 //! Which hosts are there: SWIM by foca, with what SWIM leaves out.
 //!
-//! Each host probes a random member every half second, and asks others to try when there is no answer. A member that
-//! answers nobody is suspected, and everybody hears of the suspicion. Unless the member objects, it's called down (Das,
-//! Gupta, Motivala: "SWIM", 2002). foca does that part. This machine adds:
+//! Each host probes a random member every half second, and asks others to try when there is no response. A member that
+//! responds to nobody is suspected, and everybody hears of the suspicion. Unless the member objects, it's called down
+//! (Das, Gupta, Motivala: "SWIM", 2002). foca does that part. This machine adds:
 //!
 //! - `Health`: a host that is in trouble itself gives others more time to object.
 //! - `Timers`: time in which this host didn't run isn't counted against anybody.
@@ -14,7 +14,7 @@
 //! - [`Lives`]: which of several processes with one host's identity is believed. The others end
 //!   ([`Output::Superseded`]).
 //! - [`Links`]: which live hosts cannot reach each other directly, and who may relay for them.
-//! - a probe without an answer, directly or through others, ends when that is clear, not when its period does.
+//! - a probe without a response, directly or through others, ends when that is clear, not when its period does.
 //!
 //! # Architecture invariants
 //!
@@ -89,7 +89,7 @@ pub struct Membership {
     health: Health,
     view: MembershipView,
     reconnect: Reconnect,
-    /// Host and number of the running probe, until it's answered.
+    /// Host and number of the running probe, until its response arrives.
     probing: Option<(HostId, u8)>,
     /// From when on the next death may be passed on at once.
     alarm_at: Time,
@@ -226,7 +226,7 @@ impl Membership {
             let _ = self.foca.handle_timer(timer, &mut said);
             self.apply_output(now, said, out);
             if ends_direct_probe && self.probing.is_some() {
-                // The answer takes two round trips: ours to the asked members, and theirs to the probed one. Both at
+                // The response takes two round trips: ours to the asked members, and theirs to the probed one. Both at
                 // their worst would be rare bad luck, and each 75 ms more here delay the sight of every death by as
                 // much.
                 self.timers.hasten_probe(now, self.settings.rtt_nanos * 3 / 2);

@@ -1,13 +1,13 @@
-//! Which host gets a grain that has no activation: one that keeps its copies. So a commit waits for only one other
-//! host, and is on the activation's own disk, too. In a cluster of three any host will do.
+//! Which host gets a grain that has no activation: one that holds one of its replicas. So a commit waits for only one
+//! other host, and is on the activation's own disk, too. In a cluster of three any host will do.
 //!
 //! The policy is the grain type's choice:
 //!
 //! - [`Policy::Primary`]: on the slot's primary. Directory, one replica and the activation are together, so finding the
 //!   grain costs no message to a third host.
-//! - [`Policy::Local`]: on the host that asks, if it keeps copies and isn't full; balanced otherwise.
-//! - [`Policy::Random`]: on any host that keeps copies.
-//! - [`Policy::Balanced`]: on the less loaded of two random ones. If all hosts chose the very least loaded by figures
+//! - [`Policy::Local`]: on the host that asks, if it holds a replica and isn't full; balanced otherwise.
+//! - [`Policy::Random`]: on any host that holds a replica.
+//! - [`Policy::Balanced`]: on the less loaded of two random ones. If all hosts chose the very least loaded by metrics
 //!   half a second old, all grains would go to one host. Two choices are nearly as good and avoid this (Mitzenmacher:
 //!   "The power of two choices", 2001).
 //!
@@ -67,7 +67,7 @@ impl Policy {
     }
 }
 
-/// What a host tells the others of itself: its load, in thousandths, so that figures compare and travel exactly.
+/// What a host tells the others of itself: its load, in thousandths, so that the values compare and travel exactly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadReport {
     /// Guest CPU time of the last seconds as a share of all cores.
@@ -80,7 +80,7 @@ pub struct LoadReport {
     pub activations: u32,
     /// The host takes no more activations: it's on its way out.
     pub draining: bool,
-    /// Processor time that the host may take, in microseconds a second: a million for each processor.
+    /// CPU time that the host may take, in microseconds a second: a million for each CPU.
     pub cpu_micros: u32,
     /// The host's memory budget in MiB.
     pub memory_mib: u32,
@@ -103,7 +103,7 @@ impl LoadReport {
     }
 }
 
-/// The hosts' newest load figures.
+/// The hosts' newest load metrics.
 #[derive(Clone, Debug)]
 pub struct Loads {
     load_reports: BTreeMap<HostId, (Time, LoadReport)>,
@@ -113,7 +113,7 @@ pub struct Loads {
 }
 
 impl Loads {
-    /// Figures are believed for `life_nanos`, and kept for `most` hosts.
+    /// Metrics are valid for `life_nanos`, and kept for `most` hosts.
     pub fn new(life_nanos: u64, most: usize) -> Loads {
         Loads {
             load_reports: BTreeMap::new(),
@@ -123,7 +123,7 @@ impl Loads {
         }
     }
 
-    /// Takes in a host's figures.
+    /// Records a host's metrics.
     pub fn put(&mut self, now: Time, host: HostId, load_report: LoadReport) {
         if self.load_reports.len() >= self.most && !self.load_reports.contains_key(&host) {
             let life = self.life_nanos;
@@ -139,7 +139,7 @@ impl Loads {
         self.health.put(now, host, health);
     }
 
-    /// A host's figures, if they are fresh.
+    /// A host's metrics, if they are fresh.
     pub fn load_report(&self, now: Time, host: HostId) -> Option<LoadReport> {
         let (at, load_report) = self.load_reports.get(&host)?;
         (now.nanos_since(*at) < self.life_nanos).then_some(*load_report)
@@ -151,7 +151,7 @@ impl Loads {
             .is_some_and(|load_report| load_report.is_full())
     }
 
-    /// A host's load. Without fresh figures it counts as half loaded: it may be new, or its load reports get lost.
+    /// A host's load. Without fresh metrics it counts as half loaded: it may be new, or its load reports get lost.
     pub fn load(&self, now: Time, host: HostId) -> f64 {
         self.load_report(now, host)
             .map_or(0.5, |load_report| load_report.load())
@@ -273,14 +273,14 @@ mod tests {
 
     #[test]
     fn balanced_never_takes_the_busiest_and_seldom_only_the_idlest() {
-        let figures = loads(&[
+        let metrics = loads(&[
             (1, cpu(900)),
             (2, cpu(700)),
             (3, cpu(500)),
             (4, cpu(300)),
             (5, cpu(100)),
         ]);
-        let counts = counts(Policy::Balanced, &figures);
+        let counts = counts(Policy::Balanced, &metrics);
         assert_eq!(counts[0], 0, "any other is better");
         assert!(counts.is_sorted(), "{counts:?}");
         assert!(
@@ -295,9 +295,9 @@ mod tests {
             draining: true,
             ..LoadReport::default()
         };
-        let figures = loads(&[(1, draining), (2, draining)]);
+        let metrics = loads(&[(1, draining), (2, draining)]);
         for policy in [Policy::Primary, Policy::Local, Policy::Random, Policy::Balanced] {
-            assert_eq!(counts(policy, &figures)[..2], [0, 0], "{policy:?}");
+            assert_eq!(counts(policy, &metrics)[..2], [0, 0], "{policy:?}");
         }
         let all: Vec<_> = (1..=5).map(|number| (number, draining)).collect();
         assert_eq!(
@@ -313,14 +313,14 @@ mod tests {
             low_disk,
             compiling: !low_disk,
         };
-        let mut figures = loads(&[]);
-        figures.put_health(NOW, host(1), health(true));
-        figures.put_health(NOW, host(2), health(false));
+        let mut metrics = loads(&[]);
+        metrics.put_health(NOW, host(1), health(true));
+        metrics.put_health(NOW, host(2), health(false));
         for policy in [Policy::Primary, Policy::Local, Policy::Random, Policy::Balanced] {
-            assert_eq!(counts(policy, &figures)[..2], [0, 0], "{policy:?}");
+            assert_eq!(counts(policy, &metrics)[..2], [0, 0], "{policy:?}");
         }
-        (3..=5).for_each(|number| figures.put_health(NOW, host(number), health(false)));
-        assert_eq!(counts(Policy::Local, &figures), [0, 1_000, 0, 0, 0]);
+        (3..=5).for_each(|number| metrics.put_health(NOW, host(number), health(false)));
+        assert_eq!(counts(Policy::Local, &metrics), [0, 1_000, 0, 0, 0]);
     }
 
     #[test]
@@ -345,13 +345,13 @@ mod tests {
         assert_eq!(
             migration_target_among(&[1, 2]),
             Some(host(2)),
-            "it keeps no copy, and is there"
+            "it holds no replica, and is there"
         );
         assert_eq!(migration_target_among(&[1]), None, "not the host that it leaves");
     }
 
     #[test]
-    fn a_load_is_the_worst_of_three_figures() {
+    fn a_load_is_the_worst_of_three_metrics() {
         let load_report = LoadReport {
             cpu_permille: 100,
             memory_permille: 425,
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn old_figures_are_no_figures_and_hosts_are_bounded() {
+    fn stale_metrics_are_ignored_and_hosts_are_bounded() {
         let mut loads = Loads::new(100, 2);
         loads.put(Time(0), host(1), cpu(900));
         loads.put(Time(0), host(2), cpu(900));

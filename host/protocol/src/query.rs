@@ -7,8 +7,8 @@
 //! ```
 //!
 //! All three go on at once. [`plan`] chooses how each grain is read so that the value is the one that a call would
-//! return. A grain that its host cannot read that way, or whose host stops answering, gets an ordinary call from the
-//! coordinating host. A batch's answer counts once, and not at all when its grains have been handed to others since.
+//! return. A grain that its host cannot read that way, or whose host stops responding, gets an ordinary call from the
+//! coordinating host. A batch's response counts once, and not at all when its grains have been handed to others since.
 //!
 //! # Completeness
 //!
@@ -51,12 +51,12 @@ use granary_core::time::Time;
 
 /// How many keys a host lists at a time.
 pub const PAGE: usize = 1_000;
-/// The part of a query's time, in per cent, that a host has for one batch. It then answers with what it has.
+/// The part of a query's time, in per cent, that a host has for one batch. It then responds with what it has.
 pub const BATCH_TIME: u64 = 5;
-/// The part of a query's time, in per cent, after which a host with an open question counts as silent.
-const PATIENCE: u64 = 15;
+/// The part of a query's time, in per cent, after which a host with an outstanding request counts as silent.
+const TIMEOUT: u64 = 15;
 /// The same for a query that ends: nothing depends on it but what the caller hears of the host.
-const PATIENCE_AT_END: u64 = 10;
+const TIMEOUT_AT_END: u64 = 10;
 /// The part of a query's time, in per cent, after which it stops waiting for any list, to read the grains that it knows.
 const LATE: u64 = 80;
 /// Nanoseconds before a list that the query cannot do without is requested again.
@@ -70,7 +70,7 @@ const WAITING_BYTES: usize = 16 << 20;
 pub struct Question {
     /// The grains' type.
     pub kind: GrainType,
-    /// The time from the question to its answer.
+    /// The query's time limit.
     pub nanos: u64,
 }
 
@@ -172,7 +172,7 @@ pub struct Completeness {
     pub failed: u64,
     /// How many hosts were asked.
     pub hosts: usize,
-    /// Hosts that have left a question open.
+    /// Hosts that have not responded to a request.
     pub silent: BTreeSet<HostId>,
     /// Why the query ended early, if it did.
     pub cut: Option<Cut>,
@@ -281,7 +281,7 @@ impl Query {
     pub fn deadline(&self) -> Time {
         let asked = self.listing.requests().chain(self.reading.requests());
         // A nanosecond later the request is overdue.
-        let overdue = asked.map(|(_, asked)| asked.plus_nanos(self.part(PATIENCE) + 1));
+        let overdue = asked.map(|(_, asked)| asked.plus_nanos(self.part(TIMEOUT) + 1));
         let retries = self.listing.paused().map(|(_, until)| until);
         let times = overdue.chain(retries).chain([self.at(LATE)]);
         times.filter(|time| *time > self.now).fold(self.ends(), Time::min)
@@ -325,26 +325,25 @@ impl Query {
 
     /// Other hosts with a request that has been open for so many per cent of the query's time. This host is never
     /// overdue: it is slow when calls keep it busy, and then would be no faster at calling its grains.
-    fn overdue(&self, requests: impl Iterator<Item = (HostId, Time)>, patience: u64) -> BTreeSet<HostId> {
-        let late =
-            requests.filter(|(host, asked)| *host != self.me && asked.plus_nanos(self.part(patience)) < self.now);
+    fn overdue(&self, requests: impl Iterator<Item = (HostId, Time)>, timeout: u64) -> BTreeSet<HostId> {
+        let late = requests.filter(|(host, asked)| *host != self.me && asked.plus_nanos(self.part(timeout)) < self.now);
         late.map(|(host, _)| host).collect()
     }
 
     fn give_up_overdue(&mut self) {
-        for host in self.overdue(self.listing.requests(), PATIENCE) {
+        for host in self.overdue(self.listing.requests(), TIMEOUT) {
             if self.now >= self.at(LATE) || (!self.is_volatile && self.is_covered_without(host)) {
                 self.give_up_list(host);
             }
         }
-        for host in self.overdue(self.reading.requests(), PATIENCE) {
+        for host in self.overdue(self.reading.requests(), TIMEOUT) {
             self.silence(host);
         }
     }
 
     /// Whether the other hosts' lists will name every grain that has a commit.
     fn is_covered_without(&self, host: HostId) -> bool {
-        let mut others = self.listing.answering();
+        let mut others = self.listing.responding();
         others.remove(&host);
         self.config.as_ref().is_some_and(|config| config.is_covered_by(&others))
     }
@@ -376,13 +375,13 @@ impl Query {
     fn go_on(&mut self, out: &mut Vec<Output>) {
         let now = self.now;
         let is_full = |reading: &Reading| reading.waiting_bytes() >= WAITING_BYTES;
-        let (is_late, answering) = (now >= self.at(LATE), self.listing.answering());
+        let (is_late, responding) = (now >= self.at(LATE), self.listing.responding());
         for (key, hosts) in self.listing.merge() {
             self.known += 1;
             if is_late && is_full(&self.reading) {
                 self.is_late = true;
             } else {
-                let grain = self.grain(key, &hosts, &answering);
+                let grain = self.grain(key, &hosts, &responding);
                 self.reading.add(grain, &self.silent);
             }
         }
@@ -404,11 +403,11 @@ impl Query {
         }
     }
 
-    fn grain(&self, key: GrainKey, hosts: &[(HostId, Presence)], answering: &BTreeSet<HostId>) -> Grain {
+    fn grain(&self, key: GrainKey, hosts: &[(HostId, Presence)], responding: &BTreeSet<HostId>) -> Grain {
         let slot = || Slot::of(GrainName::new(self.question.kind.clone(), key.clone()).id());
         let sight = Sight {
             slot: self.config.as_ref().map(|config| config.slot(slot())),
-            answering,
+            responding,
             may_hide_changes: self.is_outdated || (self.replies_early && self.has_blind_spot),
         };
         let (way, hosts) = plan::choose(&sight, hosts);
@@ -417,10 +416,10 @@ impl Query {
 
     /// Whether the lists name every grain.
     fn has_listed_all(&self) -> bool {
-        let answering = self.listing.answering();
+        let responding = self.listing.responding();
         let is_covered = match &self.config {
-            Some(config) => config.is_covered_by(&answering),
-            None => !answering.is_empty(),
+            Some(config) => config.is_covered_by(&responding),
+            None => !responding.is_empty(),
         };
         self.listing.is_through() && is_covered && !self.is_outdated && !(self.is_volatile && self.has_blind_spot)
     }
@@ -428,7 +427,7 @@ impl Query {
     fn end(&mut self, cut: Option<Cut>, out: &mut Vec<Output>) {
         self.is_over = true;
         let mut silent = std::mem::take(&mut self.silent);
-        silent.extend(self.overdue(self.listing.requests().chain(self.reading.requests()), PATIENCE_AT_END));
+        silent.extend(self.overdue(self.listing.requests().chain(self.reading.requests()), TIMEOUT_AT_END));
         silent.extend(self.listing.paused().map(|(host, _)| host));
         out.push(Output::Done(Completeness {
             expected: self.has_listed_all().then_some(self.known - self.reading.gone()),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct ReleaseNumber(pub u16, pub u16, pub u16);
 
 impl ReleaseNumber {
-    /// This program's.
+    /// This binary's release.
     pub const OWN: ReleaseNumber = ReleaseNumber(
         number(env!("CARGO_PKG_VERSION_MAJOR")),
         number(env!("CARGO_PKG_VERSION_MINOR")),

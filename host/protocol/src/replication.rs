@@ -21,7 +21,7 @@
 //! 1. *fence*: a replica never accepts below its promise, before or after a restart.
 //! 2. *no way back*: within a ballot a replica never goes back.
 //! 3. *quorums meet*: promises and accepts need q replicas, 2q > R; with R = 2 both.
-//! 4. *sealed*: a configuration has one successor; a sealed replica answers nothing at the old number.
+//! 4. *sealed*: a configuration has one successor; a sealed replica serves no request at the old number.
 //! 5. *committed before seen*: no reply or effect of a `committed` grain leaves before its commit has q
 //!    acknowledgements.
 //! 6. *write-back*: an activation is active only after q identical promises, or after writing back under its own
@@ -29,9 +29,9 @@
 //! 7. *identity is the disk*: a host that lost its disk is another host.
 //! 8. *one history*: all acknowledged or served histories of a grain are prefixes of one another (until a deleted grain
 //!    is forgotten).
-//! 9. *fresh reads*: a linearizable read replies after a quorum's answer to a question that was asked after the read
+//! 9. *fresh reads*: a linearizable read replies after a quorum's response to a request that was sent after the read
 //!    arrived.
-//! 10. *patience* (policy): nobody pre-empts a holder that seems alive.
+//! 10. *no pre-emption* (policy): nobody pre-empts a holder that seems alive.
 
 pub mod anti_entropy;
 pub mod body;

@@ -2,7 +2,7 @@
 //!
 //! A request for a grain that is active here is served at once. For a grain elsewhere the cache says where. Only when
 //! neither knows, the request waits for the directory. A request that comes to a host by mistake goes on from there,
-//! and its sender is told. This one message keeps caches right, also for calls that nobody answers.
+//! and its sender is told. This one message keeps caches right, also for calls that get no response.
 //!
 //! Requests for one grain keep their order: as long as one waits, later ones wait behind it, whatever is known by then.
 //!
@@ -12,7 +12,7 @@
 //! - A request is never sent back to the host that just sent it on, unless the directory says so.
 //! - No request waits for ever: the directory gives up, and [`Input::Withdraw`] takes away requests without callers.
 //!
-//! **Not here:** the requests themselves, which wait in the host by their tokens. A forward that got no answer is
+//! **Not here:** the requests themselves, which wait in the host by their tokens. A forward that got no response is
 //! retried by the caller, with [`ForwardState::tried`].
 
 mod cache;
@@ -30,7 +30,7 @@ use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::message::Token;
 use granary_core::time::Time;
 
-/// How often a request is forwarded at most. One forward is normal, two when something has just moved; a circle of
+/// How often a request is forwarded at most. One forward is normal, two when something has just moved; a cycle of
 /// wrong caches ends here.
 pub const HOPS_MOST: u8 = 3;
 
@@ -71,7 +71,7 @@ pub struct ForwardState {
     pub hops: u8,
     /// The receiver shall activate the grain, by a ballot above this counter.
     pub granted: Option<u64>,
-    /// The request's earlier target, which didn't answer or is gone.
+    /// The request's earlier target, which didn't respond or is gone.
     pub tried: Option<HostId>,
 }
 
@@ -102,11 +102,11 @@ pub enum Input {
         /// The request's token.
         token: Token,
     },
-    /// A reply told which activation has answered.
+    /// A reply told which activation has responded.
     Learned {
         /// The activation's grain.
         grain: GrainId,
-        /// The activation that has answered.
+        /// The activation that has responded.
         ballot: Ballot,
     },
     /// This host has handed the grain to another one.
@@ -128,7 +128,7 @@ pub enum RouteError {
     TooManyHops,
     /// Too many requests wait for the directory. A retry helps, later.
     TooManyWaiting,
-    /// The directory has no answer.
+    /// The directory could not locate the grain.
     Lost(Lost),
 }
 
@@ -162,7 +162,7 @@ pub enum Output {
     Directory(directory::Output),
 }
 
-/// Counts of requests and questions.
+/// Counts of routed requests and directory lookups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Requests that were served here.
@@ -171,7 +171,7 @@ pub struct Counts {
     pub forwarded: u64,
     /// Requests that came here by mistake.
     pub strayed: u64,
-    /// Questions to the directory.
+    /// Directory lookups.
     pub asked: u64,
     /// Requests that got no way.
     pub refused: u64,

@@ -28,7 +28,7 @@ pub use self::request::{Acquire, Acquired, Append, Owner, Request, Response};
 use crate::assignment;
 use crate::cluster::{Input, Output, PeerMessage};
 use crate::configuration::config::{ClusterId, Config, ConfigHash, ConfigNumber, Member, SlotReplicas, Source};
-use crate::directory::{self, DirectoryMessage, Question};
+use crate::directory::{self, DirectoryMessage, LocateRequest};
 use crate::membership::{MemberChange, MemberStatus, Seen};
 use crate::replication::messages::CommitHash;
 use crate::routing::{self, ForwardState, Routing};
@@ -166,7 +166,7 @@ impl SharedCluster {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Until when fewer than [`FULL_BATCH`] proposals would only wait, unless the store answers before.
+    /// Until when fewer than [`FULL_BATCH`] proposals would only wait, unless the store responds before.
     pub fn gathers_until(&self, now: Time) -> Option<Time> {
         self.ownership.gathers_until().filter(|until| now < *until)
     }
@@ -222,23 +222,23 @@ impl SharedCluster {
                 Note::Deactivated(grain, ballot) => {
                     self.direct(now, directory::Input::Deactivated { grain, ballot }, out);
                 }
-                Note::Holder(question, holder) => self.ask_again(now, &question, holder, out),
+                Note::Holder(request, holder) => self.ask_again(now, &request, holder, out),
             }
         }
     }
 
-    /// The directory may have placed the grain for another host during the lookup, so it gets the whole question again.
-    fn ask_again(&mut self, now: Time, question: &Question, holder: Option<Ballot>, out: &mut Vec<Output>) {
+    /// The directory may have placed the grain for another host during the lookup, so it gets the whole request again.
+    fn ask_again(&mut self, now: Time, request: &LocateRequest, holder: Option<Ballot>, out: &mut Vec<Output>) {
         let message = DirectoryMessage::Locate {
             n: ConfigNumber(0),
-            grain: question.grain,
-            not_here: question.not_here,
-            policy: question.policy,
+            grain: request.grain,
+            not_here: request.not_here,
+            policy: request.policy,
             insist: true,
         };
-        let from = question.asker;
+        let from = request.asker;
         let input = routing::Input::Directory(directory::Input::Received { from, message });
-        self.route(now, input, Some((question.grain, holder)), out);
+        self.route(now, input, Some((request.grain, holder)), out);
     }
 
     fn direct(&mut self, now: Time, input: directory::Input, out: &mut Vec<Output>) {
@@ -261,14 +261,14 @@ impl SharedCluster {
                     let message = PeerMessage::Directory(message);
                     out.push(Output::Send { to, message });
                 }
-                routing::Output::Directory(directory::Output::AskHolder(question)) => {
+                routing::Output::Directory(directory::Output::AskHolder(request)) => {
                     let is_alone = self.config.as_ref().is_some_and(|config| config.members.len() == 1);
                     let ballot = match known {
-                        Some((grain, holder)) if grain == question.grain => holder,
-                        _ if is_alone || !self.ownership.look_up(&question) => None,
+                        Some((grain, holder)) if grain == request.grain => holder,
+                        _ if is_alone || !self.ownership.look_up(&request) => None,
                         _ => continue,
                     };
-                    self.direct(now, directory::Input::Holder { question, ballot }, out);
+                    self.direct(now, directory::Input::Holder { request, ballot }, out);
                 }
                 routing::Output::Directory(directory::Output::Outdated { grain, .. }) => self.ownership.verify(grain),
                 routing::Output::Directory(_) => {}

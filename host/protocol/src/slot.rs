@@ -170,7 +170,7 @@ impl fmt::Debug for SlotSet {
     }
 }
 
-/// A peer sent more words than there are slots, or a set that isn't in its one form.
+/// A peer sent more words than there are slots, or a set that isn't in its canonical encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a slot set must have at most {WORDS} words and end in a non-zero word")]
 pub struct SlotSetError;

@@ -7,8 +7,8 @@
 //! - *Handing over*: the host's own callers get their replies, grains that are called go to other hosts, others are let
 //!   go. Other hosts' requests are served, or sent on to the grain's new host.
 //! - *Parting*: the others are told, so that none looks for a grain here any more. Late requests are served.
-//! - *Refusing*: new questions are sent back untouched, for their senders to ask elsewhere; those taken on before are
-//!   answered.
+//! - *Refusing*: new RPCs are sent back untouched, for their senders to ask elsewhere; those taken on before are
+//!   completed.
 //!
 //! All of this has one limit. After the limit the host still says good-bye, since others would wait for a silent one,
 //! and reports undone work. A host that is alone, or sees nobody who could take anything, has nothing to hand over and
@@ -18,7 +18,7 @@
 
 use granary_core::time::Time;
 
-/// Time beyond the limit for the good-bye, and for answers to questions that were taken on.
+/// Time beyond the limit for the good-bye, and for responses to RPCs that were taken on.
 const LAST_NANOS: u64 = 1_000_000_000;
 /// Grains that were called within this time are handed over: their next call finds them in memory. Others are let go,
 /// which costs nothing.
@@ -28,7 +28,7 @@ const CALLED_NANOS: u64 = 10_000_000_000;
 const CALLED_BEFORE_RESTART_NANOS: u64 = 2_000_000_000;
 /// How long a paused host waits for turns that are still running before it restarts.
 pub const RESTART_TURN_NANOS: u64 = 100_000_000;
-/// The limit for the good-bye and the last questions of a restarting host that has no grains left.
+/// The limit for the good-bye and the last RPCs of a restarting host that has no grains left.
 const RESTART_PARTING_NANOS: u64 = 2_000_000_000;
 
 /// A stopping host's state.
@@ -39,7 +39,7 @@ pub struct ShutdownStatus {
     /// Grains in memory, grains whose last commit no quorum has accepted yet, and grains that another host is about to
     /// take.
     pub grains: usize,
-    /// Questions of other hosts that this one works on.
+    /// RPCs from other hosts that this one works on.
     pub questions: usize,
     /// Whether other hosts are there.
     pub company: Company,
@@ -54,20 +54,20 @@ pub enum Company {
     Alone,
     /// Others are there that can take grains.
     Others,
-    /// Others would be needed, and none answers: work that waits for them won't end.
+    /// Others would be needed, and none responds: work that waits for them won't end.
     Missing,
 }
 
 /// An action for a stopping host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Let grains go that are at rest.
+    /// Let idle grains go.
     LetGo,
     /// Give grains to other hosts, and let those go that nobody calls.
     HandOver,
     /// Say good-bye.
     Part,
-    /// Send back other hosts' questions from now on.
+    /// Send back other hosts' RPCs from now on.
     Refuse,
     /// Close everything.
     End(Report),
@@ -78,8 +78,8 @@ pub enum Output {
 pub struct Report {
     /// Whether nothing was left undone.
     pub is_peaceful: bool,
-    /// Whether all questions of other hosts that were taken on are answered. A question without an answer was then
-    /// never taken on.
+    /// Whether all accepted RPCs from other hosts got a response. An RPC without a response was then
+    /// never accepted.
     pub is_answered: bool,
     /// The host's last state.
     pub left: ShutdownStatus,
@@ -116,7 +116,7 @@ impl Stopping {
     /// Shortens the limit of a stop that is part of a planned restart, during which the host's callers wait.
     ///
     /// Idle grains keep the full limit, because they may have changes to store. The `running` ones have already had
-    /// their time while the host was still serving, and so have other hosts' questions.
+    /// their time while the host was still serving, and so have other hosts' RPCs.
     pub fn hurry(&mut self, now: Time, status: &ShutdownStatus, running: usize) {
         let left = match status.grains {
             0 => RESTART_PARTING_NANOS,
@@ -144,7 +144,7 @@ impl Stopping {
             }
             if status.has_parted && (status.grains == 0 || is_late) {
                 self.phase = Phase::Refusing;
-                // The next look sees the questions that are under way: there may be more than this one has seen.
+                // The next look sees the RPCs that are under way: there may be more than this one has seen.
                 return out.push(Output::Refuse);
             }
         }
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_waits_for_idle_grains_but_not_for_a_slow_turn_or_question() {
+    fn a_restart_waits_for_idle_grains_but_not_for_a_slow_turn_or_rpc() {
         let seconds_until_end = |status: ShutdownStatus, running| {
             let mut host = Host::new();
             (0..30).find(|&second| {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_are_refused_once_the_others_know_and_those_that_were_taken_are_answered() {
+    fn rpcs_are_refused_once_the_others_know_and_those_that_were_accepted_get_a_response() {
         let mut host = Host::new();
         assert_eq!(host.look(1, QUIET), [Output::Part]);
         assert_eq!(host.look(2, ShutdownStatus { questions: 3, ..QUIET }), []);
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_came_with_the_refusal_is_seen_before_the_end() {
+    fn an_rpc_that_came_with_the_refusal_is_seen_before_the_end() {
         let mut host = Host::new();
         host.look(1, QUIET);
         assert_eq!(

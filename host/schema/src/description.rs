@@ -1,6 +1,6 @@
 //! A module's own description: methods, docs, JSON Schemas. Read once at upload, then used to check every call.
 //!
-//! The document's form is in `docs/reference/describe.md`.
+//! The document's format is in `docs/reference/describe.md`.
 
 mod bounds;
 mod format;
@@ -37,7 +37,7 @@ pub struct Description {
     /// How long replies are stored for retries, such as `1h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idempotency_window: Option<String>,
-    /// On which of the hosts that keep its copies a grain is activated: `primary`, `prefer-local`, `random` or
+    /// On which of the hosts that hold its replicas a grain is activated: `primary`, `prefer-local`, `random` or
     /// `balanced`.
     #[serde(default = "usual_placement")]
     pub placement: String,

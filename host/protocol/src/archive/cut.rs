@@ -15,7 +15,7 @@ use granary_core::id::{Ballot, GrainName, HostId};
 pub struct Report<B> {
     /// Whether the record precedes a mark that counts.
     pub is_before_mark: bool,
-    /// Whether it answers a request to restate that was made after the marks.
+    /// Whether it responds to a request to restate that was made after the marks.
     pub is_answer: bool,
     /// What the host has accepted; `None` if it has nothing of the grain.
     pub state: Option<Reported<B>>,
@@ -80,8 +80,8 @@ struct Node<B> {
 #[derive(Debug, Default)]
 struct Replica {
     highest: Option<Rank>,
-    has_answered: bool,
-    /// Whether its last answer was that it has nothing.
+    has_responded: bool,
+    /// Whether its last response was that it has nothing.
     is_empty: bool,
 }
 
@@ -99,7 +99,7 @@ impl<B> Cut<B> {
             replicas: BTreeMap::new(),
         });
         let replica = history.replicas.entry(host).or_default();
-        replica.has_answered |= report.is_answer;
+        replica.has_responded |= report.is_answer;
         replica.is_empty = report.is_answer && report.state.is_none();
         let Some(state) = report.state else { return };
         replica.highest = replica.highest.max(Some(state.rank));
@@ -190,7 +190,7 @@ impl<B> History<B> {
     fn is_refuted(&self, rank: Rank, slot: &SlotReplicas) -> bool {
         let is_lower = |host: &&HostId| {
             let replica = self.replicas.get(*host);
-            replica.is_some_and(|replica| replica.has_answered && replica.highest < Some(rank))
+            replica.is_some_and(|replica| replica.has_responded && replica.highest < Some(rank))
         };
         let mut sets = slot
             .sources

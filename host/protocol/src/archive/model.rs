@@ -71,9 +71,9 @@ impl Archiver {
         }
         let due = self.world.chosen_tips;
         let mut marks = self.freeze(&tapes);
-        let (mut cut, mut answers) = (Cut::new(self.floors.clone()), BTreeMap::new());
+        let (mut cut, mut responses) = (Cut::new(self.floors.clone()), BTreeMap::new());
         for attempt in 0..3 {
-            self.read(&mut tapes, &marks, &answers, &mut cut);
+            self.read(&mut tapes, &marks, &responses, &mut cut);
             let doubts: Vec<usize> = cut
                 .doubts(|_| &slot)
                 .iter()
@@ -86,7 +86,7 @@ impl Archiver {
                 doubts.iter().for_each(|grain| self.world.take_over(*grain));
             }
             for (host, from) in self.restate(&mut tapes, &doubts) {
-                answers.entry(host).or_insert(from);
+                responses.entry(host).or_insert(from);
             }
         }
         marks.retain(|host, _| tapes.contains_key(host));
@@ -165,7 +165,7 @@ impl Archiver {
         &mut self,
         tapes: &mut BTreeMap<HostId, Mark>,
         marks: &BTreeMap<HostId, Mark>,
-        answers: &BTreeMap<HostId, usize>,
+        responses: &BTreeMap<HostId, usize>,
         cut: &mut Cut<(Id, bool)>,
     ) {
         tapes.retain(|host, next| {
@@ -184,7 +184,7 @@ impl Archiver {
                 });
                 let report = Report {
                     is_before_mark: marks.get(host).is_some_and(|mark| (at as u64) < mark.offset),
-                    is_answer: record.is_restated && answers.get(host).is_some_and(|from| at >= *from),
+                    is_answer: record.is_restated && responses.get(host).is_some_and(|from| at >= *from),
                     state,
                 };
                 cut.report(*host, name(record.grain), report);

@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The grain that saves the most calls between the hosts is chosen first. Then all grains that it has calls with are
-//! judged anew: a session whose players come to it has no reason to follow them. No host takes more work than it has
-//! room for, so a full host gets only as much as it gives.
+//! evaluated again: a session whose players come to it has no reason to follow them. No host takes more work than it
+//! has room for, so a full host gets only as much as it gives.
 //!
 //! The scheme is that of ActOp (Newell and others, *Optimizing Distributed Actor Systems for Dynamic Interactive
 //! Services*, 2016).

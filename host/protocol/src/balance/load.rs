@@ -14,7 +14,7 @@ const NEWEST: f64 = 0.5;
 /// Something that a host may run short of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Resource {
-    /// Processor time.
+    /// CPU time.
     Cpu,
     /// Memory.
     Memory,
@@ -33,7 +33,7 @@ impl Resource {
     }
 }
 
-/// An amount of a resource: microseconds of processor time a second, or bytes of memory.
+/// An amount of a resource: microseconds of CPU time a second, or bytes of memory.
 pub type Amount = u64;
 
 /// One host's load: the last report, and what the reports say on average.

@@ -20,7 +20,7 @@ impl Balancer {
     ) -> Vec<Output> {
         let mut balancer = self.clone();
         let mut asks = Vec::new();
-        for _ in 0..self.settings.patience {
+        for _ in 0..self.settings.sustained_seconds {
             asks.clear();
             let (load_reports, config) = (load_reports.to_vec(), config.clone());
             balancer.handle(now, Input::Tick { load_reports, config }, &mut asks);

@@ -1,6 +1,6 @@
-//! A cluster's load in virtual time: hosts with grains that want processor time, and figures that are old.
+//! A cluster's load in virtual time: hosts with grains that want CPU time, and stale load metrics.
 //!
-//! Each second a host serves its grains as far as its processor goes; the rest is lost. Reports come a second or two
+//! Each second a host serves its grains up to its CPU capacity; the rest is lost. Reports come a second or two
 //! late, and are a few per cent off.
 
 use std::collections::BTreeMap;
@@ -15,9 +15,9 @@ use granary_core::id::{GrainId, HostId};
 use granary_core::rng::Rng;
 use granary_core::time::Time;
 
-/// Processor time of one host: one processor.
+/// CPU time of one host: one CPU.
 const CAPACITY: f64 = 1e6;
-/// The most that a grain wants, in processors. Where all hosts are nearly full, none has room for a larger one.
+/// The most that a grain wants, in CPUs. Where all hosts are nearly full, none has room for a larger one.
 const LARGEST: f64 = 0.2;
 
 /// What one second was like.
@@ -46,7 +46,7 @@ pub(super) struct Simulation {
     config: Arc<Config>,
     /// The last reports, newest last.
     reports: Vec<Vec<(HostId, LoadReport)>>,
-    /// Work on each host that is no grain's, as a share of its processor.
+    /// Work on each host that is no grain's, as a share of its CPU.
     pub(super) other_work: Box<dyn Fn(u64, u8) -> f64>,
     /// Whether grains migrate at all.
     pub(super) balances: bool,
@@ -58,7 +58,7 @@ pub(super) fn host(number: u8) -> HostId {
     HostId([number; 16])
 }
 
-/// The configuration of these hosts, with copies where they were as far as possible.
+/// The configuration of these hosts, with replicas where they were as far as possible.
 pub(super) fn config(hosts: &[HostId], before: Option<&Config>) -> Arc<Config> {
     let member = |host: &HostId| Member {
         host: *host,
@@ -79,7 +79,7 @@ pub(super) fn config(hosts: &[HostId], before: Option<&Config>) -> Arc<Config> {
 }
 
 impl Simulation {
-    /// So many hosts and grains. Together the grains want `load` of all processors. The n-th wants `1/n^skew` of what
+    /// So many hosts and grains. Together the grains want `load` of all CPUs. The n-th wants `1/n^skew` of what
     /// the first does, but none more than [`LARGEST`].
     pub(super) fn new(hosts: u8, grains: usize, load: f64, skew: f64) -> Simulation {
         let ids: Vec<HostId> = (1..=hosts).map(host).collect();
@@ -150,14 +150,14 @@ impl Simulation {
         share(true) / share(false)
     }
 
-    /// One more host, which gets its part of the copies and has no grains yet.
+    /// One more host, which gets its part of the replicas and has no grains yet.
     pub(super) fn join(&mut self, number: u8) {
         let new = Balancer::new(host(number), Settings::default(), u64::from(number));
         self.hosts.insert(host(number), new);
         self.configure();
     }
 
-    /// A host dies. Its grains begin anew at other hosts that have their copies.
+    /// A host dies. Its grains are activated again on other hosts that hold their replicas.
     pub(super) fn kill(&mut self, number: u8) {
         let dead = host(number);
         self.hosts.remove(&dead);
@@ -234,9 +234,9 @@ impl Simulation {
                 if !self.hosts.contains_key(&to) {
                     continue;
                 }
-                let answer = self.tell(to, Input::Asked { resource, amount });
-                let [Output::Grant(amount)] = answer[..] else {
-                    panic!("{answer:?}");
+                let response = self.tell(to, Input::Asked { resource, amount });
+                let [Output::Grant(amount)] = response[..] else {
+                    panic!("{response:?}");
                 };
                 let work = self.work(id, (CAPACITY / demands[&id]).min(1.0));
                 let granted = Input::Granted {
@@ -283,8 +283,8 @@ impl Simulation {
                     work,
                     edges,
                 };
-                let answer = self.tell(to, offered);
-                let accepted = answer.iter().find_map(|output| match output {
+                let response = self.tell(to, offered);
+                let accepted = response.iter().find_map(|output| match output {
                     Output::Accept(grains) => Some(grains.clone()),
                     _ => None,
                 });
@@ -292,7 +292,7 @@ impl Simulation {
                     by: to,
                     grains: accepted.unwrap(),
                 };
-                migrations += self.migrate(&answer);
+                migrations += self.migrate(&response);
                 let chosen = self.tell(id, accepted);
                 migrations += self.migrate(&chosen);
             }

@@ -1,4 +1,4 @@
-//! Simulated clusters at rest and in trouble, and the machine's answers one by one.
+//! Simulated clusters, undisturbed and in trouble, and the machine's answers one by one.
 
 use super::simulation::{Simulation, host};
 use super::*;
@@ -92,7 +92,7 @@ fn grains_that_call_others_everywhere_soon_rest() {
     }
 }
 
-/// A host of three with one processor each, and 1 GiB of memory; the others have work for half of theirs.
+/// A host of three with one CPU each, and 1 GiB of memory; the others have work for half of theirs.
 struct World {
     balancer: Balancer,
     now: Time,

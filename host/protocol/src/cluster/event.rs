@@ -77,13 +77,13 @@ pub enum Input {
     Loaded {
         /// The grain that was read.
         grain: GrainId,
-        /// The state after all commits that the log was given before the question, or after later ones; `None` when it
+        /// The state after all commits that the log was given before the request, or after later ones; `None` when it
         /// can't be read.
         state: Option<GrainState>,
     },
     /// Membership sees a member change.
     Seen(MemberChange),
-    /// This host's load figures, for all members.
+    /// This host's load metrics, for all members.
     Load(LoadReport),
     /// Open an activation of a grain; answered by [`Output::Opened`]. An earlier activation of the grain on this host
     /// is dropped.

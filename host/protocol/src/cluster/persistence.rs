@@ -37,7 +37,7 @@ use crate::slot::Slot;
 use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{Ballot, GrainId, GrainName, Lsn, Seq};
 
-/// The first byte of a table. Commits begin with their form's number, which is another.
+/// The first byte of a table. Commits begin with their format number, which differs from it.
 pub const TABLE: u8 = b'T';
 /// How many grains one step takes out of the log. Stops a slot with many grains from keeping a host from its ballots.
 const REMOVED_AT_ONCE: usize = 256;
@@ -46,7 +46,7 @@ const REMOVED_AT_ONCE: usize = 256;
 pub trait Files {
     /// Appends a commit to the log and returns its place.
     fn append(&mut self, commit: &Commit) -> Lsn;
-    /// [`Files::append`] for a commit whose stored form, and that form's hash, are at hand.
+    /// [`Files::append`] for a commit whose encoding and hash are already computed.
     fn append_encoded(&mut self, commit: &Commit, _encoded: &[u8], _hash: CommitHash) -> Lsn {
         self.append(commit)
     }
@@ -114,7 +114,7 @@ enum Order {
 enum Place {
     /// The log alone, at this place.
     Log(Lsn),
-    /// The journal, in this form.
+    /// The journal, as this record.
     Journal(record::ReplicaRecord),
 }
 
@@ -310,7 +310,7 @@ impl Persistence {
         }
     }
 
-    /// Writes the journal anew: `snapshot` stands for all its records.
+    /// Rewrites the journal: `snapshot` stands for all its records.
     pub fn compact(&mut self, snapshot: impl Iterator<Item = ClusterRecord>, files: &mut dyn Files) {
         // First come deletions that the journal has forgotten and the log hasn't yet: the same grain may have a promise
         // since.
@@ -326,7 +326,7 @@ impl Persistence {
         self.hold(None, Order::Rewrite(records), files);
     }
 
-    /// Whether the journal waits to be written anew.
+    /// Whether the journal waits to be rewritten.
     pub fn is_compacting(&self) -> bool {
         self.held.iter().any(|held| matches!(held.what, Order::Rewrite(_)))
     }

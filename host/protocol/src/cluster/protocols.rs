@@ -498,10 +498,10 @@ impl Protocols {
             };
             match output {
                 directory::Output::Send { to, message } => self.send(to, PeerMessage::Directory(message), out),
-                directory::Output::AskHolder(question) => {
-                    let replica = self.replicas.replica(Slot::of(question.grain));
-                    let ballot = replica.and_then(|replica| replica.holder(now, question.grain));
-                    let input = directory::Input::Holder { question, ballot };
+                directory::Output::AskHolder(request) => {
+                    let replica = self.replicas.replica(Slot::of(request.grain));
+                    let ballot = replica.and_then(|replica| replica.holder(now, request.grain));
+                    let input = directory::Input::Holder { request, ballot };
                     self.route(now, routing::Input::Directory(input), out);
                 }
                 directory::Output::Outdated { grain, by } => out.push(Output::Outdated { grain, by }),

@@ -1,7 +1,7 @@
 //! A host's part in the chain: votes when it's a voter, proposes when it's time, learns in any case.
 //!
-//! - **Voting.** A voter makes promises and acceptances durable before it answers. Only a host that knows configuration
-//!   n votes on n+1: asked about another one, it sends the newer one or fetches it.
+//! - **Voting.** A voter makes promises and acceptances durable before it responds. Only a host that knows
+//!   configuration n votes on n+1: asked about another one, it sends the newer one or fetches it.
 //! - **Proposing.** Any voter may propose. So that two don't outbid each other, a voter waits half a second for each
 //!   live voter before it, by id. An outbid voter backs off. The proposer picks a configuration after a majority has
 //!   promised and left it free. There are three reasons to propose. The roster wishes other members; all hand-overs are
@@ -39,7 +39,7 @@ use crate::slot::{Slot, SlotSet};
 use granary_core::id::{Ballot, HostId};
 use granary_core::time::Time;
 
-/// The most answers that may wait for the disk. Further ones aren't sent, and the asker asks again. Stops peers from
+/// The most responses that may wait for the disk. Further ones aren't sent, and the asker asks again. Stops peers from
 /// filling the memory when the disk is slow.
 const WAITING_MOST: usize = 1024;
 /// The most hosts with another configuration that are remembered. Stops one host under many names from filling the

@@ -282,7 +282,7 @@ impl Config {
         self.slot(slot).replicas.hosts()
     }
 
-    /// All hosts that have, or may still have, copies of grains. A drained host is no member any more, and others may
+    /// All hosts that have, or may still have, replicas of grains. A drained host is no member any more, and others may
     /// not have taken everything over yet.
     pub fn holders(&self) -> BTreeSet<HostId> {
         let members = self.members.iter().map(|member| member.host);

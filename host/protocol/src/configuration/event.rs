@@ -9,7 +9,7 @@ use super::paxos::Acceptor;
 use crate::slot::{Slot, SlotSet};
 use granary_core::id::{Ballot, HostId};
 
-/// A host's weight and zone, which decide which copies it gets.
+/// A host's weight and zone, which decide which replicas it gets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     /// How much the host takes relative to the others.
@@ -31,7 +31,7 @@ impl Share {
 /// A host's state, as membership sees it. A hint: may trigger a proposal, never decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// The host answers, or is only suspected. A host without a known share doesn't become a member.
+    /// The host responds, or is only suspected. A host without a known share doesn't become a member.
     Alive(Option<Share>),
     /// Membership calls the host dead.
     Down,
@@ -42,7 +42,7 @@ pub enum Presence {
 /// An event for the chain.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Input {
-    /// This host founds a cluster. Only for a data folder that never was in one.
+    /// This host founds a cluster. Only for a data directory that never was in one.
     Found(Member),
     /// All records are replayed. The chain says again which configuration is in force, and begins to compare with
     /// others.
@@ -96,7 +96,7 @@ pub enum Output {
     /// This configuration is in force, durably. Numbers rise, some may be left out. This host need not be a member.
     Installed(Config),
     /// Another host has a different configuration of the same number. Agreement is broken, by a bug or a copied data
-    /// folder: a person has to look. Told once a host, whose votes and proposals count no more until a newer
+    /// directory: a person has to look. Told once a host, whose votes and proposals count no more until a newer
     /// configuration is known here.
     Forked {
         /// The number of both configurations.

@@ -39,7 +39,7 @@ fn host(n: u8) -> HostId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mutation {
     None,
-    /// A crash loses promises, as if they were answered before they are durable.
+    /// A crash loses promises, as if they were sent before they are durable.
     ForgetPromise,
     /// A proposer proposes its own value whatever was accepted before.
     IgnoreAccepted,

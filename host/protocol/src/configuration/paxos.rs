@@ -1,13 +1,13 @@
 //! One decree: how the voters of a configuration agree on its successor.
 //!
 //! Single-decree Paxos (Lamport, *Paxos Made Simple*, 2001, section 2.2). A proposer picks a ballot that nobody else
-//! has, and asks the voters to promise that they accept nothing below it. Each voter answers with the value that it has
-//! accepted. Once a majority has promised, the proposer takes over the value of the highest ballot among the answers.
-//! Only when there is none, the proposer is free. Then the voters are asked to accept the value; a majority of
-//! acceptances under one ballot decides. Two majorities share a voter, so a later ballot meets every value that may
+//! has, and asks the voters to promise that they accept nothing below it. Each voter responds with the value that it
+//! has accepted. Once a majority has promised, the proposer takes over the value of the highest ballot among the
+//! responses. Only when there is none, the proposer is free. Then the voters are asked to accept the value; a majority
+//! of acceptances under one ballot decides. Two majorities share a voter, so a later ballot meets every value that may
 //! have been decided.
 //!
-//! A voter makes promises and acceptances durable before it answers: else two majorities would share only a voter that
+//! A voter makes promises and acceptances durable before it responds: else two majorities would share only a voter that
 //! has forgotten. A ballot holds its proposer's incarnation, so a proposer keeps nothing: after a restart it has new
 //! ballots.
 //!
@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use granary_core::id::{Ballot, HostId};
 
-/// A voter's promise and accepted value. Both are durable before the voter's answer leaves.
+/// A voter's promise and accepted value. Both are durable before the voter's response leaves.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Acceptor<V> {
     promised: Option<Ballot>,
@@ -44,7 +44,7 @@ impl<V> Default for Acceptor<V> {
 
 impl<V: Clone> Acceptor<V> {
     /// Promises to accept nothing below `ballot`, and returns the value accepted so far (Paxos phase 1b). The same
-    /// ballot is promised again: the answer may have been lost.
+    /// ballot is promised again: the response may have been lost.
     pub fn promise(&mut self, ballot: Ballot) -> Result<Option<(Ballot, V)>, Outbid> {
         self.admit(ballot)?;
         Ok(self.accepted.clone())
@@ -148,13 +148,13 @@ impl<V: Clone> Attempt<V> {
         self.value.as_ref()
     }
 
-    /// Voters whose answer to the present question is still to come.
+    /// Voters that have not yet responded to the current request.
     pub fn missing(&self) -> impl Iterator<Item = HostId> + '_ {
-        let has_answered = |voter: &HostId| match self.value {
+        let has_responded = |voter: &HostId| match self.value {
             Some(_) => self.acceptances.contains(voter),
             None => self.promises.contains_key(voter),
         };
-        self.voters.iter().copied().filter(move |voter| !has_answered(voter))
+        self.voters.iter().copied().filter(move |voter| !has_responded(voter))
     }
 
     fn majority(&self) -> usize {
@@ -203,7 +203,7 @@ mod tests {
         let mut attempt = Attempt::new(ballot(5, 1), vec![host(1), host(2), host(3), host(4), host(5)]);
         assert_eq!(attempt.promised(host(1), Some((ballot(4, 2), 'x'))), None);
         assert_eq!(attempt.promised(host(1), None), None, "a voter counts once");
-        assert_eq!(attempt.promised(host(9), None), None, "a stranger doesn't count");
+        assert_eq!(attempt.promised(host(9), None), None, "a non-voter doesn't count");
         assert_eq!(attempt.promised(host(2), Some((ballot(3, 3), 'y'))), None);
         assert_eq!(attempt.promised(host(3), None), Some(Choice::Bound('x')));
     }

@@ -8,8 +8,8 @@ use granary_core::id::{Ballot, HostId};
 #[test]
 fn a_second_configuration_of_a_number_is_told_and_never_taken() {
     let (mut chain, config) = voter();
-    let stranger = host(7);
-    assert!(!config.is_voter(stranger));
+    let non_voter = host(7);
+    assert!(!config.is_voter(non_voter));
     let status = |from| Input::Received {
         from,
         message: Message::Status {
@@ -23,16 +23,16 @@ fn a_second_configuration_of_a_number_is_told_and_never_taken() {
         is_odd,
     };
     // One odd host stops nobody, and isn't listened to.
-    assert_eq!(handle(&mut chain, status(stranger)), [forked(stranger, false)]);
-    assert_eq!(handle(&mut chain, status(stranger)), []);
+    assert_eq!(handle(&mut chain, status(non_voter)), [forked(non_voter, false)]);
+    assert_eq!(handle(&mut chain, status(non_voter)), []);
     let ballot = Ballot {
         counter: 1_000,
-        host: stranger,
+        host: non_voter,
         incarnation: 1,
     };
     let asks = Message::Prepare { of: config.n, ballot };
     let asked = Input::Received {
-        from: stranger,
+        from: non_voter,
         message: asks,
     };
     assert_eq!(handle(&mut chain, asked), []);
@@ -40,7 +40,7 @@ fn a_second_configuration_of_a_number_is_told_and_never_taken() {
     let mut far = config.clone();
     far.n = config.n.next().next();
     let told = Input::Received {
-        from: stranger,
+        from: non_voter,
         message: Message::Decided(far),
     };
     assert_eq!(handle(&mut chain, told), []);

@@ -82,8 +82,8 @@ impl Roster {
         }
     }
 
-    /// Whether a host is expected to answer: membership doesn't call it down.
-    pub(super) fn answers(&self, host: HostId) -> bool {
+    /// Whether a host is expected to respond: membership doesn't call it down.
+    pub(super) fn is_responsive(&self, host: HostId) -> bool {
         !matches!(self.seen.get(&host), Some((Presence::Down, _)))
     }
 
@@ -126,12 +126,12 @@ impl Roster {
                 Some((Presence::Alive(None), _)) => wish.members.push(member.clone()),
                 _ if member.host == settings.me => wish.members.push(member.clone()),
                 missing => {
-                    let patience = patience(config, settings, left);
+                    let down_timeout = down_timeout(config, settings, left);
                     let member_since = self.members.get(&member.host).copied().unwrap_or(now);
                     let until = match missing {
-                        Some((_, since)) => patience.map(|nanos| member_since.max(*since).plus_nanos(nanos)),
+                        Some((_, since)) => down_timeout.map(|nanos| member_since.max(*since).plus_nanos(nanos)),
                         // The member may only be slow to begin, too: no hurry, even for one of two.
-                        None => patience.map(|nanos| member_since.plus_nanos(nanos.max(settings.times.down_nanos))),
+                        None => down_timeout.map(|nanos| member_since.plus_nanos(nanos.max(settings.times.down_nanos))),
                     };
                     if until.is_some_and(|until| is_due(now, until, &mut wish.due)) {
                         left -= 1;
@@ -169,7 +169,7 @@ impl Roster {
 }
 
 /// How long a member of `config` may be down when `left` members are left with it; `None` means for ever.
-fn patience(config: &Config, settings: &Settings, left: usize) -> Option<u64> {
+fn down_timeout(config: &Config, settings: &Settings, left: usize) -> Option<u64> {
     if config.members.len() == 2 && config.is_voter(settings.me) {
         Some(settings.times.pair_nanos)
     } else {
@@ -249,7 +249,7 @@ mod tests {
             }
         }
         assert_eq!(roster.seen.len(), HOSTS_MOST);
-        assert!(!roster.answers(host(0)), "a member that is down for longest");
+        assert!(!roster.is_responsive(host(0)), "a member that is down for longest");
         assert!((1..4).all(|n| roster.is_alive(host(n))));
         assert!(
             roster.seen.contains_key(&host(3 * HOSTS_MOST - 1)),

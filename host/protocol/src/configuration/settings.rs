@@ -29,7 +29,7 @@ pub struct Times {
     pub pair_nanos: u64,
     /// How much longer each next voter, by host id, waits before it proposes: two at once would outbid one another.
     pub stagger_nanos: u64,
-    /// After this time an unanswered question is asked again.
+    /// A request without a response is retried after this time.
     pub retry_nanos: u64,
     /// After this time an attempt without a majority is given up.
     pub attempt_nanos: u64,

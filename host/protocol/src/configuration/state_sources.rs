@@ -152,11 +152,11 @@ impl Model for Slots {
                 if missing.is_empty() {
                     actions.push(Action::Serve { host });
                 }
-                let answers = |from: &u8| state.hosts[usize::from(*from)].sealed <= n;
+                let responds = |from: &u8| state.hosts[usize::from(*from)].sealed <= n;
                 actions.extend(
                     missing
                         .into_iter()
-                        .filter(answers)
+                        .filter(responds)
                         .map(|from| Action::Hear { host, from, n }),
                 );
             }

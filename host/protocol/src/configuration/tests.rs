@@ -457,7 +457,7 @@ fn a_promise_is_on_the_disk_before_it_is_given() {
         from: host(from),
         message: Message::Prepare { of: config.n, ballot },
     };
-    assert_eq!(handle(&mut chain, ask(9)), [], "a stranger proposes nothing");
+    assert_eq!(handle(&mut chain, ask(9)), [], "a non-member proposes nothing");
     let out = handle(&mut chain, ask(1));
     let Some(Output::Persist { ticket, record }) = out.first().cloned() else {
         panic!("{out:?}")

@@ -11,7 +11,7 @@ use crate::slot::Slot;
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
-/// How often an asker is sent elsewhere at most. After that, the host that seems right to the asker has to answer.
+/// How often an asker is sent elsewhere at most. After that, the host that seems right to the asker has to respond.
 const DETOURS: u8 = 2;
 
 /// One grain that is being looked for.
@@ -34,7 +34,7 @@ pub(super) struct Asker {
     due: BTreeSet<(Time, GrainId)>,
 }
 
-/// A question to send, with its receiver.
+/// A request to send, with its receiver.
 pub(super) type Letter = (HostId, DirectoryMessage);
 
 impl Asker {
@@ -68,8 +68,8 @@ impl Asker {
         Ok(Some(letter))
     }
 
-    /// Takes an answer. Returns whether `from` was asked for the grain.
-    pub(super) fn answered(&mut self, from: HostId, grain: GrainId) -> bool {
+    /// Takes a response. Returns whether `from` was asked for the grain.
+    pub(super) fn handle_response(&mut self, from: HostId, grain: GrainId) -> bool {
         let waited = self.asks.get(&grain).is_some_and(|ask| ask.asked == from);
         if waited {
             self.remove(grain);
@@ -77,7 +77,7 @@ impl Asker {
         waited
     }
 
-    /// Asks the host that the answer names, or insists.
+    /// Asks the host that the response names, or insists.
     pub(super) fn sent_on(
         &mut self,
         now: Time,
@@ -92,7 +92,7 @@ impl Asker {
             None => {
                 ask.asked = host_view.primary(Slot::of(grain))?;
                 if ask.insist {
-                    // The host was told to answer and can't: it isn't a replica. One of both has an old configuration;
+                    // The host was told to respond and can't: it isn't a replica. One of both has an old configuration;
                     // the repeat is soon.
                     return None;
                 }
@@ -105,7 +105,7 @@ impl Asker {
         Some(letter(grain, ask, host_view))
     }
 
-    /// The questions to repeat now, and the grains for which nobody has answered.
+    /// The requests to retry now, and the grains for which nobody has responded.
     pub(super) fn due(&mut self, now: Time, host_view: &HostView, settings: &Settings) -> (Vec<Letter>, Vec<GrainId>) {
         let (mut letters, mut lost) = (Vec::new(), Vec::new());
         while let Some((at, grain)) = self.due.first().copied().filter(|(at, _)| *at <= now) {

@@ -21,7 +21,7 @@ pub enum Input {
     Load {
         /// The reporting host.
         from: HostId,
-        /// The host's load figures.
+        /// The host's load metrics.
         load_report: LoadReport,
     },
     /// A host says what is wrong with it; this one, too.
@@ -64,16 +64,16 @@ pub enum Input {
     },
     /// Answers [`Output::AskHolder`] at once.
     Holder {
-        /// The question, as it was asked.
-        question: Question,
+        /// The original request.
+        request: LocateRequest,
         /// The ballot that this host's replica has promised, unless the grain was released.
         ballot: Option<Ballot>,
     },
 }
 
-/// A question that the replica of this host has to help with.
+/// A request that the replica of this host has to help with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Question {
+pub struct LocateRequest {
     /// The host that asks.
     pub asker: HostId,
     /// The grain to find.
@@ -103,15 +103,15 @@ impl Located {
     }
 }
 
-/// Why there's no answer. Nothing has happened to the grain; asking later may help.
+/// Why the grain was not located. Nothing has happened to the grain; asking later may help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
     /// This host knows no configuration yet.
     NoConfig,
     /// Too many grains are being looked for.
     Busy,
-    /// No host that could know has answered in time.
-    NoAnswer,
+    /// No host that could know has responded in time.
+    NoResponse,
 }
 
 /// An action for the directory's host.
@@ -139,7 +139,7 @@ pub enum Output {
         why: Lost,
     },
     /// Ask the replica here whom it has promised; answer by [`Input::Holder`] at once.
-    AskHolder(Question),
+    AskHolder(LocateRequest),
     /// A peer says that a grain isn't where this host thought: a cache has to know.
     Moved {
         /// The missing grain.

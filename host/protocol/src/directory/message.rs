@@ -9,7 +9,7 @@ use granary_core::id::{Ballot, GrainId, HostId};
 /// A message between two hosts' directories. Any of them may be lost, doubled or late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DirectoryMessage {
-    /// Where is this grain, or where shall it be? Answered by `At`, `Grant` or `Elsewhere`.
+    /// Where is this grain, or where shall it be? The response is `At`, `Grant` or `Elsewhere`.
     Locate {
         /// The configuration by which the sender chose whom to ask.
         n: ConfigNumber,
@@ -19,7 +19,7 @@ pub enum DirectoryMessage {
         not_here: Option<HostId>,
         /// How to place the grain when it's nowhere.
         policy: Policy,
-        /// Answer although another host would be the one to ask: that one doesn't, or seems dead to the sender.
+        /// Respond although another host would be the one to ask: that one doesn't, or seems dead to the sender.
         insist: bool,
     },
     /// The grain is active on the ballot's host.
@@ -47,7 +47,7 @@ pub enum DirectoryMessage {
         /// The primary, as the sender sees it.
         primary: Option<HostId>,
     },
-    /// The sender has these activations. Answered by `Registered`.
+    /// The sender has these activations. The response is `Registered`.
     Register {
         /// The configuration by which the sender chose whom to tell.
         n: ConfigNumber,

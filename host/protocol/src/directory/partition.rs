@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::event::{Located, Question};
+use super::event::{LocateRequest, Located};
 use super::host_view::HostView;
 use super::settings::Settings;
 use crate::placement::{Candidates, Loads, place};
@@ -76,15 +76,15 @@ impl Partition {
     }
 
     /// Locates a grain without asking the replica: by a known activation, or a host that was just told to make one.
-    pub(super) fn locate(&mut self, now: Time, question: &Question, host_view: &HostView) -> Option<Located> {
-        let not_here = |host| question.not_here == Some(host);
-        match self.find(question.grain, host_view) {
+    pub(super) fn locate(&mut self, now: Time, request: &LocateRequest, host_view: &HostView) -> Option<Located> {
+        let not_here = |host| request.not_here == Some(host);
+        match self.find(request.grain, host_view) {
             // No ballot is needed: the asker has been to that host, and knows of no activation.
-            Some(known) if not_here(known.host) => self.remove(question.grain),
+            Some(known) if not_here(known.host) => self.remove(request.grain),
             Some(known) => return Some(Located::At(known)),
             None => {}
         }
-        let grant = self.grants.get(&question.grain)?;
+        let grant = self.grants.get(&request.grain)?;
         let holds = grant.until > now && host_view.is_up(grant.host) && !not_here(grant.host);
         holds.then_some(Located::Granted(grant.host, grant.above))
     }
@@ -93,7 +93,7 @@ impl Partition {
     pub(super) fn settle(
         &mut self,
         now: Time,
-        question: &Question,
+        request: &LocateRequest,
         holder: Option<Ballot>,
         (host_view, loads, rng): (&HostView, &Loads, &mut Rng),
         settings: &Settings,
@@ -102,15 +102,15 @@ impl Partition {
         let host = match holder.filter(|ballot| !host_view.is_gone(*ballot)) {
             // The holder lives but has no activation to be found. Any other host would pre-empt it, so it's the
             // holder's turn again.
-            Some(ballot) if question.not_here == Some(ballot.host) => ballot.host,
+            Some(ballot) if request.not_here == Some(ballot.host) => ballot.host,
             Some(ballot) => return Located::At(ballot),
             None => {
                 let candidates = Candidates {
                     primary: host_view.me,
-                    asker: question.asker,
-                    hosts: &host_view.replicas(Slot::of(question.grain)),
+                    asker: request.asker,
+                    hosts: &host_view.replicas(Slot::of(request.grain)),
                 };
-                place(now, question.policy, &candidates, loads, rng)
+                place(now, request.policy, &candidates, loads, rng)
             }
         };
         if self.grants.len() >= settings.asks_most {
@@ -118,7 +118,7 @@ impl Partition {
         }
         if self.grants.len() < settings.asks_most {
             let until = now.plus_nanos(settings.grant_nanos);
-            self.grants.insert(question.grain, Grant { host, above, until });
+            self.grants.insert(request.grain, Grant { host, above, until });
         }
         Located::Granted(host, above)
     }

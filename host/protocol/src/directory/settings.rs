@@ -9,9 +9,9 @@ pub struct Settings {
     pub places_most: usize,
     /// Grains that may be looked for at a time. Stops a burst of cold requests from eating memory.
     pub asks_most: usize,
-    /// After this time a question is sent again.
+    /// A request is retried after this time.
     pub ask_again_nanos: u64,
-    /// After this time a question is given up.
+    /// A request times out after this time.
     pub give_up_nanos: u64,
     /// After this time a registration is sent again. The time doubles with each repeat, up to ten times the first.
     pub register_again_nanos: u64,
@@ -19,7 +19,7 @@ pub struct Settings {
     pub jitter_nanos: u64,
     /// A grain that was granted to a host is granted to no other for so long.
     pub grant_nanos: u64,
-    /// A host's load figures are believed for so long.
+    /// A host's load metrics are valid for this long.
     pub load_report_nanos: u64,
 }
 

@@ -70,7 +70,7 @@ struct World {
     away: Vec<HostId>,
     /// The promises of the replicas.
     holders: BTreeMap<GrainId, Ballot>,
-    /// All outputs but messages and questions to replicas.
+    /// All outputs but messages and requests to replicas.
     said: Vec<(HostId, Output)>,
     sent: Vec<DirectoryMessage>,
 }
@@ -113,9 +113,9 @@ impl World {
                         self.sent.push(message.clone());
                         queue.push_back((to, Input::Received { from: at, message }));
                     }
-                    Output::AskHolder(question) => {
-                        let ballot = self.holders.get(&question.grain).copied();
-                        queue.push_front((at, Input::Holder { question, ballot }));
+                    Output::AskHolder(request) => {
+                        let ballot = self.holders.get(&request.grain).copied();
+                        queue.push_front((at, Input::Holder { request, ballot }));
                     }
                     other => self.said.push((at, other)),
                 }
@@ -154,11 +154,11 @@ impl World {
                 policy,
             },
         );
-        self.answer(from)
+        self.response(from)
     }
 
-    fn answer(&self, at: u8) -> Located {
-        let answers: Vec<_> = self
+    fn response(&self, at: u8) -> Located {
+        let responses: Vec<_> = self
             .said
             .iter()
             .filter_map(|(who, output)| match output {
@@ -166,8 +166,8 @@ impl World {
                 _ => None,
             })
             .collect();
-        assert_eq!(answers.len(), 1, "{:?}", self.said);
-        answers[0]
+        assert_eq!(responses.len(), 1, "{:?}", self.said);
+        responses[0]
     }
 
     fn kill(&mut self, number: u8, status: MemberStatus) {
@@ -245,7 +245,7 @@ fn two_who_ask_at_a_time_are_sent_to_the_same_host() {
                 policy: Policy::Random,
             },
         );
-        world.answer(from)
+        world.response(from)
     };
     let first = ask(2);
     assert!(
@@ -311,9 +311,9 @@ fn a_live_holder_is_pre_empted_by_nobody() {
             ballot: ballot(8, 4),
         },
     );
-    let answer = world.locate(2, grain(1), Some(4));
+    let response = world.locate(2, grain(1), Some(4));
     assert_eq!(
-        answer,
+        response,
         Located::Granted(host(4), 8),
         "it has promises and no activation: its turn again"
     );
@@ -383,14 +383,14 @@ fn whoever_does_not_hold_a_slot_says_whom_to_ask() {
 }
 
 #[test]
-fn an_asker_who_alone_suspects_the_primary_gets_an_answer_from_the_next() {
+fn an_asker_who_alone_suspects_the_primary_gets_a_response_from_the_next() {
     let mut world = World::new(4, &[1, 2, 3]);
     world.input(4, Input::Seen(seen(1, MemberStatus::Suspect)));
     assert_eq!(world.locate(4, grain(1), None), Located::Granted(host(2), 0));
 }
 
 #[test]
-fn a_lost_question_is_asked_again_and_given_up_in_the_end() {
+fn a_lost_request_is_retried_and_finally_times_out() {
     let mut world = World::new(4, &[1, 2, 3]);
     world.away.push(host(1));
     world.input(
@@ -404,7 +404,7 @@ fn a_lost_question_is_asked_again_and_given_up_in_the_end() {
     world.run(150);
     world.away.clear();
     world.run(100);
-    assert_eq!(world.answer(4), Located::Granted(host(1), 0));
+    assert_eq!(world.response(4), Located::Granted(host(1), 0));
 
     world.said.clear();
     world.away.push(host(1));
@@ -417,13 +417,13 @@ fn a_lost_question_is_asked_again_and_given_up_in_the_end() {
         },
     );
     world.run(5_100);
-    let why = Lost::NoAnswer;
+    let why = Lost::NoResponse;
     assert_eq!(world.said, [(host(4), Output::Unlocated { grain: grain(2), why })]);
     assert_eq!(world.hosts[&host(4)].deadline(), None);
 }
 
 #[test]
-fn a_question_moves_on_when_who_was_asked_dies() {
+fn a_request_goes_to_the_next_host_when_its_target_dies() {
     let mut world = World::new(4, &[1, 2, 3]);
     world.away.push(host(1));
     world.input(
@@ -435,7 +435,7 @@ fn a_question_moves_on_when_who_was_asked_dies() {
         },
     );
     world.kill(1, MemberStatus::Down);
-    assert_eq!(world.answer(4), Located::Granted(host(2), 0), "without a wait");
+    assert_eq!(world.response(4), Located::Granted(host(2), 0), "without a wait");
 }
 
 #[test]
@@ -469,7 +469,7 @@ fn nobody_registers_for_another_host() {
 }
 
 #[test]
-fn answers_of_others_than_who_was_asked_count_for_nothing() {
+fn responses_from_hosts_that_were_not_asked_are_ignored() {
     let mut world = World::new(4, &[1, 2, 3]);
     world.away.push(host(1));
     world.input(
@@ -522,7 +522,7 @@ fn what_a_primary_knows_is_bounded_and_the_dead_make_room() {
         },
     );
     assert_eq!(one.places(), 1);
-    // Questions are bounded, too: with two grains on the way, a third is refused.
+    // Requests are bounded, too: with two grains on the way, a third is refused.
     let mut out = Vec::new();
     let mut alone = Directory::new(
         host(4),

@@ -2,8 +2,8 @@
 //!
 //! News is sent a bounded number of times. In a large cluster, after losses, or when hundreds start at once, some host
 //! misses some. So each host now and then sends a random member a sum over all members that it sees active. If the sums
-//! differ, the other answers with a page of its members, by host id, and the first asks on from there. While all agree,
-//! that's one small datagram; a cluster's size doesn't matter.
+//! differ, the other responds with a page of its members, by host id, and the first asks on from there. While all
+//! agree, that's one small datagram; a cluster's size doesn't matter.
 //!
 //! **Not here:** what to do with the members: foca takes them in like any news.
 
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_read_back_and_every_cut_is_an_error() {
+    fn a_request_round_trips_and_every_truncation_is_an_error() {
         let wire = Wire::new(b"one");
         let datagram = ask(wire, &identity(1), HostId([2; 16]), 77);
         let (sender, roll) = read(wire, &datagram).unwrap();

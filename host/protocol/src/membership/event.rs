@@ -59,8 +59,8 @@ pub enum Output {
         /// How often this host has come back since the start.
         renewal: u32,
     },
-    /// Others know a later start of this very host: its folder was copied, and this process isn't the host any more.
-    /// The process has to end at once; the machine does nothing more.
+    /// Others know a later start of this very host: its data directory was copied, and this process isn't the host any
+    /// more. The process has to end at once; the machine does nothing more.
     Superseded {
         /// Number of the later start.
         by: u32,

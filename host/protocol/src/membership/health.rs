@@ -1,8 +1,8 @@
 //! How far this host trusts its own clock and network.
 //!
 //! A host that is starved of CPU sees everybody fail its probes, and would have healthy members called dead. So a host
-//! first suspects itself: each failed probe raises a score, and each direct answer lowers it. The higher the score, the
-//! longer a member that this host suspects has time to object. The idea is Lifeguard's (Dadgar, Phillips, Currey:
+//! first suspects itself: each failed probe raises a score, and each direct response lowers it. The higher the score,
+//! the longer a member that this host suspects has time to object. The idea is Lifeguard's (Dadgar, Phillips, Currey:
 //! "Lifeguard: local health awareness for more accurate failure detection", 2018, section IV).
 //!
 //! **Not here:** that paper's shrinking suspicion and its buddy system.
@@ -25,7 +25,7 @@ impl Health {
         self.score = self.most.min(self.score + 1);
     }
 
-    /// A probe was answered.
+    /// A probe got a response.
     pub(super) fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
     }

@@ -10,7 +10,7 @@ use granary_core::id::HostId;
 /// identities equal. Members state their addresses themselves, and a host that moves does so by a new start.
 #[derive(Clone, Copy, Debug)]
 pub struct Identity {
-    /// The host: the same for the life of its data folder.
+    /// The host: the same for the life of its data directory.
     pub host: HostId,
     /// The host's n-th start; kept on its disk.
     pub incarnation: u32,

@@ -1,4 +1,4 @@
-//! Takes in datagrams for the membership machine: checks who may send them and what they bring in, and answers
+//! Takes in datagrams for the membership machine: checks who may send them and what they bring in, and responds to
 //! anti-entropy.
 
 use foca::{Member, State};
@@ -109,9 +109,9 @@ impl Membership {
     }
 
     fn check_room(&self, named: impl Iterator<Item = HostId>) -> Result<(), DropReason> {
-        let strangers = named.filter(|host| self.view.member(*host).is_none()).count();
+        let unknown_hosts = named.filter(|host| self.view.member(*host).is_none()).count();
         let room = self.settings.hosts_most.saturating_sub(self.view.len());
-        if strangers <= room {
+        if unknown_hosts <= room {
             Ok(())
         } else {
             Err(DropReason::TooManyHosts)
@@ -187,7 +187,7 @@ impl Membership {
     /// Tells suspects that they are suspected, so that they object.
     ///
     /// foca tells of a suspicion a bounded number of times, maybe while the suspect can't be reached. When this host
-    /// takes a new identity, foca drops the timers that would call suspects down. A suspect that goes on answering
+    /// takes a new identity, foca drops the timers that would call suspects down. A suspect that goes on responding
     /// would stay one for ever.
     fn accuse(&self, out: &mut Vec<Output>) {
         let states = self.foca.iter_membership_state();

@@ -1,14 +1,14 @@
-//! Which of the processes that show one host's identity is that host: a folder may be copied, or come back from a
-//! backup.
+//! Which of the processes that show one host's identity is that host: a data directory may be copied, or come back from
+//! a backup.
 //!
 //! A host is its disk: commits that it has acknowledged are there, and quorums count on them. So each process says by
 //! its certificate which *life* of the host it is. Each other host believes one life at a time:
 //!
-//! - While the known life answers, another one is a **rival**. A rival has to wait until the known life's connections
+//! - While the known life responds, another one is a **rival**. A rival has to wait until the known life's connections
 //!   are over, a moment after its death. At the same address a new life needn't wait: two processes can't have one
 //!   address, so the earlier one is dead.
 //! - A life that isn't later than the known one, by number of start, is **superseded** for good. Of two with the same
-//!   number the second to come is: both can't be of one folder.
+//!   number the second to come is: both can't come from one data directory.
 //! - A life is **rewound** if its log begins before a place that the host has called durable: a backup, a copy, a
 //!   repaired log. Quorums count on acknowledged commits that this life hasn't got. The host that finds a rewound life
 //!   tells the others. Otherwise a host that missed the last acknowledgement would take this life for the host, and
@@ -36,12 +36,12 @@ const ADDRESSES_MOST: usize = 4;
 /// eating memory.
 const HOSTS_MOST: usize = 4_096;
 
-/// One process on a host's folder.
+/// One process on a host's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Life {
     /// The host's n-th start; kept on its disk.
     pub incarnation: u32,
-    /// Drawn at the start: processes on copies of one folder may have the same incarnation.
+    /// Drawn at the start: processes on copies of one data directory may have the same incarnation.
     pub draw: u64,
     /// The log was durable up to here at the start.
     pub began: Lsn,
@@ -50,7 +50,7 @@ pub struct Life {
 /// Why a process isn't believed to be the host that it says it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// Another process is the host, and answers at this address or through a relay. The doubt may end later.
+    /// Another process is the host, and responds at this address or through a relay. The doubt may end later.
     Rival(Option<SocketAddr>),
     /// A start with this number is known already; the doubt is final.
     Superseded(u32),
@@ -151,7 +151,7 @@ impl Lives {
         let Some(known) = self.0.get_mut(&host) else { return };
         known.durable = known.durable.max(durable);
         if known.life == rewound {
-            // The host itself may have the same number, which it has counted by its own folder.
+            // The host itself may have the same number, which it has counted in its own data directory.
             let before = rewound.incarnation.saturating_sub(1);
             known.life = Life {
                 incarnation: before,
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_waits_while_the_other_answers_and_the_other_goes_on() {
+    fn a_copy_waits_while_the_other_responds_and_the_other_goes_on() {
         let (mut lives, first) = known();
         let copy = life(4, 2, 60);
         assert_eq!(lives.meet(HOST, copy, at(2)), Err(Doubt::Rival(at(1))));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_older_than_what_was_acknowledged_is_never_taken() {
+    fn a_data_directory_older_than_what_was_acknowledged_is_never_taken() {
         let (mut lives, first) = known();
         lives.part(HOST, first);
         let old = life(4, 2, 49);

@@ -54,7 +54,7 @@ impl Reconnect {
         }
     }
 
-    /// Drops addresses that nobody has answered at for `nanos`, unless their hosts are in the configuration.
+    /// Drops addresses at which nobody has responded for `nanos`, unless their hosts are in the configuration.
     pub(super) fn forget(&mut self, now: Time, nanos: u64) {
         let configured = &self.configured;
         self.book

@@ -16,7 +16,7 @@ pub(super) struct Said {
     pub(super) submitted: Vec<(Timer<Identity>, Duration)>,
     /// The host and number of a begun probe.
     pub(super) pinged: Option<(HostId, u8)>,
-    /// The host and number of an answered probe.
+    /// The host and number of an acknowledged probe.
     pub(super) acked: Option<(HostId, u8)>,
     /// The host of a failed probe.
     pub(super) failed: Option<HostId>,

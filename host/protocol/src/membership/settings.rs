@@ -12,7 +12,7 @@ const MILLI: u64 = 1_000_000;
 pub struct Settings {
     /// One random member is probed in each such period.
     pub probe_nanos: u64,
-    /// A direct answer is awaited for this long, then others are asked to try.
+    /// A direct response is awaited for this long, then others are asked to try.
     pub rtt_nanos: u64,
     /// How long a suspect has to object, if this host is healthy.
     pub suspicion_nanos: u64,
@@ -34,7 +34,7 @@ pub struct Settings {
     /// One random member is asked this often whether it knows the same, in case gossip left holes.
     pub anti_entropy_nanos: u64,
     /// After a new member was seen, one random member is asked this soon. As long as a member is suspected, this is the
-    /// pause between two such questions, and between two accusations.
+    /// pause between two such requests, and between two accusations.
     pub hurried_anti_entropy_nanos: u64,
     /// A host that is gone is forgotten after this.
     pub forget_nanos: u64,

@@ -1,5 +1,5 @@
-//! Tests of membership, on a network in virtual time. With `--nocapture` the tests print their figures.
-#![allow(clippy::print_stdout, reason = "figures are shown when somebody asks for them")]
+//! Tests of membership, on a network in virtual time. With `--nocapture` the tests print their results.
+#![allow(clippy::print_stdout, reason = "results are shown when somebody asks for them")]
 
 mod net;
 
@@ -132,7 +132,8 @@ fn a_fast_restart_shows_as_the_death_of_the_earlier_start() {
 fn a_host_that_hears_of_its_own_later_start_is_over_at_once() {
     for seed in 0..20 {
         let mut net = Net::settled(5, seed);
-        // Host 3's folder is copied and started elsewhere; hosts that are cut off from host 3 take the copy for it.
+        // Host 3's data directory is copied and started elsewhere; hosts that are cut off from host 3 take the copy for
+        // it.
         net.cut(&[3]);
         net.run(5 * SECOND);
         let later = Identity::new(host_id(3), 2, address(9));

@@ -4,9 +4,9 @@
 //! suspicion's end depends on the health score, which may change meanwhile. Of the times to forget a host only the last
 //! counts.
 //!
-//! A host that wasn't scheduled for a while comes back to timers that are all overdue. A probe whose answer lies unread
-//! in a queue would fail at once. Suspects whose objections lie there would be called down. Others didn't fail to
-//! answer in this time, so it's taken out: timers run on this host's *waking* time.
+//! A host that wasn't scheduled for a while comes back to timers that are all overdue. A probe whose response lies
+//! unread in a queue would fail at once. Suspects whose objections lie there would be called down. Others didn't fail
+//! to respond in this time, so it's taken out: timers run on this host's *waking* time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

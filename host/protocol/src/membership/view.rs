@@ -13,9 +13,9 @@ use granary_core::time::Time;
 /// A member's status, as it seems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberStatus {
-    /// The member answers.
+    /// The member responds.
     Alive,
-    /// Some host got no answer. The member may still object, and counts as there.
+    /// Some host got no response. The member may still object, and counts as there.
     Suspect,
     /// The member didn't object in time.
     Down,

@@ -1,5 +1,5 @@
-//! The form of a gossip datagram: a byte for kind and version, 4 bytes that tell clusters apart, then foca's header and
-//! updates.
+//! The format of a gossip datagram: a byte for kind and version, 4 bytes that tell clusters apart, then foca's header
+//! and updates.
 //!
 //! Written by hand: every byte is sent some ten times for each change, and a member should fit in 30 bytes. The
 //! receiver knows its own address, so a message leaves it out.
@@ -52,9 +52,9 @@ pub(super) struct MemberUpdates {
 }
 
 impl Wire {
-    /// foca's datagrams, in the first form.
+    /// foca's datagrams, in the first format.
     const SWIM: u8 = 1;
-    /// Anti-entropy's datagrams ([`super::anti_entropy`]), in the first form.
+    /// Anti-entropy's datagrams ([`super::anti_entropy`]), in the first format.
     pub(super) const ROLL: u8 = 2;
     // The transport uses kind 3 for link messages.
 

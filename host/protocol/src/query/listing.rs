@@ -17,11 +17,11 @@ enum State {
     Ready,
     /// The host was asked for more at this time.
     Asked(Time),
-    /// The host has failed to answer, and is asked again at this time.
+    /// The host has failed to respond, and is asked again at this time.
     Paused(Time),
     /// The host has listed all.
     Through,
-    /// The host doesn't answer.
+    /// The host doesn't respond.
     Silent,
 }
 
@@ -136,9 +136,9 @@ impl Listing {
     }
 
     /// Hosts that haven't been given up. Each has listed what it has of every merged grain.
-    pub(super) fn answering(&self) -> BTreeSet<HostId> {
-        let answering = self.hosts.iter().filter(|(_, list)| list.state != State::Silent);
-        answering.map(|(host, _)| *host).collect()
+    pub(super) fn responding(&self) -> BTreeSet<HostId> {
+        let responding = self.hosts.iter().filter(|(_, list)| list.state != State::Silent);
+        responding.map(|(host, _)| *host).collect()
     }
 
     /// Hosts that will be asked again, and when.

@@ -1,6 +1,6 @@
 //! How fast a host reads grains for queries, so that its calls go first.
 //!
-//! Delay shows that others want the processors, as it shows in LEDBAT (RFC 6817) that others want the network. A grain
+//! Delay shows that others want the CPUs, as it shows in LEDBAT (RFC 6817) that others want the network. A grain
 //! that takes long halves the share of the time that reading gets. While grains take some ten microseconds each, as they
 //! should, the share grows again slowly.
 
@@ -8,12 +8,12 @@
 const WHOLE: u64 = 16;
 /// The least share: a query gets on also on a host that is full.
 const LEAST: u64 = 1;
-/// A grain that takes so many nanoseconds has waited for a processor, or its method computes for long.
+/// A grain that takes so many nanoseconds has waited for a CPU, or its method computes for long.
 const LONG: u64 = 1_000_000;
 /// After so many nanoseconds of reading without such a grain the share grows.
 const CALM: u64 = 1_000_000;
 /// The shortest and the longest rest, in nanoseconds. A timer can't do less than the first. A read that took longer than
-/// the second has waited for a processor, and so has rested already.
+/// the second has waited for a CPU, and so has rested already.
 const RESTS: (u64, u64) = (1_000_000, 10_000_000);
 
 /// The pace of all queries' reads on one host.

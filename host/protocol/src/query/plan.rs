@@ -53,7 +53,7 @@ pub(super) struct Sight<'a> {
     /// The grain's replicas; `None` on a standalone host.
     pub(super) slot: Option<&'a SlotReplicas>,
     /// The hosts that have listed the grain if they have it.
-    pub(super) answering: &'a BTreeSet<HostId>,
+    pub(super) responding: &'a BTreeSet<HostId>,
     /// Whether a change may have been acknowledged that no list shows.
     pub(super) may_hide_changes: bool,
 }
@@ -72,7 +72,7 @@ pub(super) fn choose(sight: &Sight<'_>, listed: &[(HostId, Presence)]) -> (Way, 
     let mut readers = hosts(&|has| has.is_readable && has.head.is_some_and(|head| head.hash == newest.hash));
     let is_covered = |hosts: &BTreeSet<HostId>| sight.slot.is_none_or(|slot| slot.is_covered_by(hosts));
     // Without a quorum a call would fail. The newest replica is better than nothing, and the query gives no share.
-    if is_covered(sight.answering) {
+    if is_covered(sight.responding) {
         if !residents.is_empty() {
             return (Way::Resident, residents);
         }

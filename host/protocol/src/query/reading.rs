@@ -7,7 +7,7 @@ use super::plan::Way;
 use granary_core::id::{GrainKey, HostId};
 use granary_core::time::Time;
 
-/// Grains in a batch: enough that the way there and back costs little, and so few that a host soon answers.
+/// Grains in a batch: enough that the way there and back costs little, and so few that a host soon responds.
 const BATCH: usize = 200;
 /// Batches that a host has at a time: while it reads one, the next is on its way.
 const AT_ONCE: usize = 2;
@@ -18,7 +18,7 @@ const CALLS: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(pub u64);
 
-/// What has become of a batch's grains. A host may stop early, to answer in time: the rest is asked again.
+/// What has become of a batch's grains. A host may stop early, to respond in time: the rest is asked again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Grains that have answered.
@@ -125,8 +125,8 @@ impl Reading {
         }
     }
 
-    /// Takes the answer to a batch, and returns when it was asked for. Otherwise the answer doesn't count. It then comes
-    /// too late, or it's from the named host and makes no sense.
+    /// Takes the response to a batch, and returns when it was asked for. Otherwise the response doesn't count. It then
+    /// comes too late, or it's from the named host and makes no sense.
     pub(super) fn take(&mut self, id: BatchId, tally: &Tally) -> Result<Time, Option<HostId>> {
         let Entry::Occupied(batch) = self.batches.entry(id) else {
             return Err(None);
@@ -159,7 +159,7 @@ impl Reading {
         Ok(asked)
     }
 
-    /// Takes all grains from a host that doesn't answer, for others to read.
+    /// Takes all grains from a host that doesn't respond, for others to read.
     pub(super) fn silence(&mut self, host: HostId) -> Vec<Grain> {
         let theirs = self.batches.extract_if(.., |_, batch| batch.host == host);
         let mut left: Vec<Grain> = theirs.flat_map(|(_, batch)| batch.grains).collect();

@@ -66,9 +66,9 @@ struct World {
     grains: BTreeMap<GrainKey, BTreeMap<HostId, Presence>>,
     /// What every host reports about itself.
     lister: Option<Lister>,
-    /// Hosts that answer nothing before this time.
+    /// Hosts that do not respond before this time.
     delayed: BTreeMap<HostId, Time>,
-    /// When hosts stop answering.
+    /// When hosts stop responding.
     frozen: BTreeMap<HostId, Time>,
     /// When hosts die, which those that ask them notice.
     dead: BTreeMap<HostId, Time>,
@@ -80,7 +80,7 @@ struct World {
 struct Outcome {
     completeness: Completeness,
     took: u64,
-    /// Grains with the host whose answer counted.
+    /// Grains with the host whose response counted.
     taken: BTreeMap<GrainKey, HostId>,
 }
 
@@ -88,12 +88,12 @@ impl World {
     fn new(seed: u64, hosts: usize, grains: usize) -> World {
         let config = config(hosts);
         let key = |number| GrainKey::new(&format!("{number:05}")).unwrap();
-        let copies = |key: &GrainKey| {
+        let replicas = |key: &GrainKey| {
             let replicas = config.replicas(Slot::of(name(key).id()));
             replicas.iter().map(|host| (*host, stored(2))).collect()
         };
         World {
-            grains: (0..grains).map(key).map(|key| (key.clone(), copies(&key))).collect(),
+            grains: (0..grains).map(key).map(|key| (key.clone(), replicas(&key))).collect(),
             lister: Some(Lister::new(Durability::Committed, true, Some(&config))),
             delayed: BTreeMap::new(),
             config: Arc::new(config),
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// Reads as many grains as fit into `nanos`. Returns the answer and the grains read.
+    /// Reads as many grains as fit into `nanos`. Returns the response and the grains read.
     fn read(&self, host: HostId, mut keys: Vec<(GrainKey, Way)>, nanos: u64) -> (Tally, Vec<GrainKey>) {
         let fit = nanos.checked_div(self.read_nanos);
         keys.truncate(fit.map_or(usize::MAX, |fit| fit.max(1) as usize));
@@ -146,17 +146,17 @@ impl World {
         (tally, keys.into_iter().map(|(key, _)| key).collect())
     }
 
-    /// When and what a host answers, unless it is frozen.
-    fn answer(&mut self, now: Time, asked: HostId, answer: Input, work: u64) -> Option<(Time, Input)> {
+    /// The time and content of a host's response, unless it is frozen.
+    fn respond(&mut self, now: Time, asked: HostId, response: Input, work: u64) -> Option<(Time, Input)> {
         let then = now.plus_nanos(self.rng.below(2 * MS) + work);
         let then = self.delayed.get(&asked).map_or(then, |delayed| then.max(*delayed));
         if self.frozen.get(&asked).is_some_and(|time| *time <= then) {
             return None;
         }
-        Some(match (self.dead.get(&asked).filter(|time| **time <= then), answer) {
+        Some(match (self.dead.get(&asked).filter(|time| **time <= then), response) {
             (Some(died), Input::Listed { .. }) => (now.max(*died).plus_nanos(MS), Input::Unlisted(asked)),
             (Some(died), _) => (now.max(*died).plus_nanos(MS), Input::Unread(asked)),
-            (None, answer) => (then, answer),
+            (None, response) => (then, response),
         })
     }
 
@@ -187,7 +187,7 @@ impl World {
             let mut out = Vec::new();
             query.handle(now, input, &mut out);
             for output in out {
-                let (asked, answer, work) = match output {
+                let (asked, response, work) = match output {
                     Output::List(host, after) => (host, self.list(host, after.as_ref()), 0),
                     Output::Call(key) => {
                         calls.push(key);
@@ -215,9 +215,9 @@ impl World {
                         };
                     }
                 };
-                if let Some((then, answer)) = self.answer(now, asked, answer, work) {
+                if let Some((then, response)) = self.respond(now, asked, response, work) {
                     number += 1;
-                    events.insert((then, number), answer);
+                    events.insert((then, number), response);
                 }
             }
         }
@@ -339,7 +339,7 @@ fn without_the_time_to_read_all_the_rest_is_counted() {
 }
 
 #[test]
-fn a_grain_is_read_where_it_is_in_memory_or_else_a_copy() {
+fn a_grain_is_read_where_it_is_in_memory_or_else_on_another_replica() {
     let mut world = World::new(4, 5, 1_000);
     for hosts in world.grains.values_mut() {
         let is_resident = true;
@@ -446,7 +446,7 @@ fn grains_are_called_when_no_quorum_vouches_for_a_replica() {
 }
 
 #[test]
-fn an_answer_that_makes_no_sense_silences_its_host() {
+fn an_invalid_response_silences_its_host() {
     let question = Question {
         kind: GrainType::new("score").unwrap(),
         nanos: 1_000 * MS,

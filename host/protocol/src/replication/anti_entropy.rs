@@ -10,7 +10,7 @@
 //! slot counts as lagging until a digest or a repair shows otherwise.
 //!
 //! Digests only decide when to repair: safety never depends on them. Hosts of older releases send no summaries, and are
-//! never counted as lagging. They do answer the requests of a repair.
+//! never counted as lagging. They do respond to the requests of a repair.
 //!
 //! **Not here:** the repair of one slot (`replica/repair.rs`), its rate limit (`transfers.rs`).
 

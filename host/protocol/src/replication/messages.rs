@@ -16,8 +16,8 @@ use granary_core::id::{Ballot, GrainId, HostId, Seq};
 /// A commit's hash, see [`Commit::hash`](granary_core::commit::Commit::hash). Zeros name the state before the first commit.
 pub type CommitHash = [u8; 16];
 
-/// The last commit of a grain that a replica has accepted. Ordered as a Prepare's answers are compared: by ballot, then
-/// seq.
+/// The last commit of a grain that a replica has accepted. Ordered as a Prepare's responses are compared: by ballot,
+/// then seq.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Accepted {
     /// The ballot under which the commit was accepted; not always that of its author.
@@ -37,7 +37,7 @@ impl Accepted {
     }
 }
 
-/// A grain's whole state after one of its commits. The bytes' form is the host's business.
+/// A grain's whole state after one of its commits. The host defines the bytes' format.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct GrainState {
     /// The commit's number.
@@ -82,7 +82,7 @@ impl Proposal {
 pub enum Payload {
     /// Nothing: the replica holds this commit already, accepted under another ballot.
     Same,
-    /// The commit's stored form; lies over the commit before.
+    /// The commit's stored encoding; applies on top of the previous commit.
     Delta(Body),
     /// The whole state after the commit; takes the place of the replica's state.
     Full(Body),
@@ -102,7 +102,7 @@ pub enum Message {
     Answer {
         /// The configuration of the request.
         n: ConfigNumber,
-        /// The replica's answer.
+        /// The replica's response.
         answer: ReplicaResponse,
     },
     /// From a replica to a replica.
@@ -138,7 +138,7 @@ pub enum ReplicaRequest {
     Confirm {
         /// The slot of all these grains.
         slot: Slot,
-        /// The asker's mark: a later question has a higher one.
+        /// The asker's mark: a later request has a higher one.
         stamp: u64,
         /// Grains and the ballots of their activations.
         grains: Vec<(GrainId, Ballot)>,
@@ -154,7 +154,7 @@ pub enum ReplicaRequest {
         /// The hash of the state's last commit; `None` for any state.
         hash: Option<CommitHash>,
     },
-    /// The activation has ended in peace. Not answered: policy only.
+    /// The activation has ended gracefully. No response: policy only.
     Release {
         /// The released grain.
         grain: GrainId,
@@ -163,7 +163,7 @@ pub enum ReplicaRequest {
         /// The grain's next host; others wait a little.
         to: Option<HostId>,
     },
-    /// All replicas hold this tombstone: the grain may be forgotten. Not answered.
+    /// All replicas hold this tombstone: the grain may be forgotten. No response.
     Forget {
         /// The deleted grain.
         grain: GrainId,
@@ -183,7 +183,7 @@ pub enum ReplicaRequest {
     },
 }
 
-/// A replica's answer to an activation.
+/// A replica's response to an activation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReplicaResponse {
     /// The replica will accept nothing below this ballot, and names its last commit.
@@ -241,7 +241,7 @@ pub enum ReplicaResponse {
     Confirmed {
         /// The slot of all these grains.
         slot: Slot,
-        /// The question's stamp.
+        /// The request's stamp.
         stamp: u64,
         /// Ballots that are still good.
         good: Vec<(GrainId, Ballot)>,
@@ -261,7 +261,7 @@ pub enum ReplicaResponse {
     Renewed {
         /// The slot of the group's grains.
         slot: Slot,
-        /// The question's stamp.
+        /// The request's stamp.
         stamp: u64,
         /// The group's number.
         group: u64,
@@ -293,7 +293,7 @@ pub enum NackReason {
 /// Messages between replicas when a slot changes hands.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Handover {
-    /// Answer nothing below configuration `n` any more, and list your grains.
+    /// Serve no request below configuration `n` any more, and list your grains.
     Seal {
         /// The slot to seal.
         slot: Slot,

@@ -10,7 +10,7 @@
 //! anybody has seen before it came (**invariant 9**). Each of the six mutations has to be found.
 //!
 //! **Not here:** time, the choice of configurations (`configuration`), messages that are doubled (unit tests). Leases,
-//! patience and repeats of questions are left out, as safety can't hang on them.
+//! the no-pre-emption policy and retries are left out, as safety can't depend on them.
 
 mod cases;
 
@@ -250,7 +250,7 @@ impl World {
             Message::Answer { n, answer } => (0..self.activations.len())
                 .filter(|index| self.activations[*index].at == to && self.activations[*index].started)
                 .map(|index| (index, answer.clone()))
-                .map(|(index, answer)| Due::Proposer(index, proposer::Input::Received { from, n, answer }))
+                .map(|(index, response)| Due::Proposer(index, proposer::Input::Received { from, n, response }))
                 .collect(),
             message => vec![Due::Replica(to, replica::Input::Received { from, message })],
         }
@@ -287,7 +287,7 @@ impl World {
         self.hosts[&at].replica.knows().map_or(0, |n| n.0 as usize)
     }
 
-    /// Drops answers that change nothing: they don't tell states apart, and late ones stay late.
+    /// Drops responses that change nothing: they don't tell states apart, and late ones stay late.
     fn prune(&mut self) {
         let (activations, wakes) = (&self.activations, self.wakes);
         self.network.retain(|(from, to, message)| {
@@ -308,7 +308,7 @@ impl World {
                         proposer::Input::Received {
                             from,
                             n,
-                            answer: answer.clone(),
+                            response: answer.clone(),
                         },
                         &mut out,
                     );

@@ -17,7 +17,7 @@ pub enum Mutation {
     UnsealedView,
     /// A new replica takes over from one old one instead of a quorum that meets every other.
     InstallFromOne,
-    /// A promise isn't durable when it is answered.
+    /// A promise isn't durable when it is sent.
     ForgottenPromise,
     /// The journal is written without regard to the log.
     JournalAhead,

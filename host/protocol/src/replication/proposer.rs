@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A proposer asks the slot's replicas for promises, and learns the grain's last state from them. From then on it has
-//! commit after commit accepted under its ballot, without waiting in between. An Accept that isn't answered is sent
+//! commit after commit accepted under its ballot, without waiting in between. An Accept without a response is sent
 //! again, the same one, for ever. A commit's outcome may be unknown for long, but a number is never used twice
 //! (**invariant 8** rests on that).
 //!
@@ -14,9 +14,9 @@
 //! them. Acknowledgements of the old replicas don't count among the new.
 //!
 //! **Invariant 5**: everything that depends on a commit waits for [`Output::Committed`]; the driver keeps it back until
-//! then. **Invariant 9**: a read gets [`Output::ReadReady`] by answers to questions that were sent after the read
-//! arrived. Every question has a *stamp*, which only rises. A read remembers the last one at its arrival, and waits
-//! until a quorum has answered a later one.
+//! then. **Invariant 9**: a read gets [`Output::ReadReady`] from responses to requests that were sent after the read
+//! arrived. Every request has a *stamp*, which only rises. A read remembers the last one at its arrival, and waits
+//! until a quorum has responded to a later one.
 //!
 //! **Not here:** many grains at once and the renewal of ballots (`proposers.rs`), turns, what a commit holds.
 
@@ -75,15 +75,15 @@ pub struct Proposer {
     window: Window,
     committed: Seq,
     stamp: u64,
-    /// The stamp of the last question about the ballot.
+    /// The stamp of the last request about the ballot.
     asked: u64,
-    /// The last stamp that each replica has answered.
+    /// The last stamp that each replica has responded to.
     confirmed: BTreeMap<HostId, u64>,
     /// Replicas that accept nothing under this ballot: they promised a higher one, or forgot grains with higher ones.
     rejected_by: BTreeSet<HostId>,
     /// A higher ballot that a replica has promised.
     rival: Option<Ballot>,
-    /// The last stamp that a quorum has answered, in this configuration or an earlier one.
+    /// The last stamp that a quorum has responded to, in this configuration or an earlier one.
     lease_from: u64,
     isolated: bool,
     image_asked: bool,
@@ -145,7 +145,7 @@ impl Proposer {
                     self.prepare(now, out);
                 }
             }
-            Input::Received { from, n, answer } => self.received(now, from, n, answer, out),
+            Input::Received { from, n, response } => self.received(now, from, n, response, out),
             Input::Propose(proposal) => {
                 if matches!(self.phase, Phase::Active) {
                     self.propose(now, proposal, out);
@@ -186,18 +186,18 @@ impl Proposer {
         self.set.n
     }
 
-    /// The next question's stamp: higher than all before, and at least `at_least`.
+    /// The next request's stamp: higher than all before, and at least `at_least`.
     pub fn next_stamp(&mut self, at_least: Time) -> u64 {
         self.stamp = at_least.0.max(self.stamp + 1);
         self.stamp
     }
 
-    /// Notes the stamp of a question about many grains.
+    /// Notes the stamp of a request about many grains.
     pub fn catch_up(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
     }
 
-    /// The last question's stamp.
+    /// The last request's stamp.
     pub fn stamp(&self) -> u64 {
         self.stamp
     }
@@ -264,7 +264,7 @@ impl Proposer {
         }
         self.set = set;
         self.window.forget_replicas();
-        // Answers from two configurations make no quorum of either.
+        // Responses from two configurations make no quorum of either.
         self.confirmed.clear();
         self.rejected_by.clear();
         self.attempts = 0;
@@ -276,9 +276,9 @@ impl Proposer {
         }
     }
 
-    fn received(&mut self, now: Time, from: HostId, n: ConfigNumber, answer: ReplicaResponse, out: &mut Vec<Output>) {
+    fn received(&mut self, now: Time, from: HostId, n: ConfigNumber, response: ReplicaResponse, out: &mut Vec<Output>) {
         let is_current = n == self.set.n && self.set.holds(from);
-        match answer {
+        match response {
             ReplicaResponse::Promise {
                 ballot,
                 accepted,
@@ -483,7 +483,7 @@ impl Proposer {
         }
     }
 
-    /// Whether an answer is waited for, so that the deadline asks again.
+    /// Whether a response is outstanding, so that the request is retried at the deadline.
     fn is_outstanding(&self) -> bool {
         match self.phase {
             Phase::Preparing(_) | Phase::WritingBack { .. } | Phase::Draining(_) => true,

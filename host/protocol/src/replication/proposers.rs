@@ -2,7 +2,7 @@
 //!
 //! Every activation, idle and `volatile` ones included, has a quorum confirm its ballot once a second. Else an isolated
 //! host would serve for ever grains that others have long taken over. The activations of a slot ask together. The first
-//! question names them all, and from then on a number stands for them (`proposers/renewing.rs`).
+//! request names them all, and from then on a number stands for them (`proposers/renewing.rs`).
 //!
 //! Ballots: a counter that an ended activation has used or met isn't used again. One number for the host stands for all
 //! its grains.
@@ -87,7 +87,7 @@ impl Proposers {
             return;
         }
         self.sets.insert(slot, set.clone());
-        // The members read their group's last answers, and then watch their own leases.
+        // The members read their group's last responses, and then watch their own leases.
         if let Some(group) = self.renewals.group(slot) {
             group.lease_from = None;
         }
@@ -171,17 +171,17 @@ impl Proposers {
         }
     }
 
-    /// Takes a replica's answer.
+    /// Takes a replica's response.
     pub fn receive(
         &mut self,
         now: Time,
         from: HostId,
         n: ConfigNumber,
-        answer: ReplicaResponse,
+        response: ReplicaResponse,
         out: &mut Vec<(GrainId, Output)>,
     ) {
-        match self.as_renewal(answer) {
-            // One answer for each grain, so that no proposer has to search the list.
+        match self.as_renewal(response) {
+            // One response for each grain, so that no proposer has to search the list.
             ReplicaResponse::Confirmed {
                 slot,
                 stamp,
@@ -189,23 +189,23 @@ impl Proposers {
                 refused,
             } => {
                 for (grain, ballot) in good {
-                    let answer = ReplicaResponse::Confirmed {
+                    let response = ReplicaResponse::Confirmed {
                         slot,
                         stamp,
                         good: vec![(grain, ballot)],
                         refused: Vec::new(),
                     };
-                    self.handle(now, grain, Input::Received { from, n, answer }, out);
+                    self.handle(now, grain, Input::Received { from, n, response }, out);
                 }
                 for (grain, ballot, refusal) in refused {
-                    let answer = ReplicaResponse::Nack { grain, ballot, refusal };
-                    self.handle(now, grain, Input::Received { from, n, answer }, out);
+                    let response = ReplicaResponse::Nack { grain, ballot, refusal };
+                    self.handle(now, grain, Input::Received { from, n, response }, out);
                 }
             }
-            answer @ ReplicaResponse::Renewed { .. } => self.renewed(now, (from, n), &answer, out),
-            answer => {
-                if let Some(grain) = answer.grain() {
-                    self.handle(now, grain, Input::Received { from, n, answer }, out);
+            response @ ReplicaResponse::Renewed { .. } => self.renewed(now, (from, n), &response, out),
+            response => {
+                if let Some(grain) = response.grain() {
+                    self.handle(now, grain, Input::Received { from, n, response }, out);
                 }
             }
         }
@@ -261,7 +261,7 @@ fn all_of(slot: Slot) -> RangeInclusive<(Slot, GrainId)> {
 }
 
 impl ReplicaResponse {
-    /// The grain that an answer is about; `None` for an answer about many.
+    /// The grain that a response is about; `None` for a response about many.
     pub fn grain(&self) -> Option<GrainId> {
         match self {
             ReplicaResponse::Promise { grain, .. }
@@ -274,11 +274,11 @@ impl ReplicaResponse {
         }
     }
 
-    /// The slot that an answer is about.
+    /// The slot that a response is about.
     pub(super) fn slot(&self) -> Slot {
         match self {
             ReplicaResponse::Confirmed { slot, .. } | ReplicaResponse::Renewed { slot, .. } => *slot,
-            answer => answer.grain().map_or(Slot::default(), Slot::of),
+            response => response.grain().map_or(Slot::default(), Slot::of),
         }
     }
 }
@@ -336,11 +336,11 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_comes_twice_counts_once() {
+    fn a_response_that_comes_twice_counts_once() {
         let (mut proposers, _) = active();
         let (n, mut out) = (ConfigNumber(1), Vec::new());
-        // The first question names the activation, the second one says its group's number.
-        let (now, question) = loop {
+        // The first request names the activation, the second one says its group's number.
+        let (now, request) = loop {
             let now = proposers.deadline().unwrap();
             let mut sends = Vec::new();
             proposers.wake(now, &mut out, &mut sends);
@@ -350,19 +350,19 @@ mod tests {
                 break (now, ask);
             }
         };
-        let ReplicaRequest::Renew { slot, stamp, group } = question else {
+        let ReplicaRequest::Renew { slot, stamp, group } = request else {
             unreachable!("seen above");
         };
-        let mut answer = |from| {
-            let answer = ReplicaResponse::Renewed {
+        let mut respond = |from| {
+            let response = ReplicaResponse::Renewed {
                 slot,
                 stamp,
                 group,
                 is_good: true,
             };
-            proposers.receive(now, host(from), n, answer, &mut out);
+            proposers.receive(now, host(from), n, response, &mut out);
             proposers.proposer(GRAIN).unwrap().is_confirmed_at(stamp)
         };
-        assert_eq!([2, 2, 2, 3].map(&mut answer), [false, false, false, true]);
+        assert_eq!([2, 2, 2, 3].map(&mut respond), [false, false, false, true]);
     }
 }

@@ -49,7 +49,7 @@ pub enum ReplicaRecord {
         /// The state after that commit; `None` when it's here already, or the grain has none.
         body: Option<Body>,
     },
-    /// Nothing below configuration `n` is answered any more.
+    /// No request below configuration `n` is served any more.
     Seal {
         /// The sealing configuration.
         n: ConfigNumber,

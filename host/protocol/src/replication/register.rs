@@ -32,7 +32,7 @@ pub(super) struct Register {
     pub(super) promised: Option<Ballot>,
     /// The last accepted commit.
     pub(super) accepted: Option<Accepted>,
-    /// The ticket of the last record about this grain: answers wait for it.
+    /// The ticket of the last record about this grain: responses wait for it.
     pub(super) ticket: u64,
     /// The grain's presumed holder.
     pub(super) holder: Option<Holder>,
@@ -50,8 +50,8 @@ pub(super) enum Step {
 }
 
 impl Register {
-    /// Promises `ballot`. Returns `Ok(true)` for a new promise, `Ok(false)` for a repeat, which is answered like the
-    /// first.
+    /// Promises `ballot`. Returns `Ok(true)` for a new promise, `Ok(false)` for a repeat, which gets the same response
+    /// as the first.
     pub(super) fn prepare(&mut self, floor: Option<Ballot>, ballot: Ballot) -> Result<bool, NackReason> {
         self.admits(floor, ballot)?;
         let new = self.promised != Some(ballot);

@@ -1,13 +1,14 @@
 //! When the activations of a slot have their ballots confirmed, and by which number.
 //!
-//! Slots take turns within a period. Questions that leave together cost much less than single ones, but all at once
+//! Slots take turns within a period. Requests that leave together cost much less than single ones, but all at once
 //! would hold up commits.
 //!
 //! A host may have a million activations, so the work of a period must not grow with them. A large [`Group`] keeps the
-//! replicas' answers and watches the lease for its members, which read the answers only when they have other work. It
-//! also outlives changes for a few periods, while newcomers are confirmed by name.
+//! replicas' responses and watches the lease for its members, which read the responses only when they have other work.
+//! It also outlives changes for a few periods, while newcomers are confirmed by name.
 //!
-//! **Not here:** the questions ([`proposers`](super::proposers)), and what replicas know of a group (`replica/groups.rs`).
+//! **Not here:** the requests ([`proposers`](super::proposers)), and what replicas know of a group
+//! (`replica/groups.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,16 +37,16 @@ pub(super) struct Renewals {
 #[derive(Debug, Default)]
 pub(super) struct Renewal {
     pub(super) due: Time,
-    /// The highest stamp of the slot's activations and questions.
+    /// The highest stamp of the slot's activations and requests.
     pub(super) stamp: u64,
-    /// The stamp of the slot's last question.
+    /// The stamp of the slot's last request.
     pub(super) asked: u64,
-    /// `None` if the next question has to name all activations.
+    /// `None` if the next request has to name all activations.
     pub(super) group: Option<Group>,
 }
 
 /// Activations that replicas know by one number. When it is named again with its newcomers, it gets a new number and
-/// keeps its answers. An answer therefore counts for those members that had been named by its stamp.
+/// keeps its responses. A response therefore counts for those members that had been named by its stamp.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) number: u64,
@@ -58,8 +59,8 @@ pub(super) struct Group {
     pub(super) newcomers: BTreeSet<GrainId>,
     has_changed: bool,
     /// The latest stamp with which each replica has found the group good.
-    pub(super) answers: BTreeMap<HostId, u64>,
-    /// Rises with each answer.
+    pub(super) responses: BTreeMap<HostId, u64>,
+    /// Rises with each response.
     pub(super) version: u64,
     /// The stamp from which the members' lease runs, while the group watches it for them.
     pub(super) lease_from: Option<u64>,
@@ -70,11 +71,11 @@ impl Group {
         self.stale_periods() > 1
     }
 
-    /// Takes a replica's answer. Returns the highest stamp that a quorum has answered.
+    /// Takes a replica's response. Returns the highest stamp that a quorum has responded to.
     pub(super) fn hear(&mut self, from: HostId, stamp: u64, set: &ReplicaSet) -> Option<u64> {
-        let last = self.answers.entry(from).or_default();
+        let last = self.responses.entry(from).or_default();
         (*last, self.version) = (stamp.max(*last), self.version + 1);
-        set.quorum_stamp(&self.answers)
+        set.quorum_stamp(&self.responses)
     }
 
     fn stale_periods(&self) -> u64 {
@@ -102,7 +103,7 @@ impl Renewals {
         self.get(slot)?.group.as_mut()
     }
 
-    /// An activation has begun or ended. `stamp` is that of its last question.
+    /// An activation has begun or ended. `stamp` is that of its last request.
     pub(super) fn changed(&mut self, now: Time, grain: GrainId, is_active: bool, stamp: u64) {
         let slot = Slot::of(grain);
         if !self.slots.contains_key(&slot) {
@@ -149,7 +150,8 @@ impl Renewals {
         self.group(slot).is_none_or(is_outdated)
     }
 
-    /// Gives the slot's group a new number, under which its last question names `size` members. Returns its first number.
+    /// Gives the slot's group a new number, under which its last request names `size` members. Returns its first
+    /// number.
     pub(super) fn name_group(&mut self, slot: Slot, size: usize, newcomers: BTreeSet<GrainId>) -> u64 {
         self.last += 1;
         let number = self.last;

@@ -6,11 +6,11 @@
 //! ```
 //!
 //! A replica serves the asks of one configuration `n`, the one that gave the slot its replicas. A later configuration
-//! that gives the slot other replicas seals it. The new replicas ask it, and it answers nothing at `n` any more
+//! that gives the slot other replicas seals it. The new replicas ask it, and it serves no request at `n` any more
 //! (**invariant 4**).
 //!
 //! Promises and accepted commits are on disk: no promise leaves before its record is durable. So **invariant 1** holds
-//! across a restart. The log is prefix-durable, so a ticket's answer waits for that ticket only.
+//! across a restart. The log is prefix-durable, so a ticket's response waits for that ticket only.
 //!
 //! A host whose disk is lost isn't this replica any more: it has another [`HostId`] (**invariant 7**, kept where the
 //! identity is read).
@@ -21,7 +21,7 @@
 //! - [`Output::Load`] is answered by the state after *all* records given out before, or later ones.
 //! - After a restart: [`Replica::replay`] of what is durable, in order, then the assignment.
 //!
-//! **Not here:** the rules for one grain (`register.rs`), how asks are answered (`replica/asks.rs`), how a slot
+//! **Not here:** the rules for one grain (`register.rs`), how requests are served (`replica/asks.rs`), how a slot
 //! changes hands (`handover.rs`), how it catches up (`repair.rs`).
 
 mod asks;
@@ -53,11 +53,11 @@ use granary_core::time::Time;
 pub struct Limits {
     /// Grains of a slot. Stops a peer from filling the memory with names.
     pub grains: usize,
-    /// Answers that wait for the disk. Stops peers that are faster than the disk.
+    /// Responses that wait for the disk. Stops peers that are faster than the disk.
     pub waiting: usize,
     /// States that are being read for somebody.
     pub loads: usize,
-    /// Grains in a page of a listing, and in one question about ballots.
+    /// Grains in a page of a listing, and in one request about ballots.
     pub page: usize,
     /// Nanoseconds without a sign of life after which a holder may be pre-empted.
     pub lease_nanos: u64,
@@ -177,7 +177,7 @@ pub struct Replica {
     pub(super) assigned: Option<Assignment>,
     /// Durable: the slot is completely taken over for this configuration.
     pub(super) ready: Option<ConfigNumber>,
-    /// Durable: nothing below this configuration is answered.
+    /// Durable: no request below this configuration is served.
     pub(super) sealed: ConfigNumber,
     /// Durable: the replica was sealed for this configuration and emptied since, so it has no listing.
     pub(super) discarded: Option<ConfigNumber>,
@@ -436,7 +436,7 @@ impl Replica {
         }
     }
 
-    /// **Invariant 4**: from here on nothing below `n` is answered. The seal comes first in the log, so that holds
+    /// **Invariant 4**: from here on no request below `n` is served. The seal comes first in the log, so that holds
     /// after a restart, too.
     pub(super) fn seal_for(&mut self, n: ConfigNumber, out: &mut Vec<Output>) {
         if n > self.sealed {
@@ -455,7 +455,7 @@ impl Replica {
         self.discarded = Some(self.sealed);
     }
 
-    /// Whether asks of configuration `n` are answered here (**invariant 4**).
+    /// Whether requests of configuration `n` are served here (**invariant 4**).
     fn admits(&self, n: ConfigNumber) -> Result<(), NackReason> {
         let known = self
             .assigned

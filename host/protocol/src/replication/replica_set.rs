@@ -15,9 +15,9 @@ pub struct ReplicaSet {
 }
 
 impl ReplicaSet {
-    /// The highest stamp that a quorum has answered, given each host's latest.
-    pub(super) fn quorum_stamp(&self, answered: &BTreeMap<HostId, u64>) -> Option<u64> {
-        let stamps = || self.hosts.iter().filter_map(|host| answered.get(host));
+    /// The highest stamp that a quorum has responded to, given each host's latest.
+    pub(super) fn quorum_stamp(&self, confirmed: &BTreeMap<HostId, u64>) -> Option<u64> {
+        let stamps = || self.hosts.iter().filter_map(|host| confirmed.get(host));
         let by_a_quorum = |stamp: &&u64| stamps().filter(|other| other >= stamp).count() >= self.quorum();
         stamps().filter(by_a_quorum).max().copied()
     }
@@ -48,7 +48,7 @@ impl ReplicaSet {
 ///
 /// A replica may come late, when a quorum is known to serve `set.n` itself. Then `set` is its one source, as the old
 /// ones may be gone. The late replica has promised and accepted nothing at `n`. Every quorum without it knows all, so
-/// one answer from there is enough.
+/// one response from there is enough.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Assignment {
     /// The slot's replicas.

@@ -78,7 +78,7 @@ impl Replicas {
         self.deadlines.extend(after.map(|at| (at, slot)));
         let mut peers = if has_requests { self.schedule(slot) } else { Vec::new() };
         if let Some((from, (request, bytes))) = response {
-            self.transfers.answered(now, from, slot, request, bytes);
+            self.transfers.handle_response(now, from, slot, request, bytes);
             if ticket > last_ticket {
                 self.transfers.written(slot, ticket, bytes);
             }

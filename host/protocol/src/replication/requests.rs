@@ -143,7 +143,7 @@ impl Requests {
         std::mem::take(&mut self.is_changed).then_some(self.priority)
     }
 
-    /// Returns the next request that `peer` can answer, and marks it as in flight.
+    /// Returns the next request that `peer` can serve, and marks it as in flight.
     pub(super) fn next(&mut self, slot: Slot, peer: HostId) -> Option<(Request, Handover)> {
         let (n, oldest) = (self.n, self.oldest);
         if self.is_listing {

@@ -140,8 +140,8 @@ fn show_ask(ask: &ReplicaRequest) -> String {
     }
 }
 
-fn show_answer(answer: &ReplicaResponse) -> String {
-    match answer {
+fn show_response(response: &ReplicaResponse) -> String {
+    match response {
         ReplicaResponse::Promise {
             ballot,
             accepted,
@@ -167,11 +167,11 @@ fn show_answer(answer: &ReplicaResponse) -> String {
     }
 }
 
-/// A message in a few words; an ask's or answer's configuration is left out.
+/// A message in a few words; a request's or response's configuration is left out.
 pub(crate) fn show_message(message: &Message) -> String {
     match message {
         Message::Ask { ask, .. } => show_ask(ask),
-        Message::Answer { answer, .. } => show_answer(answer),
+        Message::Answer { answer, .. } => show_response(answer),
         Message::Handover(Handover::Seal { n, oldest, .. }) => format!("seal {n} from {oldest}"),
         Message::Handover(Handover::Sealed { n, heads, more, .. }) => {
             let heads: Vec<String> = heads

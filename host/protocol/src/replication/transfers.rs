@@ -1,12 +1,12 @@
 //! Flow control for the listings and states that a host requests from its peers.
 //!
 //! A reconfiguration starts thousands of handovers at once. If each retried by itself, a slow peer would receive
-//! duplicates faster than it could answer, and never finish. All slots therefore share one window of bytes for each peer,
-//! and responses clock out further requests. Slots are served in order of priority and then number, so that few are
-//! half done at any time. An unreachable peer holds up only the requests that no other peer can answer.
+//! duplicates faster than it could respond, and never finish. All slots therefore share one window of bytes for each
+//! peer, and responses clock out further requests. Slots are served in order of priority and then number, so that few
+//! are half done at any time. An unreachable peer holds up only the requests that no other peer can serve.
 //!
 //! The retransmission timer follows RFC 6298: it runs for the oldest request only, restarts whenever an earlier one is
-//! answered, and backs off while the peer is silent.
+//! served, and backs off while the peer is silent.
 //!
 //! **Not here:** what a slot needs ([`requests`](super::requests)).
 
@@ -65,18 +65,18 @@ struct Peer {
     /// The queue entry of the last request.
     last: Option<(Priority, Slot)>,
     /// While the peer is silent, requests resume after this entry. Otherwise a few requests that the peer never
-    /// answers, such as for unreadable states, would starve all others.
+    /// responds to, such as for unreadable states, would starve all others.
     probe_after: Option<(Priority, Slot)>,
     /// Listings and states are tracked apart because they differ in size and latency.
     lanes: [Lane; 2],
 }
 
-/// Requests of one kind to one peer, which normally answers them in order.
+/// Requests of one kind to one peer, which normally responds to them in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Lane {
     /// Each with its number among all requests to the peer.
     in_flight: VecDeque<(u64, Slot, Request)>,
-    /// How many of the oldest requests were sent before one that has been answered.
+    /// How many of the oldest requests were sent before one that has got its response.
     overtaken: usize,
     /// When the retransmission timer was started.
     since: Time,
@@ -138,7 +138,7 @@ impl Transfers {
     }
 
     /// Takes a response of `bytes`, which frees its request's part of the window.
-    pub(super) fn answered(&mut self, now: Time, from: HostId, slot: Slot, request: Request, bytes: usize) {
+    pub(super) fn handle_response(&mut self, now: Time, from: HostId, slot: Slot, request: Request, bytes: usize) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.probe_after = None;
         let lane = peer.lane(request);
@@ -150,12 +150,12 @@ impl Transfers {
         else {
             return;
         };
-        let answered = lane.in_flight.remove(at).map_or(0, |(number, ..)| number);
+        let completed = lane.in_flight.remove(at).map_or(0, |(number, ..)| number);
         lane.overtaken = lane.overtaken.saturating_sub(1).max(at);
         lane.doublings = 0;
         // Both kinds of responses share a connection, so either may be queued behind the other.
         for lane in &mut peer.lanes {
-            if lane.in_flight.front().is_some_and(|(number, ..)| *number > answered) {
+            if lane.in_flight.front().is_some_and(|(number, ..)| *number > completed) {
                 lane.since = now;
             }
         }
@@ -171,7 +171,7 @@ impl Transfers {
                 if lane.deadline(self.timeout_nanos, bytes).is_none_or(|at| now < at) {
                     continue;
                 }
-                // If later requests were answered, the peer is healthy and only the overtaken ones are lost.
+                // If later requests got responses, the peer is healthy and only the overtaken ones are lost.
                 if lane.overtaken == 0 {
                     lane.overtaken = lane.in_flight.len();
                     lane.doublings = (lane.doublings + 1).min(MAX_DOUBLINGS);
@@ -217,7 +217,7 @@ impl Transfers {
     }
 }
 
-/// The request that a message answers, and the message's approximate size.
+/// The request that a message responds to, and the message's approximate size.
 pub(super) fn response(message: &Handover) -> Option<(Request, usize)> {
     match message {
         Handover::Sealed { heads, .. } => Some((Request::Listing, size_of_val(&heads[..]))),

@@ -1,4 +1,4 @@
-//! Where grains were last seen: spares nearly every request a question to the directory.
+//! Where grains were last seen: spares nearly every request a directory lookup.
 //!
 //! An entry may be wrong at any time; a host that gets a request by mistake says so. Entries go when they are old, when
 //! they are the least recently used of too many, and when a host says `Moved`. A host's death takes all its entries at

@@ -173,7 +173,7 @@ impl World {
                         hops: request.forward_state.hops,
                     },
                 ));
-                // The reply goes back to where the request began and says which activation has answered.
+                // The reply goes back to where the request began and says which activation has responded.
                 if let Some((origin, ballot)) = self.origins.remove(&token).zip(self.active.get(&request.grain)) {
                     let learned = Input::Learned {
                         grain: request.grain,
@@ -203,9 +203,9 @@ impl World {
                 };
                 queue.push_back((to.0[0], Input::Directory(received)));
             }
-            Output::Directory(directory::Output::AskHolder(question)) => {
-                let ballot = self.active.get(&question.grain).copied();
-                let holder = directory::Input::Holder { question, ballot };
+            Output::Directory(directory::Output::AskHolder(request)) => {
+                let ballot = self.active.get(&request.grain).copied();
+                let holder = directory::Input::Holder { request, ballot };
                 queue.push_front((at, Input::Directory(holder)));
             }
             Output::Directory(other) => assert!(matches!(other, directory::Output::Outdated { .. }), "{other:?}"),
@@ -272,7 +272,7 @@ fn any_host_takes_any_request_and_a_warm_one_makes_one_hop_at_most() {
     let counts = world.hosts.values().map(Routing::counts);
     let (asked, served) = counts.fold((0, 0), |sum, counts| (sum.0 + counts.asked, sum.1 + counts.served));
     assert_eq!(served, 200_000);
-    assert!(asked <= 500 * 5, "{asked} questions: one for each grain and host");
+    assert!(asked <= 500 * 5, "{asked} lookups: one for each grain and host");
 }
 
 #[test]
@@ -407,7 +407,7 @@ fn requests_for_one_grain_keep_their_order_while_it_is_looked_for() {
 }
 
 #[test]
-fn a_circle_of_wrong_caches_ends() {
+fn a_cycle_of_wrong_caches_ends() {
     let mut world = World::new(5);
     // Every host believes that the next one has the grain, and none has it.
     for number in 1..=5u8 {
@@ -469,18 +469,18 @@ fn a_grain_that_was_handed_over_is_sent_on_for_half_a_minute() {
     let asked = world.hosts[&old].counts().asked;
     world.input(old, Input::Request(request));
     assert_eq!(world.ends.last().unwrap().1, End::Served { by: new, hops: 2 });
-    assert_eq!(world.hosts[&old].counts().asked, asked, "without a question");
+    assert_eq!(world.hosts[&old].counts().asked, asked, "without a lookup");
     world.now = world.now.plus_nanos(31_000 * MILLI);
     let mut request = world.request(grain(7));
     request.from = Some(host(caller));
     request.forward_state.hops = 1;
     world.input(old, Input::Request(request));
     assert_eq!(world.ends.last().unwrap().1, End::Served { by: new, hops: 2 });
-    assert_eq!(world.hosts[&old].counts().asked, asked + 1, "later by a question");
+    assert_eq!(world.hosts[&old].counts().asked, asked + 1, "later by a lookup");
 }
 
 #[test]
-fn too_many_that_wait_are_refused_and_those_nobody_can_answer_too() {
+fn too_many_that_wait_are_refused_and_those_nobody_can_locate_too() {
     let settings = Settings {
         waiting_most: 2,
         ..Settings::default()
@@ -531,7 +531,7 @@ fn too_many_that_wait_are_refused_and_those_nobody_can_answer_too() {
         matches!(
             output,
             Output::Refuse {
-                why: RouteError::Lost(Lost::NoAnswer),
+                why: RouteError::Lost(Lost::NoResponse),
                 ..
             }
         )

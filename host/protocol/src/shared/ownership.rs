@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::request::{Acquire, Acquired, Append, Owner, Request, Response, body};
 use crate::cluster::{ActivationEvent, OpenError, Output};
-use crate::directory::Question;
+use crate::directory::LocateRequest;
 use crate::replication::messages::Proposal;
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
 use granary_core::message::Token;
@@ -41,7 +41,7 @@ const WAITING_LIMIT: usize = 1 << 17;
 pub(super) enum Note {
     Activated(GrainId, Ballot),
     Deactivated(GrainId, Ballot),
-    Holder(Question, Option<Ballot>),
+    Holder(LocateRequest, Option<Ballot>),
 }
 
 pub(super) struct Effects<'a> {
@@ -96,7 +96,7 @@ enum Phase {
 #[derive(Debug, Default)]
 struct Check {
     reads: Vec<(Token, Ballot, Seq)>,
-    questions: Vec<Question>,
+    locates: Vec<LocateRequest>,
     /// What the lookup should find, as known when it was sent.
     expected: Option<Owner>,
 }
@@ -160,14 +160,14 @@ impl Ownership {
     }
 
     /// Looks up a grain's owner for the directory. Returns false if too many lookups wait.
-    pub(super) fn look_up(&mut self, question: &Question) -> bool {
+    pub(super) fn look_up(&mut self, locate: &LocateRequest) -> bool {
         if self.waiting >= WAITING_LIMIT {
             return false;
         }
-        let questions = &mut self.to_check.entry(question.grain).or_default().questions;
-        if !questions.contains(question) {
+        let locates = &mut self.to_check.entry(locate.grain).or_default().locates;
+        if !locates.contains(locate) {
             self.waiting += 1;
-            questions.push(question.clone());
+            locates.push(locate.clone());
         }
         true
     }
@@ -383,11 +383,10 @@ impl Ownership {
     }
 
     fn checked(&mut self, grain: GrainId, check: Check, owner: Option<Owner>, to: &mut Effects<'_>) {
-        self.waiting -= check.reads.len() + check.questions.len();
+        self.waiting -= check.reads.len() + check.locates.len();
         let holder = owner.map(|owner| owner.ballot);
-        let questions = check.questions.into_iter();
-        to.notes
-            .extend(questions.map(|question| Note::Holder(question, holder)));
+        let locates = check.locates.into_iter();
+        to.notes.extend(locates.map(|locate| Note::Holder(locate, holder)));
 
         let expected = check.expected;
         let is_current = |life: &&mut Life| life.is_serving() && expected.is_some_and(|it| it.ballot == life.ballot);

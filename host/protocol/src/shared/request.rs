@@ -21,11 +21,11 @@ pub enum Request {
 /// One entry for each of the request's, in the same order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Response {
-    /// Answers [`Request::Acquire`].
+    /// The response to [`Request::Acquire`].
     Acquired(Vec<Acquired>),
     /// Whether the commits are durable. Otherwise the activation is fenced, and an earlier try may have stored them.
     Appended(Vec<bool>),
-    /// Answers [`Request::Release`].
+    /// The response to [`Request::Release`].
     Released,
     /// `None` for a grain that no live member owns.
     Owners(Vec<Option<Owner>>),

@@ -1,5 +1,5 @@
 //! A seeded model: hosts that all think each other dead fight over two grains, while requests to the store are delayed,
-//! repeated and executed again long after their answer. Each rule of the store is also broken once.
+//! repeated and executed again long after their response. Each rule of the store is also broken once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -280,7 +280,7 @@ impl Comparison<'_> {
         let Some(format) = taker["format"].as_str() else {
             return;
         };
-        // Integer formats are ranges, and any number has the form of a double.
+        // Integer formats are ranges, and any number fits the format `double`.
         let is_range = whole && range::integer_format(format).is_some();
         if !is_range && format != "double" && giver["format"].as_str() != Some(format) {
             self.changed(at, "`format`", giver.get("format"), taker.get("format"));

@@ -351,7 +351,7 @@ fn maps_have_values_of_one_type() {
 }
 
 #[test]
-fn references_are_followed_and_circles_end() {
+fn references_are_followed_and_cycles_end() {
     let tree = |of: &str| {
         json!({
             "$ref": "#/$defs/Tree",
@@ -379,9 +379,8 @@ fn references_are_followed_and_circles_end() {
         argument(&elsewhere("https://example.com/a"), &elsewhere("https://example.com/b")),
         ["a reference cannot be resolved, at `/items` of its schema"]
     );
-    let circle =
-        json!({ "$ref": "#/$defs/A", "$defs": { "A": { "$ref": "#/$defs/B" }, "B": { "$ref": "#/$defs/A" } } });
-    assert_ne!(argument(&circle, &json!({ "type": "string" })), [""; 0]);
+    let cycle = json!({ "$ref": "#/$defs/A", "$defs": { "A": { "$ref": "#/$defs/B" }, "B": { "$ref": "#/$defs/A" } } });
+    assert_ne!(argument(&cycle, &json!({ "type": "string" })), [""; 0]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The bounds of a description, so that readers of its schemas come to an end.
 //!
 //! A guest writes its own description. Without bounds it could name a million methods, or nest schemas until a reader's
-//! stack is gone. References could go to other machines, or round in circles.
+//! stack is gone. References could point to other machines, or form cycles.
 //!
 //! **Not here:** the document's bytes, which the engine bounds, and the depth of its JSON, which the parser bounds.
 
@@ -22,8 +22,8 @@ const PARAMS: usize = 64;
 const NAME_BYTES: usize = 128;
 /// How deep a schema may nest. Stops readers that recurse from running out of stack.
 const SCHEMA_DEPTH: usize = 64;
-/// The longest chain of references and alternatives that speak of the same value. Stops references that go round in
-/// circles.
+/// The longest chain of references and alternatives that speak of the same value. Stops reference
+/// cycles.
 const REF_CHAIN: usize = 64;
 
 /// Refuses a description out of bounds. The text names the method and says what would have been right.
@@ -183,7 +183,7 @@ fn decoded(fragment: &str) -> Option<String> {
 }
 
 /// The steps, by references and alternatives, that a reader takes from this schema without going on to a part of the
-/// value. A value has an end; a circle of such steps has none.
+/// value. A value is finite, but a cycle of such steps would never end.
 fn height(
     root: &Value,
     schema: &Value,
@@ -193,13 +193,13 @@ fn height(
     if let Some(known) = heights.get(&ptr::from_ref(schema)) {
         return Ok(*known);
     }
-    let circles = || {
+    let cycle_error = || {
         Err(format!(
             "its `$ref`s form a cycle or a chain of more than {REF_CHAIN} steps"
         ))
     };
     if path > REF_CHAIN {
-        return circles();
+        return cycle_error();
     }
     let mut next: Vec<&Value> = Vec::new();
     subschemas(schema, |word, part| {
@@ -213,7 +213,7 @@ fn height(
         highest = highest.max(height(root, part, heights, path + 1)? + 1);
     }
     if highest > REF_CHAIN {
-        return circles();
+        return cycle_error();
     }
     heights.insert(ptr::from_ref(schema), highest);
     Ok(highest)
@@ -249,9 +249,9 @@ mod tests {
         refused(result(json!({ "$ref": "#/$defs/missing" })), "does not exist");
         refused(result(json!({ "items": { "$ref": 5 } })), "only references within");
         refused(result(json!({ "items": { "$dynamicRef": "#x" } })), "use `$ref`");
-        let circle =
+        let cycle =
             json!({ "$ref": "#/$defs/a", "$defs": { "a": { "$ref": "#/$defs/b" }, "b": { "$ref": "#/$defs/a" } } });
-        refused(result(circle), "form a cycle");
+        refused(result(cycle), "form a cycle");
         let tree = json!({ "type": "object", "properties": { "left": { "$ref": "#" }, "$ref": { "type": "null" } } });
         assert_eq!(result(tree), Ok(()), "a shape that contains itself is one");
         let encoded = json!({ "$ref": "#/$defs/a%20b~1%C3%BC", "$defs": { "a b/ü": {} } });
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_that_consume_nothing_are_none() {
+    fn cycles_that_consume_no_input_are_refused() {
         for word in ["allOf", "anyOf", "oneOf"] {
             refused(
                 result(json!({ word: [{ "type": "null" }, { "$ref": "#" }] })),

@@ -1,7 +1,7 @@
-//! The form of a description that comes with a deploy: which fields there are, and what may be in each.
+//! The format of a description that comes with a deploy: which fields there are, and what may be in each.
 //!
 //! Reading passes over unknown fields, so that a deployed description can always be read. At a deploy, somebody can
-//! mend mistakes. A misspelt field would silently be the default, and a method with an impossible name could never be
+//! fix mistakes. A misspelt field would silently be the default, and a method with an impossible name could never be
 //! called.
 
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 /// The allowed values of a field.
 #[derive(Clone, Copy)]
-enum Form {
+enum Format {
     Text,
     Version,
     /// A number of milliseconds from 1 to 60,000.
@@ -24,49 +24,49 @@ enum Form {
     Error,
 }
 
-/// A field: its name, its form, and whether it has to be there.
-type Field = (&'static str, Form, bool);
+/// A field: its name, its format, and whether it has to be there.
+type Field = (&'static str, Format, bool);
 
 const TYPE: [Field; 10] = [
-    ("name", Form::Text, true),
-    ("doc", Form::Text, false),
-    ("durability", Form::Text, true),
-    ("idempotency_window", Form::Text, false),
-    ("placement", Form::Text, false),
-    ("stateless", Form::Flag, false),
-    ("skip_save_check", Form::Flag, false),
-    ("version", Form::Version, false),
-    ("methods", Form::List, true),
-    ("topics", Form::List, false),
+    ("name", Format::Text, true),
+    ("doc", Format::Text, false),
+    ("durability", Format::Text, true),
+    ("idempotency_window", Format::Text, false),
+    ("placement", Format::Text, false),
+    ("stateless", Format::Flag, false),
+    ("skip_save_check", Format::Flag, false),
+    ("version", Format::Version, false),
+    ("methods", Format::List, true),
+    ("topics", Format::List, false),
 ];
 const METHOD: [Field; 10] = [
-    ("name", Form::Text, true),
-    ("doc", Form::Text, false),
-    ("kind", Form::Text, true),
-    ("visibility", Form::Text, false),
-    ("users", Form::Object, false),
-    ("presence", Form::Text, false),
-    ("stale_ms", Form::Age, false),
-    ("params", Form::List, false),
-    ("result", Form::Schema, false),
-    ("error", Form::Error, false),
+    ("name", Format::Text, true),
+    ("doc", Format::Text, false),
+    ("kind", Format::Text, true),
+    ("visibility", Format::Text, false),
+    ("users", Format::Object, false),
+    ("presence", Format::Text, false),
+    ("stale_ms", Format::Age, false),
+    ("params", Format::List, false),
+    ("result", Format::Schema, false),
+    ("error", Format::Error, false),
 ];
 const TOPIC: [Field; 3] = [
-    ("name", Form::Text, true),
-    ("event", Form::Schema, false),
-    ("users", Form::Object, false),
+    ("name", Format::Text, true),
+    ("event", Format::Schema, false),
+    ("users", Format::Object, false),
 ];
-const USERS: [Field; 2] = [("key", Form::Text, false), ("hook", Form::Text, false)];
+const USERS: [Field; 2] = [("key", Format::Text, false), ("hook", Format::Text, false)];
 const PARAM: [Field; 3] = [
-    ("name", Form::Text, true),
-    ("schema", Form::Schema, false),
-    ("required", Form::Flag, false),
+    ("name", Format::Text, true),
+    ("schema", Format::Schema, false),
+    ("required", Format::Flag, false),
 ];
 
 /// The longest part of a guest's text that an error repeats, in characters.
 const SHOWN: usize = 60;
 
-/// Refuses a description of another form. The text says where, and what would have been right.
+/// Refuses a description that does not match the format. The error says where, and what was expected.
 pub(super) fn check(document: &Value) -> Result<(), String> {
     let fields = object(document, "`describe`", &TYPE)?;
     let name = text(fields, "name");
@@ -122,19 +122,19 @@ fn object<'a>(value: &'a Value, place: &str, known: &[Field]) -> Result<&'a Map<
             list()
         ));
     }
-    for (name, form, is_required) in known {
+    for (name, format, is_required) in known {
         match fields.get(*name) {
-            Some(value) if !form.fits(value) => {
+            Some(value) if !format.fits(value) => {
                 return Err(format!(
                     "{place}, field `{name}`: {} is not {}",
                     shown(value),
-                    form.words()
+                    format.words()
                 ));
             }
             None if *is_required => {
                 return Err(format!(
                     "{place} is missing the field `{name}`: expected {}",
-                    form.words()
+                    format.words()
                 ));
             }
             _ => {}
@@ -182,33 +182,33 @@ fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
     fields[name].as_str().unwrap_or_default()
 }
 
-impl Form {
+impl Format {
     fn fits(self, value: &Value) -> bool {
         match self {
-            Form::Text => value.is_string(),
-            Form::Version => value.as_u64().is_some_and(|version| version <= u64::from(u32::MAX)),
-            Form::Age => value.as_u64().is_some_and(|ms| (1..=60_000).contains(&ms)),
-            Form::Flag => value.is_boolean(),
-            Form::List => value.is_array(),
-            Form::Object => value.is_object(),
-            Form::Schema => value.is_object() || value.is_boolean(),
-            Form::Error => value.is_object() || value.is_boolean() || value.is_null(),
+            Format::Text => value.is_string(),
+            Format::Version => value.as_u64().is_some_and(|version| version <= u64::from(u32::MAX)),
+            Format::Age => value.as_u64().is_some_and(|ms| (1..=60_000).contains(&ms)),
+            Format::Flag => value.is_boolean(),
+            Format::List => value.is_array(),
+            Format::Object => value.is_object(),
+            Format::Schema => value.is_object() || value.is_boolean(),
+            Format::Error => value.is_object() || value.is_boolean() || value.is_null(),
         }
     }
 
     fn words(self) -> &'static str {
         match self {
-            Form::Text => "a string",
-            Form::Version => "a number from 0 to 4294967295",
-            Form::Age => "a number of milliseconds from 1 to 60000",
-            Form::Flag => "`true` or `false`",
-            Form::List => "an array",
-            Form::Object => "an object",
-            Form::Schema => {
+            Format::Text => "a string",
+            Format::Version => "a number from 0 to 4294967295",
+            Format::Age => "a number of milliseconds from 1 to 60000",
+            Format::Flag => "`true` or `false`",
+            Format::List => "an array",
+            Format::Object => "an object",
+            Format::Schema => {
                 "a JSON Schema (an object, `true` or `false`; use `{\"type\": \"null\"}` for a method \
                  that returns nothing)"
             }
-            Form::Error => "a JSON Schema (an object, `true` or `false`) or null",
+            Format::Error => "a JSON Schema (an object, `true` or `false`) or null",
         }
     }
 }
@@ -268,13 +268,13 @@ mod tests {
 
     #[track_caller]
     fn refused(document: &Value, words: &str) {
-        let why = deployed(document).expect_err("not of the form");
+        let why = deployed(document).expect_err("violates the format");
         assert!(why.contains(words), "{why}");
         assert!(why.len() < 600, "{why}");
     }
 
     #[test]
-    fn what_the_documentation_shows_is_of_the_form() {
+    fn what_the_documentation_shows_matches_the_format() {
         assert_eq!(deployed(&whole()), Ok(()));
         for optional in [
             "/doc",

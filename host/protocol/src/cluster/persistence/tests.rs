@@ -391,7 +391,7 @@ impl Life {
         self.ready = self.mark;
     }
 
-    /// Writes the journal anew.
+    /// Rewrites the journal.
     fn compact(&mut self) {
         if self.persistence.is_compacting() {
             return;
@@ -442,20 +442,20 @@ impl Life {
     }
 
     /// The last of `truths` up to which all records were reported durable.
-    fn answered(&self) -> usize {
+    fn acknowledged(&self) -> usize {
         let upto = self
             .truths
             .iter()
             .skip(1)
             .take_while(|(mark, _)| self.told.contains(mark));
         let upto = upto.count();
-        // While a slot is taken over nothing is answered for it.
+        // While a slot is taken over, no responses are sent for it.
         self.takes_over_since.map_or(upto, |since| upto.min(since))
     }
 
-    /// Cuts the host off and reads its files again. The recovered state has to be one since the last answer.
+    /// Cuts the host off and reads its files again. The recovered state has to be one since the last response.
     fn crash(&mut self, seed: u64) {
-        let answered = self.answered();
+        let acknowledged = self.acknowledged();
         self.disk.cut(&mut self.rng);
         let mut recovery = Recovery::new(settings(self.rules), Lsn(self.disk.log.len() as u64));
         for record in self.disk.records() {
@@ -473,7 +473,7 @@ impl Life {
             let grain = name.id();
             let replica = protocols.replicas().replica(self.slot);
             let (promised, accepted) = replica.map_or((None, None), |replica| replica.register(grain));
-            let since: Vec<_> = self.truths[answered..]
+            let since: Vec<_> = self.truths[acknowledged..]
                 .iter()
                 .map(|(_, known)| known.get(&grain).copied().unwrap_or_default())
                 .collect();
@@ -543,7 +543,7 @@ fn live(seed: u64, rules: Rules) {
 }
 
 #[test]
-fn whatever_a_crash_leaves_of_two_files_a_host_remembers_what_it_has_answered_for() {
+fn whatever_a_crash_leaves_of_two_files_a_host_remembers_what_it_has_acknowledged() {
     (0..SEEDS).for_each(|seed| live(seed, Rules::default()));
 }
 

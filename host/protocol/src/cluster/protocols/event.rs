@@ -39,7 +39,7 @@ pub enum Input {
     },
     /// Membership sees a member change.
     Seen(MemberChange),
-    /// This host's load figures, for all members.
+    /// This host's load metrics, for all members.
     Load(LoadReport),
     /// Activate a grain on this host.
     Activate {

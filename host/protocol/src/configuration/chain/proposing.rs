@@ -83,7 +83,7 @@ impl Chain {
         let rank = |host: HostId| (self.roster.leaves(host), host);
         let me = rank(self.settings.me);
         let before =
-            voters.filter(|host| **host != self.settings.me && self.roster.answers(**host) && rank(**host) < me);
+            voters.filter(|host| **host != self.settings.me && self.roster.is_responsive(**host) && rank(**host) < me);
         let wait = before.count() as u64 * self.settings.times.stagger_nanos;
         wished_at.plus_nanos(wait).max(self.backed_off_to)
     }
@@ -101,7 +101,7 @@ impl Chain {
         self.ask(now, out);
     }
 
-    /// Asks the voters that haven't answered.
+    /// Asks the voters that haven't responded.
     fn ask(&mut self, now: Time, out: &mut Vec<Output>) {
         self.retry_at = now.plus_nanos(self.settings.times.retry_nanos);
         let Some(attempt) = &self.attempt else { return };

@@ -1,7 +1,7 @@
-//! A voter's answers.
+//! A voter's responses.
 //!
-//! **Not here:** what a voter may answer ([`crate::configuration::paxos`]). This file decides when it may answer, and
-//! makes votes durable first.
+//! **Not here:** which responses a voter may give ([`crate::configuration::paxos`]). This file decides when it may
+//! respond, and makes votes durable first.
 
 use super::{Chain, Waiting};
 use crate::configuration::config::{Config, ConfigNumber};
@@ -18,7 +18,7 @@ impl Chain {
         match self.acceptor.promise(ballot) {
             Ok(accepted) => {
                 let message = Message::Promise { of, ballot, accepted };
-                self.answer(now, from, before, message, out);
+                self.respond(now, from, before, message, out);
             }
             Err(outbid) => {
                 let promised = outbid.0;
@@ -48,7 +48,7 @@ impl Chain {
             return;
         }
         match self.acceptor.accept(ballot, config) {
-            Ok(()) => self.answer(now, from, None, Message::Accepted { of, ballot }, out),
+            Ok(()) => self.respond(now, from, None, Message::Accepted { of, ballot }, out),
             Err(outbid) => {
                 let promised = outbid.0;
                 self.send(from, Message::Outbid { of, ballot, promised }, out);
@@ -64,8 +64,8 @@ impl Chain {
         of == self.number() && self.config.as_ref().is_some_and(both_vote)
     }
 
-    /// Answers once the vote is durable. A promise that was given before is on the disk or on its way there.
-    fn answer(&mut self, now: Time, to: HostId, before: Option<Ballot>, message: Message, out: &mut Vec<Output>) {
+    /// Responds once the vote is durable. A promise that was given before is on the disk or on its way there.
+    fn respond(&mut self, now: Time, to: HostId, before: Option<Ballot>, message: Message, out: &mut Vec<Output>) {
         self.voted_at = now;
         let promised = self.acceptor.promised();
         self.counter = self.counter.max(promised.map_or(0, |ballot| ballot.counter));

@@ -1,7 +1,7 @@
-//! A configuration's form on the wire and on the disk: hosts are named once and then by their place in a table.
+//! A configuration's encoding on the wire and on the disk: hosts are named once and then by their place in a table.
 //!
-//! 4,096 slots with three hosts of 16 bytes, twice, would be 400 KB in each message; this form has some 20 KB. Reading
-//! checks the form: a peer's table that points nowhere is an error, never a panic.
+//! 4,096 slots with three hosts of 16 bytes, twice, would be 400 KB in each message; this encoding takes some 20 KB.
+//! Reading validates it: a peer's table that points nowhere is an error, never a panic.
 //!
 //! **Not here:** which encoder writes it. Anything that serde drives will do.
 
@@ -13,7 +13,7 @@ use super::{ClusterId, Config, ConfigError, ConfigHash, ConfigNumber, Member, Re
 use crate::slot::Slot;
 use granary_core::id::HostId;
 
-/// The form of a [`Config`] that serde sees.
+/// The representation of a [`Config`] that serde sees.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct ConfigForm {
     n: ConfigNumber,
@@ -90,12 +90,12 @@ impl From<Config> for ConfigForm {
 
 impl TryFrom<ConfigForm> for Config {
     type Error = ConfigError;
-    fn try_from(form: ConfigForm) -> Result<Config, ConfigError> {
-        let hosts: Vec<HostId> = form
+    fn try_from(encoded: ConfigForm) -> Result<Config, ConfigError> {
+        let hosts: Vec<HostId> = encoded
             .members
             .iter()
             .map(|member| member.host)
-            .chain(form.former)
+            .chain(encoded.former)
             .collect();
         let read = |places: &[u16]| {
             let found: Option<Vec<HostId>> = places
@@ -104,7 +104,7 @@ impl TryFrom<ConfigForm> for Config {
                 .collect();
             found.and_then(|hosts| Replicas::new(&hosts))
         };
-        let slots = form.slots.iter().zip(Slot::all()).map(|(slot, number)| {
+        let slots = encoded.slots.iter().zip(Slot::all()).map(|(slot, number)| {
             let replicas = read(&slot.replicas).ok_or(ConfigError::Slot(number))?;
             let sources = slot.sources.iter().map(|(n, places)| {
                 let replicas = match places[..] {
@@ -124,15 +124,15 @@ impl TryFrom<ConfigForm> for Config {
             })
         });
         let config = Config {
-            n: form.n,
-            cluster: form.cluster,
-            prev_hash: form.prev_hash,
-            members: form.members,
-            voters: form.voters,
-            r: form.r,
+            n: encoded.n,
+            cluster: encoded.cluster,
+            prev_hash: encoded.prev_hash,
+            members: encoded.members,
+            voters: encoded.voters,
+            r: encoded.r,
             slots: slots.collect::<Result<Vec<_>, ConfigError>>()?.into(),
         };
-        if form.slots.len() != config.slots.len() {
+        if encoded.slots.len() != config.slots.len() {
             return Err(ConfigError::Replicas);
         }
         config.check()?;
@@ -175,18 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn a_form_that_points_nowhere_is_an_error() {
+    fn an_encoding_that_points_nowhere_is_an_error() {
         let broken = |change: fn(&mut ConfigForm)| {
-            let mut form = ConfigForm::from(second());
-            change(&mut form);
-            Config::try_from(form).unwrap_err()
+            let mut encoded = ConfigForm::from(second());
+            change(&mut encoded);
+            Config::try_from(encoded).unwrap_err()
         };
         let slot = |n| ConfigError::Slot(Slot::new(n).unwrap());
-        assert_eq!(broken(|form| form.slots[5].replicas[0] = 3), slot(5));
-        assert_eq!(broken(|form| form.slots[6].sources[0].1 = vec![2, 2]), slot(6));
-        assert_eq!(broken(|form| form.former.clear()), slot(0));
+        assert_eq!(broken(|encoded| encoded.slots[5].replicas[0] = 3), slot(5));
+        assert_eq!(broken(|encoded| encoded.slots[6].sources[0].1 = vec![2, 2]), slot(6));
+        assert_eq!(broken(|encoded| encoded.former.clear()), slot(0));
         assert_eq!(
-            broken(|form| form.slots.push(form.slots[0].clone())),
+            broken(|encoded| encoded.slots.push(encoded.slots[0].clone())),
             ConfigError::Replicas
         );
     }

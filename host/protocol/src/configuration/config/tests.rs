@@ -73,12 +73,12 @@ fn what_the_chain_cannot_have_made_is_refused() {
         broken(|config| config.n = ConfigNumber(0)),
         ConfigError::Slot(Slot::default())
     );
-    let stranger = |config: &mut Config| {
+    let non_member = |config: &mut Config| {
         let mut slots = config.slots.to_vec();
         slots[7].replicas = Replicas::new(&[host(2)]).unwrap();
         config.slots = slots.into();
     };
-    assert_eq!(broken(stranger), ConfigError::Slot(Slot::new(7).unwrap()));
+    assert_eq!(broken(non_member), ConfigError::Slot(Slot::new(7).unwrap()));
 }
 
 #[test]

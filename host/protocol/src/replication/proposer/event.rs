@@ -16,7 +16,7 @@ pub struct Limits {
     pub resent_commits: usize,
     /// Reads that wait for a quorum.
     pub reads: usize,
-    /// Nanoseconds after which an unanswered message is sent again; doubles up to 16 times that.
+    /// Nanoseconds after which a message without a response is sent again; doubles up to 16 times that.
     pub retry_nanos: u64,
     /// The time allowed for each byte of a large payload before it counts as lost.
     pub transfer_nanos_per_byte: u64,
@@ -57,14 +57,14 @@ pub enum Input {
         /// Fence a live holder: it's seen dead, or hands over.
         preempts: bool,
     },
-    /// A replica answers.
+    /// A replica responds.
     Received {
         /// The replica's host.
         from: HostId,
-        /// The configuration of the answer.
+        /// The configuration of the response.
         n: ConfigNumber,
-        /// The answer.
-        answer: ReplicaResponse,
+        /// The response.
+        response: ReplicaResponse,
     },
     /// The next commit, in the order of their numbers. Only between [`Output::Active`] and the end; dropped otherwise.
     Propose(Proposal),
@@ -77,8 +77,8 @@ pub enum Input {
         /// The last commit that the read's reply depends on.
         sees: Seq,
     },
-    /// End in peace: wait for the commits on their way, then let go. A deletion is given to all replicas first, unless
-    /// a second Release comes.
+    /// End gracefully: wait for the commits on their way, then let go. A deletion is given to all replicas first,
+    /// unless a second Release comes.
     Release {
         /// The grain's next host.
         to: Option<HostId>,
@@ -133,7 +133,7 @@ pub enum Output {
         /// The higher ballot.
         by: Ballot,
     },
-    /// The activation has ended in peace.
+    /// The activation has ended gracefully.
     Released,
     /// A replica knows this configuration, and this host doesn't: ask for it.
     Behind(ConfigNumber),

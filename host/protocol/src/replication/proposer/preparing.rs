@@ -30,7 +30,7 @@ pub(super) struct Preparing {
     chosen: Option<(Option<Accepted>, bool)>,
     /// Whether a higher ballot is known: prepare again with one above it.
     outbid: bool,
-    /// The stamp of the first question.
+    /// The stamp of the first request.
     stamp: u64,
 }
 
@@ -269,7 +269,7 @@ impl Proposer {
         }
     }
 
-    /// Asks again when the time for answers is over.
+    /// Retries when the responses have timed out.
     pub(super) fn retry_preparing(&mut self, now: Time, out: &mut Vec<Output>) {
         let Phase::Preparing(preparing) = &self.phase else {
             return;

@@ -1,8 +1,8 @@
 //! Fresh reads, and for how long an activation may believe that it holds the grain.
 //!
-//! Both ask replicas whether the ballot is still good, and both count the same answers. A question's stamp tells which
-//! reads came before it. A stamp is no earlier than the time of its question, so it also tells from when a quorum's
-//! answer is good.
+//! Both ask replicas whether the ballot is still good, and both count the same responses. A request's stamp tells which
+//! reads came before it. A stamp is no earlier than the time of its request, so it also tells from when a quorum's
+//! response is good.
 
 use super::{Output, Proposer};
 use crate::replication::messages::ReplicaRequest;
@@ -21,8 +21,8 @@ pub(super) struct Read {
 }
 
 impl Proposer {
-    /// Whether a quorum has to confirm the ballot again: none has answered in the last half period. So no more than one
-    /// and a half pass between two answers.
+    /// Whether a quorum has to confirm the ballot again: none has responded in the last half period. So no more than
+    /// one and a half pass between two responses.
     pub fn is_renewal_due(&self, now: Time) -> bool {
         self.lease_from.saturating_add(self.limits.renewal_nanos / 2) <= now.0
     }
@@ -51,11 +51,11 @@ impl Proposer {
         self.confirm(now, out);
     }
 
-    /// Invariant 9: a quorum has answered a question that was asked after the read had come.
+    /// Invariant 9: a quorum has responded to a request that was sent after the read arrived.
     pub(super) fn release_reads(&mut self, now: Time, out: &mut Vec<Output>) {
-        let answered = self.quorum_stamp();
+        let confirmed = self.quorum_stamp();
         while let Some(read) = self.reads.front()
-            && answered > Some(read.stamp)
+            && confirmed > Some(read.stamp)
             && self.committed >= read.sees
         {
             out.push(Output::ReadReady(read.ticket));
@@ -64,7 +64,7 @@ impl Proposer {
         self.confirm(now, out);
     }
 
-    /// Asks whether the ballot is still good, for the reads that wait; one question at a time.
+    /// Asks whether the ballot is still good, for the reads that wait; one request at a time.
     fn confirm(&mut self, now: Time, out: &mut Vec<Output>) {
         let Some(last) = self.reads.back() else { return };
         let is_asked = self.asked > last.stamp || self.quorum_stamp() < Some(self.asked);
@@ -107,12 +107,12 @@ impl Proposer {
         }
     }
 
-    /// The highest stamp that a quorum of the present replicas has answered.
+    /// The highest stamp that a quorum of the present replicas has responded to.
     pub(super) fn quorum_stamp(&self) -> Option<u64> {
         self.set.quorum_stamp(&self.confirmed)
     }
 
-    /// The lease's end: a stamp is no earlier than the time of its question, and hardly later.
+    /// The lease's end: a stamp is no earlier than the time of its request, and hardly later.
     pub(super) fn lease_end(&self) -> Time {
         Time(self.lease_from).plus_nanos(self.limits.lease_nanos)
     }

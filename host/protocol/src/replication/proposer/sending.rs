@@ -31,7 +31,7 @@ impl Proposer {
         if let Phase::WritingBack { state: Some(state), .. } = &self.phase {
             self.send_accept(now, from, full(state), out);
         } else if let Some(first) = self.window.bridges(have) {
-            // Each commit that is sent past a gap gets this same answer: the gap is filled once.
+            // Each commit that is sent past a gap gets this same response: the gap is filled once.
             if self.window.may_resend(from, first, now, &self.limits) {
                 self.send_from(now, from, first, out);
             }
@@ -86,7 +86,7 @@ impl Proposer {
         }
     }
 
-    /// Sends the same Accepts again to replicas that haven't answered them.
+    /// Sends the same Accepts again to replicas that haven't acknowledged them.
     pub(super) fn resend(&mut self, now: Time, out: &mut Vec<Output>) {
         let last = self.window.last().seq;
         for to in self.set.hosts.clone() {

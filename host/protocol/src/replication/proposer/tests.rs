@@ -20,12 +20,12 @@ struct World {
     proposer: Proposer,
     now: Time,
     n: ConfigNumber,
-    /// The stamp of the last question about ballots.
+    /// The stamp of the last request about ballots.
     asked: u64,
 }
 
 impl World {
-    /// A proposer at rest, with hosts 1 to `r` as replicas.
+    /// An idle proposer, with hosts 1 to `r` as replicas.
     fn cold(r: u8) -> World {
         let hosts: Vec<u8> = (1..=r).collect();
         let mut world = World {
@@ -94,12 +94,12 @@ impl World {
         }
     }
 
-    fn answer(&mut self, from: u8, answer: ReplicaResponse, expect: &[&str]) {
+    fn respond(&mut self, from: u8, response: ReplicaResponse, expect: &[&str]) {
         self.handle(
             Input::Received {
                 from: host(from),
                 n: self.n,
-                answer,
+                response,
             },
             expect,
         );
@@ -111,7 +111,7 @@ impl World {
 
     fn promise_with(&mut self, from: u8, accepted: Option<Accepted>, state: Option<GrainState>, expect: &[&str]) {
         let ballot = self.proposer.ballot();
-        self.answer(
+        self.respond(
             from,
             ReplicaResponse::Promise {
                 grain: GRAIN,
@@ -125,7 +125,7 @@ impl World {
 
     fn ack(&mut self, from: u8, seq: u64, name: u8, expect: &[&str]) {
         let ballot = self.proposer.ballot();
-        self.answer(
+        self.respond(
             from,
             ReplicaResponse::Acked {
                 grain: GRAIN,
@@ -139,7 +139,7 @@ impl World {
 
     fn nack(&mut self, from: u8, refusal: NackReason, expect: &[&str]) {
         let ballot = self.proposer.ballot();
-        self.answer(
+        self.respond(
             from,
             ReplicaResponse::Nack {
                 grain: GRAIN,
@@ -152,7 +152,7 @@ impl World {
 
     fn need_snap(&mut self, from: u8, accepted: Option<Accepted>, expect: &[&str]) {
         let ballot = self.proposer.ballot();
-        self.answer(
+        self.respond(
             from,
             ReplicaResponse::NeedSnap {
                 grain: GRAIN,
@@ -165,7 +165,7 @@ impl World {
 
     fn confirm(&mut self, from: u8, expect: &[&str]) {
         let (slot, stamp, good) = (Slot::of(GRAIN), self.asked, vec![(GRAIN, self.proposer.ballot())]);
-        self.answer(
+        self.respond(
             from,
             ReplicaResponse::Confirmed {
                 slot,
@@ -267,13 +267,13 @@ fn a_state_that_did_not_come_with_a_promise_is_fetched() {
         ballot: ballot(1),
         state,
     };
-    world.answer(2, fetched(state(9, 9)), &["2 <- fetch a"]);
+    world.respond(2, fetched(state(9, 9)), &["2 <- fetch a"]);
     let same = [
         "1 <- accept 1 #1a same",
         "2 <- accept 1 #1a same",
         "3 <- accept 1 #1a same",
     ];
-    world.answer(2, fetched(state(1, 1)), &same);
+    world.respond(2, fetched(state(1, 1)), &same);
 }
 
 #[test]
@@ -307,15 +307,15 @@ fn a_prepare_that_is_outbid_is_repeated_above() {
         let mut world = World::preparing(3);
         world.nack(2, refusal, &[]);
         world.wake(&["1 <- prepare 8", "2 <- prepare 8", "3 <- prepare 8"]);
-        // A promise of the first question comes late.
+        // A promise of the first request comes late.
         let late = ReplicaResponse::Promise {
             grain: GRAIN,
             ballot: ballot(1),
             accepted: None,
             state: None,
         };
-        world.answer(1, late.clone(), &[]);
-        world.answer(3, late, &[]);
+        world.respond(1, late.clone(), &[]);
+        world.respond(3, late, &[]);
     }
 }
 
@@ -339,9 +339,9 @@ fn a_proposer_that_is_always_late_asks_further_above_each_time_until_it_is_first
             refusal: NackReason::Promised(ballot_of(rival, 2)),
         };
         for from in [2, 3] {
-            let (n, answer) = (ConfigNumber(1), nack.clone());
+            let (n, response) = (ConfigNumber(1), nack.clone());
             let from = host(from);
-            let input = Input::Received { from, n, answer };
+            let input = Input::Received { from, n, response };
             world.proposer.handle(world.now, input, &mut Vec::new());
         }
         world.now = world.proposer.deadline().unwrap();
@@ -360,10 +360,10 @@ fn a_grain_that_somebody_holds_is_left_to_them() {
         left_ms: 1200,
     };
     // One replica alone may have heard of a contender that gets no quorum either.
-    world.answer(2, busy.clone(), &[]);
-    world.answer(2, busy.clone(), &[]);
+    world.respond(2, busy.clone(), &[]);
+    world.respond(2, busy.clone(), &[]);
     let gives_way = ["1 <- release", "2 <- release", "3 <- release", "held by 3 for 1200ms"];
-    world.answer(3, busy, &gives_way);
+    world.respond(3, busy, &gives_way);
     assert_eq!(world.proposer.deadline(), None);
     let asks = ["1 <- prepare 2", "2 <- prepare 2", "3 <- prepare 2"];
     world.handle(
@@ -395,7 +395,7 @@ fn a_number_is_not_used_twice() {
 }
 
 #[test]
-fn an_unanswered_commit_is_sent_again_as_it_is() {
+fn an_unacknowledged_commit_is_sent_again_as_it_is() {
     let mut world = World::active();
     world.propose(1, 0, 1);
     world.ack(1, 1, 1, &[]);
@@ -425,7 +425,7 @@ fn a_straggler_gets_what_lies_between_or_the_whole_state() {
     world.propose(1, 0, 1);
     world.propose(2, 1, 2);
     world.need_snap(3, None, &["3 <- accept 1 #1a delta", "3 <- accept 1 #2b delta"]);
-    // Commits that were sent past the gap get the same answer: the gap is filled once in a while.
+    // Commits that were sent past the gap get the same response: the gap is filled once in a while.
     world.need_snap(3, None, &[]);
     world.later();
     world.need_snap(3, Some(accepted(0, 1, 1)), &["3 <- accept 1 #2b delta"]);
@@ -478,7 +478,7 @@ fn other_refusals_fence_nobody() {
 }
 
 #[test]
-fn an_activation_goes_on_with_the_slots_new_replicas_and_counts_anew() {
+fn an_activation_goes_on_with_the_slots_new_replicas_and_counts_again() {
     let mut world = World::active();
     world.propose(1, 0, 1);
     world.ack(1, 1, 1, &[]);
@@ -567,7 +567,7 @@ fn a_tombstone_that_a_replica_lacks_stays() {
 }
 
 #[test]
-fn answers_from_strangers_and_of_other_ballots_change_nothing() {
+fn responses_from_non_replicas_and_of_other_ballots_change_nothing() {
     let mut world = World::active();
     world.propose(1, 0, 1);
     world.ack(1, 1, 1, &[]);
@@ -576,7 +576,7 @@ fn answers_from_strangers_and_of_other_ballots_change_nothing() {
         incarnation: 2,
         ..ballot(1)
     };
-    world.answer(
+    world.respond(
         2,
         ReplicaResponse::Acked {
             grain: GRAIN,

@@ -1,4 +1,4 @@
-//! The questions by which a slot's activations have their ballots confirmed, and the answers about a whole group.
+//! The requests by which a slot's activations have their ballots confirmed, and the responses about a whole group.
 //!
 //! **Not here:** when slots ask, and when their groups are named again ([`renewal`](crate::replication::renewal)).
 
@@ -13,12 +13,12 @@ use crate::slot::Slot;
 use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 
-/// Grains in one question about ballots, and so in a group. A replica reads no more of one.
-const QUESTION_GRAINS: usize = 512;
+/// Grains in one request about ballots, and so in a group. A replica reads no more of one.
+const GRAINS_PER_REQUEST: usize = 512;
 
 impl Entry {
-    /// Tells the proposer of the slot's questions and answers since its last input. This must precede every input, so
-    /// that a read never takes the answer to an earlier question for its own.
+    /// Tells the proposer of the slot's requests and responses since its last input. This must precede every input, so
+    /// that a read never takes the response to an earlier request for its own.
     pub(super) fn catch_up(&mut self, now: Time, renewal: &Renewal, out: &mut Vec<Output>) {
         self.proposer.catch_up(renewal.asked);
         let group = renewal.group.as_ref().filter(|group| group.first_number == self.group);
@@ -26,8 +26,8 @@ impl Entry {
             return;
         };
         self.version = group.version;
-        for (&from, &stamp) in group.answers.iter().filter(|(_, stamp)| **stamp >= self.named) {
-            let answer = ReplicaResponse::Renewed {
+        for (&from, &stamp) in group.responses.iter().filter(|(_, stamp)| **stamp >= self.named) {
+            let response = ReplicaResponse::Renewed {
                 slot: Slot::of(self.proposer.grain()),
                 stamp,
                 group: group.number,
@@ -35,7 +35,7 @@ impl Entry {
             };
             // A group ends with its configuration.
             let n = self.proposer.configuration();
-            self.proposer.handle(now, Input::Received { from, n, answer }, out);
+            self.proposer.handle(now, Input::Received { from, n, response }, out);
         }
     }
 }
@@ -71,27 +71,27 @@ impl Proposers {
         }
         let Some(group) = self.renewals.group(slot) else { return };
         let (group, newcomers) = (group.number, Vec::from_iter(group.newcomers.iter().copied()));
-        let mut questions = vec![match needs_group {
+        let mut requests = vec![match needs_group {
             true => {
                 let members = self.members(slot);
                 self.confirm(slot, stamp, &members, Some(group))
             }
             false => ReplicaRequest::Renew { slot, stamp, group },
         }];
-        let pages = newcomers.chunks(QUESTION_GRAINS);
-        questions.extend(pages.map(|grains| self.confirm(slot, stamp, grains, None)));
+        let pages = newcomers.chunks(GRAINS_PER_REQUEST);
+        requests.extend(pages.map(|grains| self.confirm(slot, stamp, grains, None)));
         for to in &set.hosts {
-            let asks = questions.iter().cloned();
+            let asks = requests.iter().cloned();
             sends.extend(asks.map(|ask| (*to, Message::Ask { n: set.n, ask })));
         }
     }
 
-    /// Takes a replica's answer about a group.
+    /// Takes a replica's response about a group.
     pub(super) fn renewed(
         &mut self,
         now: Time,
         (from, n): (HostId, ConfigNumber),
-        answer: &ReplicaResponse,
+        response: &ReplicaResponse,
         out: &mut Vec<(GrainId, Output)>,
     ) {
         let ReplicaResponse::Renewed {
@@ -99,7 +99,7 @@ impl Proposers {
             stamp,
             group: number,
             is_good,
-        } = *answer
+        } = *response
         else {
             return;
         };
@@ -126,7 +126,7 @@ impl Proposers {
         };
         let confirmed = group.hear(from, stamp, set);
         let tells_members = if group.lease_from.is_some() {
-            // A member's own lease may have ended before the first answer that counts for it.
+            // A member's own lease may have ended before the first response that counts for it.
             std::mem::replace(&mut group.lease_from, confirmed) < confirmed && self.isolated > 0
         } else if group.is_large() {
             group.lease_from = confirmed.filter(|from| Time(*from).plus_nanos(self.limits.lease_nanos) >= *due);
@@ -140,10 +140,10 @@ impl Proposers {
         }
     }
 
-    /// Turns the confirmation of all that a large group has just named into an answer about the group, which its members
-    /// need not hear one by one.
-    pub(super) fn as_renewal(&mut self, answer: ReplicaResponse) -> ReplicaResponse {
-        if let ReplicaResponse::Confirmed { slot, stamp, good, .. } = &answer
+    /// Turns the confirmation of all that a large group has just named into a response about the group, which its
+    /// members need not hear one by one.
+    pub(super) fn as_renewal(&mut self, response: ReplicaResponse) -> ReplicaResponse {
+        if let ReplicaResponse::Confirmed { slot, stamp, good, .. } = &response
             && let Some(group) = self.renewals.group(*slot).filter(|group| group.is_large())
             && (group.named, group.size) == (*stamp, good.len())
             // A full page of newcomers has the same stamp and length.
@@ -156,7 +156,7 @@ impl Proposers {
                 is_good: true,
             };
         }
-        answer
+        response
     }
 
     fn update_members(&mut self, now: Time, slot: Slot, out: &mut Vec<(GrainId, Output)>) {
@@ -165,7 +165,7 @@ impl Proposers {
         }
     }
 
-    /// Adds as many of the slot's activations to its group as one question can name.
+    /// Adds as many of the slot's activations to its group as one request can name.
     fn name_group(&mut self, slot: Slot, stamp: u64) {
         let mut size = self.members(slot).len();
         let first = self.renewals.group(slot).map(|group| group.first_number);
@@ -174,7 +174,7 @@ impl Proposers {
             if !entry.proposer.is_active() || Some(entry.group) == first {
                 continue;
             }
-            if size < QUESTION_GRAINS {
+            if size < GRAINS_PER_REQUEST {
                 size += 1;
                 joining.push(entry);
             } else {

@@ -1,6 +1,6 @@
-//! How a replica answers the asks of activations.
+//! How a replica responds to the requests of activations.
 //!
-//! An ask changes a register (`register.rs`). This file makes the change durable, and the answer waits for that.
+//! A request changes a register (`register.rs`). This file makes the change durable, and the response waits for that.
 
 use super::{Load, LoadFor, Output, Replica};
 use crate::configuration::config::ConfigNumber;
@@ -284,7 +284,7 @@ impl Replica {
         }
     }
 
-    /// Whether there's room for one more grain, and for one more answer that waits.
+    /// Whether there's room for one more grain, and for one more response that waits.
     fn check_room(&self, grain: GrainId) -> Result<(), NackReason> {
         let grows = !self.grains.contains_key(&grain);
         if self.waiting_count >= self.limits.waiting || (grows && self.grains.len() >= self.limits.grains) {

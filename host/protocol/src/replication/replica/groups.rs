@@ -2,7 +2,7 @@
 //!
 //! A host confirms the ballots of all its activations once a second, although hardly any of them change. So a replica
 //! remembers that it has found a whole group good. From then on the group's number stands for its ballots, until one of
-//! its grains is taken over: its ballot may be outdated, and the next question has to name them all again.
+//! its grains is taken over: its ballot may be outdated, and the next request has to name them all again.
 //!
 //! The idea is that of the coalesced heartbeats by which databases keep many Raft groups alive.
 //!

@@ -1,11 +1,11 @@
 //! How a slot changes hands, without losing acknowledged commits.
 //!
-//! A configuration gives a slot new replicas. Each of them *seals* the old ones: a sealed replica answers no activation
-//! any more, for good. A sealed replica lists the highest promise and the last accepted commit of each grain. With
-//! `R - q + 1` old replicas sealed, no quorum of the old configuration is left. One replica of every quorum that there
-//! ever was has then been heard. So the highest commit heard of a grain contains everything that was acknowledged, and
-//! the highest promise fences everybody that was fenced. The new replica pulls the states that it lacks, makes all of
-//! it durable, and serves.
+//! A configuration gives a slot new replicas. Each of them *seals* the old ones: a sealed replica responds to no
+//! activation any more, for good. A sealed replica lists the highest promise and the last accepted commit of each
+//! grain. With `R - q + 1` old replicas sealed, no quorum of the old configuration is left. One replica of every quorum
+//! that there ever was has then been heard. So the highest commit heard of a grain contains everything that was
+//! acknowledged, and the highest promise fences everybody that was fenced. The new replica pulls the states that it
+//! lacks, makes all of it durable, and serves.
 //!
 //! A configuration may be given up before a quorum is known to serve it. The next one names it among its sources, next
 //! to the last that was known to be served. Sealing `R - q + 1` of its replicas keeps it from ever being served, or

@@ -167,7 +167,7 @@ fn a_promise_leaves_when_it_is_durable() {
 }
 
 #[test]
-fn a_repeated_prepare_is_answered_like_the_first_and_written_once() {
+fn a_repeated_prepare_gets_the_same_response_and_is_written_once() {
     let mut world = World::serving();
     world.prepare(ballot(1), &[]);
     world.prepare(ballot(1), &[]);
@@ -468,7 +468,7 @@ fn a_promise_whose_activation_is_not_heard_of_any_more_is_forgotten_in_time() {
 }
 
 #[test]
-fn answers_to_nobody_change_nothing() {
+fn responses_to_nobody_change_nothing() {
     let mut world = World::serving();
     let answer = ReplicaResponse::Acked {
         grain: GRAIN,

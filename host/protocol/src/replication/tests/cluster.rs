@@ -33,7 +33,7 @@ struct Cluster {
     cut: BTreeSet<HostId>,
     now: Time,
     sent: u64,
-    /// Ballots that questions have named.
+    /// Ballots that requests have named.
     named: usize,
     seed: u64,
     /// Whether messages are lost and doubled; they are late in any case.
@@ -343,7 +343,7 @@ fn a_slot_moves_while_commits_go_on() {
 }
 
 #[test]
-fn a_deleted_grain_is_forgotten_everywhere_and_begins_anew() {
+fn a_deleted_grain_is_forgotten_everywhere_and_begins_again() {
     for seed in 0..SEEDS {
         let mut cluster = Cluster::new(seed);
         let left = |cluster: &Cluster| -> usize {
@@ -353,8 +353,8 @@ fn a_deleted_grain_is_forgotten_everywhere_and_begins_anew() {
         cluster.activate(1, false);
         cluster.until(1, is_active);
         cluster.proposer(host(1), proposer::Input::Propose(tombstone(1, 0, 1)));
-        // Forget isn't answered, so it may be lost: the next activation that ends says it again. All three replicas hear it
-        // in less than a third of the rounds.
+        // Forget has no response, so it may be lost: the next activation that ends says it again. All three replicas
+        // hear it in less than a third of the rounds.
         for _ in 0..200 {
             cluster.proposer(host(1), proposer::Input::Release { to: None });
             cluster.until(1, |output| *output == proposer::Output::Released);

@@ -187,7 +187,7 @@ fn silent_peers_get_only_probes_and_hold_up_no_other_slots() {
 }
 
 #[test]
-fn states_move_to_another_source_when_one_stops_answering() {
+fn states_move_to_another_source_when_one_stops_responding() {
     let mut world = World::new(12, 100, 100_000);
     world.is_ignored = |to, request| to == host(2) && matches!(request, Handover::Pull { .. });
     world.assign(0..64, &[2, 3, 4]);

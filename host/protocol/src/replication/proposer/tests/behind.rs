@@ -31,7 +31,7 @@ fn a_straggler_gets_the_state_from_the_farthest_replica_while_this_host_lacks_it
     world.need_snap(1, None, &["3 <- fetch any"]);
     let (grain, ballot) = (GRAIN, ballot(1));
     let fetched = |state| ReplicaResponse::Fetched { grain, ballot, state };
-    world.answer(3, fetched(state(2, 2)), &["1 <- accept 1 #2b full"]);
+    world.respond(3, fetched(state(2, 2)), &["1 <- accept 1 #2b full"]);
 }
 
 /// Accepted under this ballot, such a state would outweigh all that was committed since.

@@ -5,7 +5,7 @@ use super::*;
 const MILLI: u64 = 1_000_000;
 
 #[test]
-fn a_read_waits_for_a_question_that_was_asked_after_it_came() {
+fn a_read_waits_for_a_request_that_was_sent_after_it_came() {
     let asks = ["1 <- confirm", "2 <- confirm", "3 <- confirm"];
     let mut world = World::active();
     world.handle(
@@ -16,7 +16,7 @@ fn a_read_waits_for_a_question_that_was_asked_after_it_came() {
         &asks,
     );
     let first = world.asked;
-    // The read comes after the question, so the question's answers aren't for it.
+    // The read comes after the request, so the request's responses aren't for it.
     world.handle(
         Input::Read {
             ticket: 2,
@@ -32,7 +32,7 @@ fn a_read_waits_for_a_question_that_was_asked_after_it_came() {
 }
 
 #[test]
-fn a_commit_that_was_sent_after_a_read_came_answers_for_it() {
+fn a_commit_that_was_sent_after_a_read_came_confirms_it() {
     let mut world = World::active();
     world.handle(
         Input::Read {

@@ -19,20 +19,20 @@ fn confirm(stamp: u64, grains: &[(GrainId, Ballot)], group: Option<u64>) -> Repl
     }
 }
 
-/// Asks, and returns the answers that leave at once.
+/// Asks, and returns the responses that leave at once.
 fn ask(replica: &mut Replica, now: Time, from: HostId, ask: ReplicaRequest) -> Vec<ReplicaResponse> {
     let n = ConfigNumber(1);
     let message = Message::Ask { n, ask };
     let mut out = Vec::new();
     replica.handle(now, Input::Received { from, message }, &mut out);
-    let answers = out.into_iter().filter_map(|output| match output {
+    let responses = out.into_iter().filter_map(|output| match output {
         Output::Send {
             message: Message::Answer { answer, .. },
             ..
         } => Some(answer),
         _ => None,
     });
-    answers.collect()
+    responses.collect()
 }
 
 /// Whether each group that the replica still believes in would be confirmed ballot by ballot.
@@ -102,9 +102,9 @@ fn run(seed: u64, rules: Rules) -> Option<u32> {
                 }
             }
         };
-        let answers = ask(&mut world.replica, world.now, name, request);
+        let responses = ask(&mut world.replica, world.now, name, request);
         let is_good = |answer: &ReplicaResponse| matches!(answer, ReplicaResponse::Renewed { is_good: true, .. });
-        renewed += u32::from(answers.iter().any(is_good));
+        renewed += u32::from(responses.iter().any(is_good));
         if !groups_are_right(&world.replica, world.now, &groups) {
             return None;
         }

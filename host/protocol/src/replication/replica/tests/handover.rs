@@ -43,7 +43,7 @@ pub(super) fn head(promised: u64, last: Option<(u64, u64, u8)>) -> GrainHead {
 }
 
 #[test]
-fn a_sealed_replica_answers_nothing_before_or_after_a_restart() {
+fn a_sealed_replica_serves_no_request_before_or_after_a_restart() {
     let mut world = World::serving();
     world.accept(ballot(1), proposal(1, 0, 1), &[]);
     world.seal(4, 2, 1, &["behind 2"]);
@@ -77,7 +77,7 @@ fn a_new_replica_hears_enough_old_ones_pulls_the_highest_and_then_serves() {
     world.assign(2, &[1, 2, 5], &[(1, &[2, 3, 4])]);
     world.sync(&[]);
     world.sealed(3, 2, vec![head(4, Some((1, 1, 1)))], &[]);
-    // A repeated answer counts once.
+    // A repeated response counts once.
     world.sealed(3, 2, vec![head(4, Some((1, 1, 1)))], &[]);
     world.sealed(4, 2, vec![head(2, Some((2, 2, 2)))], &["4 <- pull 2"]);
     let pulled = |last| Handover::Pulled {
@@ -150,7 +150,7 @@ fn left_over_grains_do_not_come_back() {
 }
 
 #[test]
-fn an_unanswered_handover_is_asked_again() {
+fn a_handover_without_a_response_is_retried() {
     let mut world = World::absent();
     world.assign(2, &[1, 2], &[(1, &[2])]);
     world.replica.timed_out(host(2), Request::Listing);

@@ -102,7 +102,7 @@ fn a_changing_slot_is_not_named_every_second() {
 #[test]
 fn every_lease_ends_on_time_and_is_renewed_after_a_partition() {
     for seed in 0..12 {
-        // The second count is more than one question can name.
+        // The second count is more than one request can name.
         let count = [GRAINS, 530][usize::from(seed == 0)];
         let mut cluster = Cluster::with_activations(seed, count);
         if seed > 1 {
@@ -126,7 +126,7 @@ fn a_member_that_was_taken_over_confirms_no_read_and_stops_within_its_lease() {
         cluster.is_bad = true;
         cluster.begin(2, 7, true);
         cluster.until(2, is_active);
-        // The group has answers from before the takeover that this member has not read yet.
+        // The group has responses from before the takeover that this member has not read yet.
         let (ticket, sees) = (1, Seq(0));
         cluster.tell(1, 7, Input::Read { ticket, sees });
         cluster.run(3_010);
