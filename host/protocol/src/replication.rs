@@ -1,9 +1,9 @@
 //! Replication: which activation of a grain may commit, and where its commits are kept.
 //!
 //! Each slot has R replicas (three, in a cluster of three hosts or more). A quorum of them, q with 2q > R, accepts the
-//! commits of a grain's activation under a [ballot](granary_core::id::Ballot) that no other activation has. A host takes over
-//! a grain by having a quorum promise a higher ballot. From then on the old activation gets no quorum any more,
-//! wherever it is and whatever it believes.
+//! commits of a grain's activation under a [ballot](granary_core::id::Ballot) that no other activation has. A host
+//! takes over a grain by having a quorum promise a higher ballot. From then on the old activation gets no quorum any
+//! more, wherever it is and whatever it believes.
 //!
 //! - [`proposer`]: an activation's side; [`proposers`] all of a host's, with the renewal of their ballots.
 //! - [`replica`]: a slot's side; [`replicas`] all of a host's. [`record`] has a replica's durable records, `register`

@@ -13,7 +13,8 @@ use crate::configuration::config::ConfigNumber;
 use crate::slot::Slot;
 use granary_core::id::{Ballot, GrainId, HostId, Seq};
 
-/// A commit's hash, see [`Commit::hash`](granary_core::commit::Commit::hash). Zeros name the state before the first commit.
+/// A commit's hash, see [`Commit::hash`](granary_core::commit::Commit::hash).
+/// Zeros name the state before the first commit.
 pub type CommitHash = [u8; 16];
 
 /// The last commit of a grain that a replica has accepted. Ordered as a Prepare's responses are compared: by ballot,

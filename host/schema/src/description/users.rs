@@ -1,6 +1,6 @@
 //! What a type lets end users do: its topics, and the rules on its methods and topics.
 //!
-//! **Not here:** running a rule's hook (`calls::authorize`).
+//! **Not here:** running a rule's hook (`calls::authorize` in `granary_runtime`).
 
 use std::collections::BTreeSet;
 use std::fmt;
