@@ -19,9 +19,9 @@
 //! Malkhi, Zhou, *Vertical Paxos and Primary-Backup Replication*, 2009, section 3.
 //!
 //! **Not here:** how a configuration is agreed on ([`super`]), which hosts a slot should have ([`crate::assignment`]),
-//! its form on the wire (`form`).
+//! its wire encoding (`encoding`).
 
-mod form;
+mod encoding;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use granary_core::id::HostId;
 use serde::{Deserialize, Serialize};
 
-use self::form::ConfigForm;
+use self::encoding::ConfigForm;
 use crate::slot::{SLOTS, Slot};
 
 /// How many replicas a slot has when there are enough hosts.
@@ -282,7 +282,7 @@ impl Config {
         self.slot(slot).replicas.hosts()
     }
 
-    /// All hosts that have, or may still have, copies of grains. A drained host is no member any more, and others may
+    /// All hosts that have, or may still have, replicas of grains. A drained host is no member any more, and others may
     /// not have taken everything over yet.
     pub fn holders(&self) -> BTreeSet<HostId> {
         let members = self.members.iter().map(|member| member.host);

@@ -14,9 +14,9 @@ use super::identity::Identity;
 /// A member's status, as it seems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberStatus {
-    /// The member answers.
+    /// The member responds.
     Alive,
-    /// Some host got no answer. The member may still object, and counts as there.
+    /// Some host got no response. The member may still object, and counts as there.
     Suspect,
     /// The member didn't object in time.
     Down,
