@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainId, HostId};
 use granary_core::rng::Rng;
 use tokio::time::{Instant, timeout_at};
@@ -20,8 +21,7 @@ use super::rpc::Rpc;
 
 /// Upper limit of the random pause between tries when others edit, too; doubles each time. Hosts that paused alike
 /// would take the table from each other for as long as they try.
-const PAUSE: Duration = Duration::from_millis(40);
-const PAUSE_MOST: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(40), Duration::from_secs(2));
 
 /// One replicated table. It is kept like a grain that nobody can call.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl AgreedTable {
         let (limit, change) = (Instant::now() + timeout, Arc::new(change));
         let _one = timeout_at(limit, self.editing.lock()).await.ok()?;
         let agree = async {
-            let mut pause = PAUSE;
+            let mut backoff = BACKOFF;
             let mut rng = Rng::new(self.seed.fetch_add(1, Ordering::Relaxed));
             loop {
                 let change = change.clone();
@@ -69,8 +69,7 @@ impl AgreedTable {
                 if let Edited::Done(version, bytes) = self.cluster.edit(self.id, Box::new(edit)).await {
                     return (version, bytes.unwrap_or_default());
                 }
-                tokio::time::sleep(Duration::from_nanos(rng.below(pause.as_nanos() as u64))).await;
-                pause = (pause * 2).min(PAUSE_MOST);
+                tokio::time::sleep(Duration::from_nanos(rng.below(backoff.advance().as_nanos() as u64))).await;
             }
         };
         let agreed = timeout_at(limit, agree).await;

@@ -20,6 +20,7 @@
 pub mod activation;
 pub mod admission;
 pub mod api;
+pub mod backoff;
 pub mod child_calls;
 pub mod codec;
 pub mod commit;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-const FIRST_DELAY: Duration = Duration::from_millis(200);
-const DELAY_LIMIT: Duration = Duration::from_secs(10);
+use granary_core::backoff::Backoff;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 
 /// How an attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +29,7 @@ pub(crate) fn delay(ending: Ending, attempts: u32, at_most_once: bool, jitter: f
         Ending::Status(429 | 502..=504, retry_after) => retry_after,
         Ending::Status(..) | Ending::Permanent => return None,
     };
-    let backoff = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(attempts - 1));
-    let backoff = backoff.min(DELAY_LIMIT).mul_f64(0.5 + jitter / 2.0);
+    let backoff = BACKOFF.delay(attempts - 1).mul_f64(0.5 + jitter / 2.0);
     Some(backoff.max(requested.unwrap_or_default()))
 }
 

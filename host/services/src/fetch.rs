@@ -15,6 +15,7 @@ use bytes::Bytes;
 use granary_base::clock::wall_millis;
 use granary_base::spans::SpanKind;
 use granary_core::api::CallFailure;
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainId, GrainName};
 use granary_core::stream::Notice;
 use granary_core::system::{
@@ -29,8 +30,8 @@ use crate::local_host::LocalHost;
 
 /// Requests that this host is waiting to send, sending or watching. Further ones stay in their grains until later.
 const TASK_LIMIT: usize = 100_000;
-const FIRST_RETRY: Duration = Duration::from_millis(100);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LONGEST_RETRY);
 
 type Outcome = Result<Response, Failure>;
 
@@ -204,7 +205,7 @@ impl FetchService {
 
     /// Retries until the callback has run or has become a dead letter.
     async fn complete(&self, grain: &GrainName, complete: CompleteFetch) -> Option<()> {
-        let mut pause = FIRST_RETRY;
+        let mut backoff = BACKOFF;
         while !self.host.calls.has_stopped_effects() {
             match self
                 .host
@@ -216,8 +217,7 @@ impl FetchService {
                 Ok(false) => {}
                 Err(failure) => tracing::debug!(%grain, %failure, "cannot run a request's callback; will retry"),
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_RETRY);
+            tokio::time::sleep(backoff.advance()).await;
         }
         None
     }

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainId, GrainName, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
@@ -38,8 +39,8 @@ use crate::claims::Claims;
 /// Requests in flight for all feeds. After a fail-over thousands are due at once, and calls must still be served.
 const PARALLEL: usize = 256;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const FIRST_RETRY: Duration = Duration::from_millis(50);
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), LONGEST_RETRY);
 /// How often feeds are compared with the deployed revisions and the cluster's configuration.
 const MAINTENANCE: Duration = Duration::from_millis(250);
 /// What a new stream must find in the memory budget.
@@ -235,7 +236,7 @@ impl Streams {
         ask: impl Fn() -> F,
     ) -> Option<Reply> {
         self.until_registered(grain).await?;
-        let mut pause = FIRST_RETRY;
+        let mut backoff = BACKOFF;
         while !self.calls.has_stopped_effects() {
             let permit = self.requests.acquire().await.ok()?;
             let reply = Box::pin(ask()).await;
@@ -246,8 +247,7 @@ impl Streams {
             if !reply.result.as_ref().is_err_and(|failure| failure.code.is_retryable()) {
                 return Some(reply);
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_RETRY);
+            tokio::time::sleep(backoff.advance()).await;
             self.lock().feeds.get(&grain)?;
         }
         None

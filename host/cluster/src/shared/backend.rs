@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainId, HostId};
 use granary_core::message::Token;
 use granary_core::time::Time;
@@ -18,8 +19,7 @@ use crate::backend::Backend;
 use crate::commands::{ClusterCommand, Counts, StoreEvent, TaskStatus};
 
 /// The pause before a request is repeated. It doubles up to the limit.
-const RETRY: Duration = Duration::from_millis(10);
-const RETRY_LIMIT: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// Commits are durable when the shared store has them.
 pub(crate) struct Shared {
@@ -45,7 +45,7 @@ impl Shared {
         // The first try starts now, not when the cluster task next yields.
         let mut attempt = execute(&link, &request);
         self.net.spawn(async move {
-            let mut pause = RETRY;
+            let mut backoff = BACKOFF;
             while !commands.is_closed() {
                 match attempt.await {
                     Ok(response) => {
@@ -54,8 +54,7 @@ impl Shared {
                     }
                     Err(error) => link.failed(&error),
                 }
-                tokio::time::sleep(pause).await;
-                pause = (pause * 2).min(RETRY_LIMIT);
+                tokio::time::sleep(backoff.advance()).await;
                 attempt = execute(&link, &request);
             }
         });

@@ -8,6 +8,7 @@
 //! **Not here:** what a failed turn is (the machine), timers (the driver).
 
 use super::Limits;
+use crate::backoff::doubled;
 use crate::time::Time;
 
 /// Failures in a row, and until when the grain rests.
@@ -24,11 +25,7 @@ impl Backoff {
         let Some(doublings) = self.failures.checked_sub(limits.backoff_after.max(1)) else {
             return;
         };
-        let factor = 1_u64.checked_shl(doublings).unwrap_or(u64::MAX);
-        let pause_nanos = limits
-            .backoff_first_nanos
-            .saturating_mul(factor)
-            .min(limits.backoff_most_nanos);
+        let pause_nanos = doubled(limits.backoff_first_nanos, doublings, limits.backoff_most_nanos);
         self.until = Some(now.plus_nanos(pause_nanos));
     }
 

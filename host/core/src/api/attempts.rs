@@ -17,14 +17,13 @@ mod tests;
 use std::time::Duration;
 
 use super::{CallFailure, Code, Committed};
+use crate::backoff::Backoff;
 use crate::id::Revision;
 use crate::message::{Envelope, Reply, RestsOn};
 use crate::time::Time;
 
-/// The backoff before the first retry. It doubles with each further one.
-const BACKOFF_FIRST: Duration = Duration::from_millis(2);
 /// Bounds how long a call keeps waiting after its grain is available again.
-const BACKOFF_MOST: Duration = Duration::from_millis(250);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(250));
 /// With less time left, a retry would probably be cut off and turn a clear failure into an unknown outcome.
 const TIME_LEFT_LEAST: Duration = Duration::from_millis(20);
 
@@ -71,7 +70,7 @@ pub struct Attempts {
     is_in_doubt: bool,
     /// The last failure that explains why the call is not getting through.
     cause: Option<Box<CallFailure>>,
-    backoff: Duration,
+    retries: u32,
 }
 
 impl Attempts {
@@ -86,7 +85,7 @@ impl Attempts {
             is_nested: !call.chain.is_empty(),
             is_in_doubt: false,
             cause: None,
-            backoff: BACKOFF_FIRST,
+            retries: 0,
         }
     }
 
@@ -108,8 +107,8 @@ impl Attempts {
         if failure.code != Code::Deadline {
             self.cause = Some(Box::new(failure));
         }
-        let backoff = self.backoff.min(left / 2);
-        self.backoff = (self.backoff * 2).min(BACKOFF_MOST);
+        let backoff = BACKOFF.delay(self.retries).min(left / 2);
+        self.retries = self.retries.saturating_add(1);
         Next::Retry(self, backoff)
     }
 

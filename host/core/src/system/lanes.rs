@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::entries::{Message, Sender};
 use super::work::{Batch, Receipt};
+use crate::backoff::doubled;
 use crate::id::GrainName;
 
 /// Batches that one grain has in flight, not counting retries. Keeps a fan-out from starving other senders.
@@ -180,6 +181,6 @@ impl Lanes {
 
 /// The pause after this many failures in a row.
 pub(super) fn backoff_ms(failures: u32) -> u64 {
-    let doubled = |doublings: u32| (BACKOFF_FIRST_MS << doublings.min(16)).min(BACKOFF_MOST_MS);
-    failures.checked_sub(1).map_or(0, doubled)
+    let pause = |times| doubled(BACKOFF_FIRST_MS, times, BACKOFF_MOST_MS);
+    failures.checked_sub(1).map_or(0, pause)
 }

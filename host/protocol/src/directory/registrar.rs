@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use granary_core::backoff::doubled;
 use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::rng::Rng;
 use granary_core::time::Time;
@@ -28,7 +29,7 @@ struct Own {
     /// The primary that was told.
     primary: Option<HostId>,
     due: Option<Time>,
-    repeats: u64,
+    repeats: u32,
 }
 
 /// All activations of a host.
@@ -123,7 +124,7 @@ impl Registrar {
             if untold.is_empty() {
                 continue;
             }
-            let wait = settings.register_again_nanos * (1 << own.repeats.min(8)).min(SLOWEST);
+            let wait = settings.register_again_nanos * doubled(1, own.repeats, SLOWEST);
             own.repeats += 1;
             self.schedule(slot, now.plus_nanos(wait));
             if let Some(primary) = primary {

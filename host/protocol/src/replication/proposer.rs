@@ -30,6 +30,7 @@ mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use granary_core::backoff::doubled;
 use granary_core::id::{Ballot, GrainId, HostId, Seq};
 use granary_core::time::Time;
 
@@ -497,7 +498,11 @@ impl Proposer {
     }
 
     fn put_off(&mut self, now: Time) {
-        self.retry_at = now.plus_nanos(self.limits.retry_nanos << self.attempts.min(4));
+        self.back_off(now, self.limits.retry_nanos);
+    }
+
+    fn back_off(&mut self, now: Time, first_nanos: u64) {
+        self.retry_at = now.plus_nanos(doubled(first_nanos, self.attempts, 16 * first_nanos));
     }
 
     fn send(&self, to: HostId, ask: ReplicaRequest, out: &mut Vec<Output>) {

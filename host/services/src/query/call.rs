@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::Work;
 use granary_core::time::Time;
 
 use super::QueryService;
 
-/// The first and the longest pause before a call is repeated.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 impl QueryService {
     /// Calls a read method, and repeats the call until `ends` while it fails for a passing reason. `None` when the grain
@@ -24,13 +24,13 @@ impl QueryService {
     ) -> Result<Option<Vec<u8>>, CallFailure> {
         let left = || Duration::from_nanos(ends.nanos_since(self.host.now()));
         let was_here = self.host.catalog.find(grain.id()).is_some();
-        let mut pause = PAUSES.0;
+        let mut backoff = BACKOFF;
         let outcome = loop {
+            let pause = backoff.advance();
             let attempt = tokio::time::timeout(left(), self.call_once(id, grain, work, left())).await;
             match attempt.unwrap_or_else(|_| Err(CallFailure::deadline(Committed::No))) {
                 Err(failure) if failure.code.is_retryable() && failure.code != Code::Deadline && pause < left() => {
                     tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(PAUSES.1);
                 }
                 outcome => break outcome,
             }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use granary_base::threads;
 use granary_core::api::{CallFailure, Code};
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
 use granary_core::message::Work;
 use granary_runtime::modules::{TypeRevisions, UpgradeProgress};
@@ -32,8 +33,7 @@ const PARALLEL: usize = 32;
 const PAGE: usize = 1000;
 /// How often a grain is asked that has no room, or has callers enough.
 const ATTEMPTS: u32 = 8;
-/// First pause before a grain is asked again; doubles each time.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// How long a finished bulk upgrade goes on when nobody watches it, to take over from hosts that die. Noticing a dead
 /// host takes less.
 const LINGER: Duration = Duration::from_secs(30);
@@ -290,7 +290,6 @@ async fn one(
     bulk_upgrade: Arc<BulkUpgrade>,
     grain: GrainName,
 ) {
-    let mut pause = PAUSE;
     for attempt in 1.. {
         match ask(&service, &revisions, &grain).await {
             Ok(()) => {
@@ -308,8 +307,7 @@ async fn one(
                 }
             }
         }
-        tokio::time::sleep(pause).await;
-        pause *= 2;
+        tokio::time::sleep(BACKOFF.delay(attempt - 1)).await;
     }
 }
 

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use granary_core::backoff::Backoff;
 use tokio::sync::Notify;
 
-/// The first pause, and the longest.
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSE_MOST: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Notes signs of life of one host.
 #[derive(Debug, Default)]
@@ -21,9 +20,8 @@ impl Redial {
 
     /// Waits before the next dial. `pauses`: how many there were since the last dial that didn't fail.
     pub(super) async fn pause(&self, pauses: u32) {
-        let pause = PAUSE_MOST.min(PAUSE * (1 << pauses.min(5)));
         // A sign of life that came during the dial counts, too.
-        let _ = tokio::time::timeout(pause, self.0.notified()).await;
+        let _ = tokio::time::timeout(BACKOFF.delay(pauses), self.0.notified()).await;
     }
 }
 

@@ -266,7 +266,7 @@ impl Proposer {
                 .position(|host| *host == self.me)
                 .unwrap_or(self.set.hosts.len());
             let pause = self.limits.retry_nanos / 8 * (place as u64 + 1);
-            self.retry_at = now.plus_nanos(pause << self.attempts.min(4));
+            self.back_off(now, pause);
         }
     }
 
