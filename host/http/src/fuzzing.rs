@@ -134,18 +134,15 @@ fn check(method: &Method, args: &[u8], limit: usize) {
 
 #[cfg(test)]
 mod tests {
+    use granary_core::rng::Rng;
+
     use super::*;
 
-    /// splitmix64: the same seed makes the same choices.
-    struct Random(u64);
+    struct Random(Rng);
 
     impl Random {
         fn below(&mut self, limit: usize) -> usize {
-            self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut z = self.0;
-            z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            ((z ^ (z >> 31)) % limit as u64) as usize
+            self.0.below(limit as u64) as usize
         }
     }
 
@@ -202,7 +199,7 @@ mod tests {
     #[test]
     fn nonsense_is_never_more_than_refused() {
         for seed in 0..SEEDS {
-            let mut random = Random(seed);
+            let mut random = Random(Rng::new(seed));
             let count = random.below(40);
             let bytes: Vec<u8> = (0..count)
                 .flat_map(|_| PIECES[random.below(PIECES.len())])
@@ -244,7 +241,7 @@ mod tests {
     fn arguments_by_name_and_by_position_are_the_same() {
         let method = plain();
         for seed in 0..SEEDS {
-            let mut random = Random(seed);
+            let mut random = Random(Rng::new(seed));
             let [a, b, c] = [(); 3].map(|()| value(&mut random, 4));
             let position = arguments::from_body(&method, format!("[{a},{b},{c}]").as_bytes(), 100).unwrap();
             let name =
