@@ -166,7 +166,7 @@ fn s3(bucket: &str, prefix: &str, options: &Options) -> Result<Arc<dyn ObjectSto
         builder = builder.with_endpoint(url.as_str().trim_end_matches('/'));
     }
     // Fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = granary_base::tls::provider().install_default();
     let client = ClientOptions::new()
         .with_allow_http(options.endpoint.is_some())
         .with_timeout(Duration::from_secs(120));

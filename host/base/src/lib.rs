@@ -13,3 +13,4 @@ pub mod telemetry;
 pub mod text_file;
 pub mod threads;
 pub mod timeout;
+pub mod tls;

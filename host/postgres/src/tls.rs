@@ -26,7 +26,7 @@ struct Verifier {
 
 /// Reads the files that the settings name.
 pub(crate) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(granary_base::tls::provider());
     let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
     match (&settings.roots, settings.verifies) {
         (_, Verifies::Nothing) => {}

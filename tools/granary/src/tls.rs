@@ -49,7 +49,7 @@ pub(crate) fn client_config(url: &str, ca_file: Option<&Path>) -> Result<TlsConf
     }
     let roots = roots.iter().map(|root| Certificate::from_der(root).to_owned());
     Ok(TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .unversioned_rustls_crypto_provider(Arc::new(granary_host::tls::provider()))
         .root_certs(RootCerts::Specific(Arc::new(roots.collect())))
         .build())
 }

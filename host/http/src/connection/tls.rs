@@ -93,7 +93,7 @@ impl TlsFiles {
         let chain = read_chain(&self.certificate);
         let chain = chain.map_err(|why| format!("invalid --tls-cert {}: {why}", self.certificate.display()))?;
         let key = read_key(&self.key).map_err(|why| bad_key(&why))?;
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")
             .with_no_client_auth()

@@ -63,7 +63,7 @@ impl Site {
     async fn connect(&self, dialer: &Dialer, protocol: &str) -> std::io::Result<TokioIo<TlsStream<DuplexStream>>> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.certificate.clone()).unwrap();
-        let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = rustls::ClientConfig::builder_with_provider(Arc::new(granary_base::tls::provider()));
         let config = config.with_safe_default_protocol_versions().unwrap();
         let mut config = config.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];

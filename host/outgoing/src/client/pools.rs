@@ -64,7 +64,7 @@ impl Pools {
             }
             let mut roots = self.extra_roots.clone();
             roots.add_parsable_certificates(system.certs);
-            let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            let tls = rustls::ClientConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
                 .with_safe_default_protocol_versions()
                 .expect("ring supports TLS 1.2 and 1.3")
                 .with_root_certificates(roots)

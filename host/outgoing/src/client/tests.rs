@@ -247,7 +247,7 @@ async fn https_verifies_the_issuer_and_the_name_in_both_tls_versions() {
     let trusting = Client::new(&config).unwrap();
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
-        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
             .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()

@@ -18,7 +18,6 @@ use granary_protocol::membership::Life;
 use quinn::crypto::rustls::{HandshakeData, NoInitialCipherSuite, QuicClientConfig, QuicServerConfig};
 use quinn::{AckFrequencyConfig, ClientConfig, Connection, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::client::Resumption;
-use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version;
@@ -74,7 +73,7 @@ impl Credentials {
     pub(super) fn new(identity: &Identity, life: Life, wire: WireVersion) -> Result<Credentials, AuthorityError> {
         let Leaf { chain, key } = identity.leaf(life)?;
         let roots = Arc::new(store(identity.roots())?);
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(granary_base::tls::provider());
         let verifier = HostVerifier {
             believed: Believed::These(roots.clone()),
             any: cluster_name(identity.cluster),
@@ -127,7 +126,7 @@ pub(super) fn first_contact(
     cluster: ClusterId,
     supported: FormatLevel,
 ) -> Result<ClientConfig, AuthorityError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(granary_base::tls::provider());
     let verifier = HostVerifier {
         believed: Believed::Fingerprint(fingerprint),
         any: cluster_name(cluster),

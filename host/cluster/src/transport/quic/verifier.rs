@@ -9,7 +9,7 @@ use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::time_provider::TimeProvider;
@@ -36,7 +36,7 @@ pub(super) fn check(
     let verifier = HostVerifier {
         believed: Believed::These(Arc::new(store(roots)?)),
         any: cluster_name(cluster),
-        provider: Arc::new(ring::default_provider()),
+        provider: Arc::new(granary_base::tls::provider()),
     };
     let name = ServerName::try_from(host_name(host, cluster)).map_err(|_| AuthorityError::Damaged)?;
     let now = UnixTime::since_unix_epoch(unix_time());

@@ -10,7 +10,7 @@ use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, IdleTimeout, ServerConfig, TransportConfig, VarInt};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme, version};
 
@@ -28,7 +28,7 @@ const INCOMING_LIMIT: usize = 256;
 /// Returns the settings for both directions, with a throwaway certificate.
 pub(super) fn configs() -> Result<(ServerConfig, ClientConfig), AuthorityError> {
     const SUPPORTED: &str = "ring supports TLS 1.3, QUIC and the keys that rcgen generates";
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(granary_base::tls::provider());
     let own = rcgen::generate_simple_self_signed(["granary".to_owned()])?;
     let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
     let mut server = rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(OwnTime))
