@@ -1,4 +1,4 @@
-//! Raises the cluster's format level, and tells other hosts of it. The rule is in core's `format_level.rs`.
+//! Raises the cluster's format level, and tells other hosts of it. The rule is in `granary_protocol`.
 //!
 //! The level is a table of its own, because older hosts cannot decode a revision table with more fields. Each host also
 //! writes it to a file before using it, so that it never falls across a restart. A host at the highest level that it

@@ -1,4 +1,4 @@
-//! The bytes between hosts: messages of core's machines in postcard's form, several in a frame.
+//! The bytes between hosts: messages of the protocols in postcard's form, several in a frame.
 //!
 //! Postcard (varints, no names) is documented and stable; both sides of a connection have the same major version of it.
 //! What changes from release to release has a [`WireVersion`]. A frame that can't be read all the same is logged and

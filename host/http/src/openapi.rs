@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 document of grains, made from the schemas that their types describe themselves by.
 //!
 //! Each type has its own paths, `/v1/grains/counter/{key}/add`, so that generated clients are typed. Paths for operators
-//! are in `docs/reference/http.md` only.
+//! are only in `docs/reference`.
 
 mod components;
 mod query;

@@ -41,7 +41,6 @@ pub use hub::{Hub, json_line};
 pub use jobs::WriteStall;
 pub use jobs::copy_read::{CopyRead, read_commit, read_copy, saved_copy};
 pub(crate) use jobs::effects::message_to;
-pub use jobs::effects::schedule_json;
 pub use jobs::image::{GrainImage, SavedState, StateFormat};
 pub use jobs::image::{read_image, save_image};
 pub(crate) use jobs::stateless::run_stateless;

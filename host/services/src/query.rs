@@ -46,7 +46,7 @@ pub(crate) use self::page::{ListHeads, ListUnplanned};
 pub use self::path::Path;
 use self::reduction::Partial;
 #[cfg(test)]
-pub(crate) use self::reduction::with_form;
+pub(crate) use self::reduction::with_enums;
 pub use self::reduction::{Fold, Reduction, Row};
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;

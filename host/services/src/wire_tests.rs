@@ -31,7 +31,7 @@ async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() ->
 #[tokio::test]
 async fn the_service_rpcs_have_their_released_formats() {
     let schema = || {
-        let enums = query::with_form(WireSchema::default())
+        let enums = query::with_enums(WireSchema::default())
             .with::<Way>()
             .with::<upgrade::Wish>()
             .with::<Resource>()
@@ -64,7 +64,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             upgrade::GetUpgrades,
             upgrade::TryShare,
         );
-        // A schema has room for only one type called `Result`, so the next test covers this response.
+        // The golden file has only one type called `Result`, that of `MigrateGrain`. The next test covers this response.
         let (request, response) = restart::Restart::TAGS.unwrap();
         let schema = schema
             .request::<restart::Restart>(request)

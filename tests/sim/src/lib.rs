@@ -1,6 +1,6 @@
 //! A cluster in one thread: real machines on a virtual clock, network and disk.
 //!
-//! The machines of `granary-core` do no I/O, so a simulator can be their clock, network, disk and clients. One number,
+//! The machines of `granary-protocol` do no I/O, so a simulator can be their clock, network, disk and clients. One number,
 //! the seed, decides all that happens: a failure is repeated by its seed, with a trace. Every step is checked for
 //! broken rules, by the names that the machines' own texts use.
 //!

@@ -1,4 +1,4 @@
-//! A host with the real machines of replication: replicas and proposers out of `granary-core`.
+//! A host with the real machines of replication: replicas and proposers out of `granary-protocol`.
 //!
 //! The surroundings are as small as possible. Activations run the guest of [`crate::guest`], and a store holds each
 //! grain's state as its log's records make it. Clients find activations by asking around.

@@ -1,6 +1,6 @@
 //! The interface of a simulated host, and of the authority that says which hosts are in the cluster.
 //!
-//! A [`Subject`] has the shape of every machine of `granary-core`: the simulator feeds it and carries out its outputs.
+//! A [`Subject`] has the shape of every machine of `granary-protocol`: the simulator feeds it and carries out its outputs.
 //! [`Output::Fact`] and [`Subject::stored`] are for the checkers alone.
 //!
 //! **Not here:** any particular protocol.

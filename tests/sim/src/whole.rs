@@ -122,7 +122,7 @@ pub struct Report {
     pub configs: usize,
 }
 
-/// A simulated cluster whose hosts run all of core's machines.
+/// A simulated cluster whose hosts run all of the protocols.
 pub struct Whole {
     now: Time,
     queue: BTreeMap<(Time, u64), Event>,

@@ -14,8 +14,10 @@ use serde_reflection::{ContainerFormat, Format, Registry, Samples, Tracer, Trace
 pub struct WireSchema {
     tracer: Tracer,
     samples: Samples,
-    /// Requests and responses, each with its tag.
-    messages: [Vec<(u8, Format)>; 2],
+    /// How to trace the types that were added.
+    types: Vec<fn(WireSchema) -> WireSchema>,
+    /// Requests and responses, each with its tag and the types in it.
+    messages: [Vec<(u8, Format, Registry)>; 2],
 }
 
 impl Default for WireSchema {
@@ -30,6 +32,7 @@ impl Default for WireSchema {
         WireSchema {
             tracer: Tracer::new(config),
             samples: Samples::new(),
+            types: Vec::new(),
             messages: Default::default(),
         }
     }
@@ -45,6 +48,7 @@ impl WireSchema {
     /// Adds a type and what it contains. Each enum in it needs a call of its own.
     pub fn with<T: DeserializeOwned>(mut self) -> WireSchema {
         self.tracer.trace_type::<T>(&self.samples).expect("a schema");
+        self.types.push(WireSchema::with::<T>);
         self
     }
 

@@ -37,7 +37,7 @@ impl WireSchema {
 
     /// The tags of the requests, in ascending order.
     pub fn request_tags(&self) -> Vec<u8> {
-        let mut tags: Vec<u8> = self.messages[0].iter().map(|(tag, _)| *tag).collect();
+        let mut tags: Vec<u8> = self.messages[0].iter().map(|(tag, ..)| *tag).collect();
         tags.sort_unstable();
         tags
     }
@@ -46,32 +46,37 @@ impl WireSchema {
     pub fn check_rpcs(self, name: &str, enums: [&str; 2]) {
         let path = path(name);
         let mut golden = parse(&std::fs::read_to_string(&path).unwrap_or_default());
-        let current = self.tracer.registry().expect("a schema of which nothing is missing");
         for (messages, name) in self.messages.iter().zip(enums) {
-            for (tag, format) in messages {
+            for (tag, format, current) in messages {
                 let tag = u32::from(*tag);
                 if is_writing() && !variants(&mut golden, name).contains_key(&tag) {
-                    record(&mut golden, (name, tag), format, &current);
+                    record(&mut golden, (name, tag), format, current);
                     std::fs::write(&path, text(&golden)).expect("the golden file can be written");
                 }
                 let variant = variants(&mut golden, name).get(&tag).cloned();
                 let variant = variant.unwrap_or_else(|| panic!("{path} lacks {name} {tag}: see tests/wire-schema"));
-                let (found, expected) = (flatten(format, &current), flatten_variant(&variant.value, &golden));
+                let (found, expected) = (flatten(format, current), flatten_variant(&variant.value, &golden));
                 assert!(
                     are_same(&found, &expected),
                     "{name} {tag} differs from {path}:\n{found:?}\n{expected:?}"
                 );
             }
             for tag in variants(&mut golden, name).keys() {
-                let is_kept = messages.iter().any(|(kept, _)| u32::from(*kept) == *tag);
+                let is_kept = messages.iter().any(|(kept, ..)| u32::from(*kept) == *tag);
                 assert!(is_kept, "{name} {tag} of {path} is gone");
             }
         }
     }
 
     fn message<T: DeserializeOwned>(mut self, side: usize, tag: u8) -> WireSchema {
-        let (format, _) = self.tracer.trace_type::<T>(&self.samples).expect("a schema");
-        self.messages[side].push((tag, format));
+        // A tracer of its own, because different messages may contain different types of one name.
+        let mut own = self.types.iter().fold(WireSchema::default(), |own, add| add(own));
+        let (format, _) = own.tracer.trace_type::<T>(&own.samples).expect("a schema");
+        let registry = own
+            .tracer
+            .registry()
+            .expect("each enum in a message is added by `with`");
+        self.messages[side].push((tag, format, registry));
         self
     }
 }

@@ -1,4 +1,4 @@
-//! Drives core's machine for a shared store: sends its requests, and repeats each until the store has answered it.
+//! Drives the machine for a shared store: sends its requests, and repeats each until the store has answered it.
 
 use std::sync::Arc;
 use std::time::Duration;

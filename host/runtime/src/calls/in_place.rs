@@ -1,6 +1,6 @@
 //! Reads of grains in this host's memory for queries, which do not count as a use of the grain.
 //!
-//! **Not here:** which grains are read this way (core's `query::plan`), and reads of stored grains (`copy_read`).
+//! **Not here:** which grains are read this way (`granary_protocol::query`), and reads of stored grains (`copy_read`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

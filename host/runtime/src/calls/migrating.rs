@@ -1,6 +1,6 @@
 //! Grains that are on their way to another host. Calls to such a grain wait here until it's there, then follow it.
 //!
-//! **Not here:** the migration (`operations::migrate`).
+//! **Not here:** the migration (`granary_services::balance`).
 
 use std::collections::HashMap;
 use std::sync::Mutex;

@@ -4,7 +4,7 @@
 //! durable as any deploy, reaches absent hosts in the same way, and needs no format of its own. Revision numbers are never
 //! reused, and a grain from before a tombstone is deleted instead of upgraded.
 //!
-//! **Not here:** finding and deleting the grains (`operations/delete_type.rs`).
+//! **Not here:** finding and deleting the grains (`granary_services::deploy`).
 
 use std::sync::LazyLock;
 

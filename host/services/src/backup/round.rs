@@ -66,8 +66,8 @@ struct Reading {
     next: Mark,
     /// The start of a record that the last response cut off.
     partial: Vec<u8>,
-    /// Where the answers about grains in doubt begin.
-    answers: Option<u64>,
+    /// Where the responses about grains in doubt begin.
+    responses_from: Option<u64>,
 }
 
 impl BackupService {
@@ -200,8 +200,15 @@ impl<'a> Round<'a> {
         while let Some((host, response)) = responses.next().await {
             match response {
                 Ok(next) => {
-                    let (partial, answers) = (Vec::new(), None);
-                    round.tapes.insert(host, Reading { next, partial, answers });
+                    let (partial, responses_from) = (Vec::new(), None);
+                    round.tapes.insert(
+                        host,
+                        Reading {
+                            next,
+                            partial,
+                            responses_from,
+                        },
+                    );
                 }
                 other => round.leave_out(host, other.err()),
             }
@@ -288,7 +295,7 @@ impl<'a> Round<'a> {
                 }) if config == number => {
                     (least, most) = (least.min(count), most.max(bytes));
                     if let Some(tape) = self.tapes.get_mut(&host).filter(|_| all) {
-                        tape.answers.get_or_insert(from.offset);
+                        tape.responses_from.get_or_insert(from.offset);
                     }
                 }
                 other => self.leave_out(host, other.err()),
@@ -441,7 +448,7 @@ impl Reading {
                 host,
                 record,
                 is_before_mark,
-                self.answers.is_some_and(|from| offset >= from),
+                self.responses_from.is_some_and(|from| offset >= from),
             )?;
             at += length;
         }

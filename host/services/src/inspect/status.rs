@@ -19,11 +19,11 @@ use crate::upgrade::upgrade_failure;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Status {
     host: HostId,
-    exists: bool,
-    resident: bool,
+    pub(crate) exists: bool,
+    pub(crate) resident: bool,
     revision: Revision,
     ballot: u64,
-    seq: Seq,
+    pub(crate) seq: Seq,
     memory_bytes: u64,
     #[serde(skip)]
     parked_bytes: Option<u64>,
@@ -71,7 +71,7 @@ impl InspectService {
         })
     }
 
-    async fn owner_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
+    pub(crate) async fn owner_status(&self, grain: &GrainName) -> Result<Status, CallFailure> {
         let Some(status) = self.host.request_owner(grain, GetStatus(grain.clone())).await? else {
             return self.local_status(grain).await;
         };
@@ -92,7 +92,7 @@ impl InspectService {
             let status = driver.status();
             if status.is_loaded {
                 return Ok(Status {
-                    host: parts.storage.host(),
+                    host: self.host.id,
                     exists: status.exists,
                     resident: true,
                     revision: status.revision,
@@ -114,7 +114,7 @@ impl InspectService {
         let head = stored.as_ref().map(|stored| &stored.head);
         let durability = current.contract.durability;
         Ok(Status {
-            host: parts.storage.host(),
+            host: self.host.id,
             exists: stored.as_ref().is_some_and(StoredHead::exists),
             resident: false,
             revision: head.map_or(Revision(0), |head| head.revision),
@@ -140,10 +140,7 @@ impl Handler<GetStatus> for InspectService {
 
 impl Handler<GetParkedBytes> for InspectService {
     async fn handle(self: &Arc<Self>, _: HostId, GetParkedBytes(grain): GetParkedBytes) -> RpcResult<GetParkedBytes> {
-        Ok(self
-            .host
-            .catalog
-            .find(grain)
-            .and_then(|driver| driver.status().parked_bytes))
+        let driver = self.host.catalog.find(grain);
+        Ok(driver.and_then(|driver| driver.status().parked_bytes))
     }
 }

@@ -56,8 +56,8 @@ impl QueryService {
         }
         // A deleted grain answers a call like a new one, and a replica that missed the deletion still lists it. Only
         // the activation knows: the storage of its host may be behind as well.
-        let status = self.inspect.status(grain).await?;
-        match (status.resident && status.seq >= reply.seq.0, status.exists) {
+        let status = self.inspect.owner_status(grain).await?;
+        match (status.resident && status.seq >= reply.seq, status.exists) {
             (true, false) => Ok(None),
             (false, _) if reply.result.is_ok() => Err(CallFailure::moved()),
             _ => reply.result.map(Some),

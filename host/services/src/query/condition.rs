@@ -213,10 +213,10 @@ pub fn fuzz_condition(bytes: &[u8]) {
     assert!(holds(json) == holds(&spelled) || condition.path.shape(&shape).is_timestamp());
 }
 
-/// Adds the form between hosts of what a [`Condition`] contains.
+/// Adds the enums in a [`Condition`] to a wire schema.
 #[cfg(test)]
-pub(super) fn with_form(form: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
-    form.with::<Relation>().with::<Operand>()
+pub(super) fn with_enums(schema: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
+    schema.with::<Relation>().with::<Operand>()
 }
 
 #[cfg(test)]

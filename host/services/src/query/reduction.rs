@@ -163,7 +163,7 @@ impl Partial {
         Partial::Groups(BTreeMap::from([(name, Summary { count: 1, numbers })]))
     }
 
-    /// Adds what other grains' values have made. A host that sends another form than was asked for adds nothing.
+    /// Adds what other grains' values have made. A host that sends another kind than was asked for adds nothing.
     pub(super) fn merge(&mut self, fold: &Fold, other: Partial) {
         match (&mut *self, other) {
             (Partial::TooMuch(_), _) => {}
@@ -297,10 +297,10 @@ impl Summary {
     }
 }
 
-/// Adds the forms between hosts of a [`Reduction`] and its [`Partial`] results.
+/// Adds the enums in a [`Reduction`] and its [`Partial`] results to a wire schema.
 #[cfg(test)]
-pub(crate) fn with_form(form: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
-    super::condition::with_form(form.with::<Number>())
+pub(crate) fn with_enums(schema: granary_wire_schema::WireSchema) -> granary_wire_schema::WireSchema {
+    super::condition::with_enums(schema.with::<Number>())
         .with::<Fold>()
         .with::<Partial>()
 }

@@ -88,7 +88,7 @@ impl Streams {
         }
     }
 
-    /// Registers a feed with the host that has just answered for its grain, which need not be a replica.
+    /// Registers a feed with the host that has just responded for its grain, which need not be a replica.
     pub(super) fn register_at(self: &Arc<Self>, grain: GrainId, peer: HostId) {
         let State { feeds, links, .. } = &mut *self.lock();
         if let Some(feed) = feeds.get_mut(&grain) {

@@ -18,7 +18,7 @@ use crate::dice::Dice;
 /// The cluster of all hosts of a run.
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// A simulated host: core's cluster machine on a simulated disk.
+/// A simulated host: the cluster machine on a simulated disk.
 pub(super) struct Host {
     pub(super) id: HostId,
     pub(super) incarnation: u32,

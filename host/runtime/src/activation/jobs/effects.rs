@@ -182,7 +182,7 @@ fn schedules(effects: &TurnEffects) -> Vec<u8> {
 }
 
 /// A schedule as guests and operators see it.
-pub fn schedule_json(name: &str, schedule: &Schedule) -> Value {
+fn schedule_json(name: &str, schedule: &Schedule) -> Value {
     let mut shown = json!({ "name": name, "method": &*schedule.message.method, "next_ms": schedule.next_ms });
     match &schedule.repeat {
         Repeat::Never => {}

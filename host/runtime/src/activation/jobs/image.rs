@@ -1,6 +1,7 @@
 //! Runs guest code on a memory image, in an instance that is dropped afterwards. No grain is touched.
 //!
-//! **Not here:** where images come from (`operations`), making an image of the current module (`upgrade::imported`).
+//! **Not here:** where images come from (`granary_services::history`), making an image of the current module
+//! (`upgrade::imported`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Checks a turn's HTTP requests against the callback and the type's configuration.
 //!
-//! **Not here:** sending them (`operations/fetch.rs`).
+//! **Not here:** sending them (`granary_services::fetch`).
 
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};

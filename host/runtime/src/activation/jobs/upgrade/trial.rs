@@ -1,6 +1,6 @@
 //! Upgrades a copy of a grain and discards the result. The grain, its storage and its log are not touched.
 //!
-//! **Not here:** which grains are tried (`operations::dry_run`).
+//! **Not here:** which grains are tried (`granary_services::upgrade`).
 
 use std::sync::Arc;
 use std::time::Duration;
