@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use crate::test::TOGETHER;
-use crate::work::{in_words, run_quietly};
+use crate::work::{all, in_words, run_quietly};
 use crate::workspace::{GUEST_TARGET, Workspace};
-use crate::{counts, features, guests, plugin, tidy};
+use crate::{counts, features, guests, lint, plugin, tidy};
 
 /// The packages that [`TOGETHER`] leaves out.
 const SEPARATE: [&str; 3] = ["--profile=tools", "--package=granary-sim", "--package=bindings"];
@@ -26,26 +26,18 @@ pub(crate) fn run() -> Result<(), String> {
         run_quietly("format", &mut workspace.cargo(&["fmt", "--all", "--check"])),
         tidy::run(),
         features::check(workspace),
+        lint::run(false),
     ])?;
     all([
         deny(workspace),
-        lint(workspace, "workspace", &TOGETHER),
-        lint(workspace, "simulator and bindings generator", &SEPARATE),
+        lint_rust(workspace, "workspace", &TOGETHER),
+        lint_rust(workspace, "simulator and bindings generator", &SEPARATE),
         lint_guests(workspace),
         run_quietly("bindings", &mut workspace.cargo(&bindings)),
         counts::run(false),
     ])?;
     println!("  all checks passed in {}", in_words(started.elapsed()));
     Ok(())
-}
-
-fn all(results: impl IntoIterator<Item = Result<(), String>>) -> Result<(), String> {
-    let failed: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-    if failed.is_empty() {
-        Ok(())
-    } else {
-        Err(failed.join("\n\nerror: "))
-    }
 }
 
 /// Advisories are left out, because they need network access and change without a commit.
@@ -58,7 +50,7 @@ fn deny(workspace: &Workspace) -> Result<(), String> {
 }
 
 /// Runs clippy and rustdoc, which share the metadata of dependencies.
-fn lint(workspace: &Workspace, what: &str, packages: &[&str]) -> Result<(), String> {
+fn lint_rust(workspace: &Workspace, what: &str, packages: &[&str]) -> Result<(), String> {
     let mut clippy = workspace.cargo(&["clippy", "--locked", "--keep-going", "--all-targets"]);
     clippy.args(packages).args(["--", "-D", "warnings"]);
     let mut doc = workspace.cargo(&["doc", "--locked", "--keep-going", "--no-deps"]);

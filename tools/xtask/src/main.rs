@@ -14,6 +14,7 @@ mod fuzz;
 mod guests;
 mod host;
 mod http;
+mod lint;
 mod npm;
 mod openapi;
 mod package;
@@ -33,7 +34,8 @@ usage: cargo xtask COMMAND
   demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
   test [NAME]...  run all tests, or those whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
   guests          build the example and test guests for wasm32-wasip1
-  check           run the pre-merge checks: format, tidy, licences, clippy, rustdoc, bindings, counts
+  check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings, counts
+  lint            check the Python, shell and JavaScript files; --fix corrects what it can
   tidy            check the project's own source rules
   counts          compare core's instruction and allocation counts with the baseline; --renew updates it
   fuzz TARGET     run a fuzz target: --seconds N, --keep adds new inputs to the corpus
@@ -58,6 +60,8 @@ fn main() -> ExitCode {
         ["test", rest @ ..] => test::run(rest),
         ["guests"] => guests::run(),
         ["check"] => check::run(),
+        ["lint"] => lint::run(false),
+        ["lint", "--fix"] => lint::run(true),
         ["tidy"] => tidy::run(),
         ["counts"] => counts::run(false),
         ["counts", "--renew"] => counts::run(true),

@@ -21,6 +21,16 @@ pub(crate) fn run_for_output(what: &str, command: &mut Command) -> Result<String
     run(what, command.stdout(Stdio::piped()))
 }
 
+/// Joins the errors of independent steps, so that one run reports all of them.
+pub(crate) fn all(results: impl IntoIterator<Item = Result<(), String>>) -> Result<(), String> {
+    let failed: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    if failed.is_empty() {
+        Ok(())
+    } else {
+        Err(failed.join("\n\nerror: "))
+    }
+}
+
 /// A child that failed.
 #[derive(Debug)]
 pub(crate) struct Failed {
