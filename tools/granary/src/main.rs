@@ -15,6 +15,8 @@ mod build;
 mod bulk_upgrade;
 mod call;
 mod client;
+#[cfg(test)]
+mod command_reference;
 mod completions;
 mod config;
 mod crate_types;
