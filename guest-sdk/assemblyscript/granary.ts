@@ -1,31 +1,35 @@
-// Grains in AssemblyScript: what a grain's file imports. `transform.mjs` finds the methods and the state in that file.
+// The Granary SDK for AssemblyScript. A grain's source file imports this library, and the compiler transform
+// `transform.mjs` finds the grain's methods and state in that file.
 //
-// The file has the type's name, and its first class is the grain. The fields are the state, and the public methods the
-// grain's methods; `@read` marks those that change nothing. Values are numbers, booleans, strings, arrays, and classes
-// of the same file that can be made without arguments. A parameter with `| null` is optional. Only grains and schedules
-// may call a method marked `@internal`.
+// The file's name is the grain type's name, and its first class is the grain. The class's fields are the state, and its
+// public methods are the grain's methods. `@read` marks a read-only method, and `@internal` one that only grains and
+// schedules may call. `@durability("relaxed")` on the class selects the durability mode.
 //
-// AssemblyScript has no exceptions. A call that fails gives a value of zero, and the method that made it fails in the
-// same way, unless it calls `forgive`.
+// Values can be numbers, booleans, strings, arrays, and classes of the same file whose constructors take no arguments.
+// A parameter whose type ends in `| null` is optional.
 //
-// Not here: maps, several calls at a time, schemas of errors and classes, states that JSON can't say, outgoing HTTP,
-// configuration, listing schedules.
+// AssemblyScript cannot catch exceptions. A failed call therefore returns a zero value, and execution continues. The
+// calling method then fails with the same error when it returns, unless it calls `forgive`.
+//
+// Not supported: maps, concurrent calls, schemas for errors and classes, state that JSON cannot represent, outgoing
+// HTTP, configuration, end users, events, and listing schedules.
 
 /** The grain's key. */
 export let key: string = "";
-/** The request's id, the same in the logs of all grains that it reaches. */
+/** The request ID, which is the same in the logs of every grain that the request reaches. */
 export let requestId: string = "";
 
 /**
- * Ends a method with its own error, as in `return fail<u64>(409, "Sold out.", json("SoldOut"))`: an HTTP status from
- * 400 to 599, a sentence for people, a value for programs. What the method has changed stands.
+ * Makes the method fail with an application error, as in `return fail<u64>(409, "Sold out.", json("SoldOut"))`. The
+ * arguments are an HTTP status from 400 to 599, a human-readable message and a machine-readable value. Returning an
+ * error does not roll back the turn.
  */
 export function fail<Result>(status: u16, message: string, value: Json): Result {
   failure = new Failure(GUEST_ERROR, message, "guest_error", value.text, status);
   return zero<Result>();
 }
 
-/** Calls another grain: `call<i64>("counter", "alice", "add", [json(5)])`. */
+/** Calls another grain and waits for its reply: `call<i64>("counter", "alice", "add", [json(5)])`. */
 export function call<Result>(grain: string, to: string, method: string, args: Json[] = []): Result {
   const texts = [grain, to, method, toJson<Json[]>(args)].map<ArrayBuffer>((text) => encode(text));
   invoke(
@@ -61,9 +65,13 @@ export function send(grain: string, to: string, method: string, args: Json[] = [
 export class Timing {
   private constructor(public kind: i32, public ms: u64, public expression: string = "", public zone: string = "") {}
 
+  /** Runs once, after a delay. */
   static after(delayMs: u64): Timing { return new Timing(0, delayMs); }
+  /** Runs once, at a Unix time. */
   static at(unixMs: u64): Timing { return new Timing(1, unixMs); }
+  /** Runs repeatedly, starting after one interval. */
   static every(intervalMs: u64): Timing { return new Timing(2, intervalMs); }
+  /** Runs whenever the cron expression matches the local time in an IANA time zone. */
   static cron(expression: string, zone: string): Timing { return new Timing(3, 0, expression, zone); }
 }
 
@@ -103,15 +111,17 @@ function isAccepted(): bool {
   return false;
 }
 
-/** The code of the failure that the method will end with, or null. */
+/** Returns the code of the pending error that the method will fail with, or null. */
 export function failed(): string | null {
   return failure ? failure!.code : null;
 }
 
-/** Whether a failed call's effect on its callee persists. */
+/** Whether the callee of a failed call committed its turn. */
 export enum Committed { Yes, No, Unknown }
 
-/** Whether the callee's turn was committed, after a call that failed. A callee that returns an error commits. */
+/**
+ * After a failed call, returns whether the callee's turn was committed. A callee that returns an error still commits.
+ */
 export function committed(): Committed {
   if (failure == null) return Committed.Yes;
   const code = failure!.code, propagated = failure!.message.startsWith("a call made by the method failed: ");
@@ -124,16 +134,17 @@ export function committed(): Committed {
   ].includes(code) ? Committed.No : Committed.Unknown;
 }
 
-/** Whether the call that failed may have had its effect nevertheless. */
+/** Returns whether the failed call may have taken effect anyway. */
 export function isInDoubt(): bool {
   return failure != null && failure!.code != "guest_error" && committed() != Committed.No;
 }
 
-/** Forgets the failure. */
+/** Clears the pending error, so that the method can still succeed. */
 export function forgive(): void {
   failure = null;
 }
 
+/** The severity of a log record. */
 export enum Level { Trace, Debug, Info, Warn, Error }
 
 /** Writes a log record. */
@@ -142,20 +153,22 @@ export function log(level: Level, message: string): void {
   writeLog(level, changetype<usize>(text), text.byteLength);
 }
 
-/** A value as JSON. */
+/** An encoded JSON value. */
 export class Json {
   constructor(public text: string = "null") {}
 }
 
-/** Makes JSON of a value. */
+/** Encodes a value as JSON. */
 export function json<T>(value: T): Json {
   return new Json(toJson<T>(value));
 }
 
-/** Makes a JSON object with one name. */
+/** Encodes a JSON object with a single member. */
 export function object<T>(name: string, value: T): Json {
   return new Json(`{${quote(name)}:${toJson<T>(value)}}`);
 }
+
+// The rest of this file is the implementation. Its exports are for `transform.mjs` and the host.
 
 // ---- Values to JSON ----
 

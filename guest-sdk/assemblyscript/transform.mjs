@@ -1,7 +1,7 @@
-// Makes a grain of the file that is compiled: describes its class, calls its methods, saves and loads its fields, and
-// exports what the host calls. `granary.ts` has the rest.
+// The compiler transform that turns the entry file into a grain. It generates the type's description, the method
+// dispatcher, the code that saves and loads the fields, and the exports that the host calls. `granary.ts` has the rest.
 //
-// The code goes to the ends of classes and of the file, so that messages name the right lines.
+// Generated code is appended to the classes and the file, so that line numbers in error messages stay correct.
 
 import { CommonFlags, NodeKind, SourceKind } from "assemblyscript";
 import { Transform } from "assemblyscript/transform";

@@ -1,18 +1,19 @@
-// Grains in C: a grain's one source file includes this header, which hides the ABI of `wit/`.
+// The Granary SDK for C. Include this header in the grain's single source file; it implements the ABI of `wit/`.
 //
-//     STATE((int64_t, value))                         `state.value`: the fields that pass to new revisions of the code
-//     WRITE(int64_t, add, "Adds `n`.", (int64_t, n))  a method: result, name, doc, parameters; its body follows
-//     READ(int64_t, get, "The value.")                a method that changes nothing
-//     INTERNAL(int64_t, reset, "Resets it.")          as WRITE, but only grains and schedules may call it
-//     GRAIN("counter", "One counter for each key.")   the type's name and doc; perhaps `.durability = "relaxed"`
+//     GRAIN("counter", "One counter for each key.")   declares the grain type: name, documentation, options
+//     STATE((int64_t, value))                         declares `state.value`, which is transferred to new revisions
+//     WRITE(int64_t, add, "Adds `n`.", (int64_t, n))  defines a method: result type, name, documentation, parameters
+//     READ(int64_t, get, "The value.")                defines a read-only method
+//     INTERNAL(int64_t, reset, "Resets it.")          like WRITE, but only grains and schedules may call it
 //
-// Fields, parameters and results are int32_t, uint32_t, int64_t, uint64_t, double, bool, `text` or `json`.
+// A function body follows WRITE, READ and INTERNAL. Fields, parameters and results have one of the types int32_t,
+// uint32_t, int64_t, uint64_t, double, bool, `text` and `json`.
 //
-// All memory stays from turn to turn, except texts and JSON that a method gets or makes: they are freed when its turn
-// ends. `strdup` a text that the state is to keep.
+// All memory persists between turns, except for the `text` and `json` values that a method receives or creates with
+// this header: they are freed when the turn ends. To keep a string in the state, copy it with `strdup`.
 //
-// Not here: several calls at a time, optional parameters, schemas of errors, states that JSON can't say, outgoing HTTP,
-// configuration, listing schedules.
+// Not supported: concurrent calls, optional parameters, error schemas, state that JSON cannot represent, outgoing HTTP,
+// configuration, end users, events, and listing schedules.
 #pragma once
 
 #include <errno.h>
@@ -28,16 +29,21 @@
 #pragma clang diagnostic push
 #pragma clang diagnostic ignored "-Wunused-function"
 
-typedef const char *text;        // UTF-8 without a 0 inside.
-typedef const struct json *json; // The first character of a value in JSON text that has been checked; 0 is `null`.
+typedef const char *text;        // A NUL-terminated UTF-8 string.
+typedef const struct json *json; // Points to the start of a value in validated JSON text. A null pointer is `null`.
 
-// ---- What a grain is written with ----
+// ---- Public API ----
 
+// Each of these defines a method and is followed by its body. A parameter is a pair: (type, name).
 #define WRITE(type, name, doc, ...) GRANARY_METHOD("write", false, type, name, doc, __VA_ARGS__)
 #define READ(type, name, doc, ...) GRANARY_METHOD("read", false, type, name, doc, __VA_ARGS__)
 #define INTERNAL(type, name, doc, ...) GRANARY_METHOD("write", true, type, name, doc, __VA_ARGS__)
 
-// For a state with lists or structs write by hand what this makes: `state`, `granary_save` and `granary_load`.
+// Declares the variable `state` from (type, name) pairs. For a state with arrays or structs, omit this macro and define
+// `state`, `granary_save` and `granary_load` yourself:
+//
+//     static json granary_save(void);                          returns the state as JSON
+//     static text granary_load(uint32_t version, json saved);  returns 0, or an error message to reject the state
 #define STATE(...)                                                                                                     \
     GRANARY_RECORD(granary_state, __VA_ARGS__)                                                                         \
     static struct granary_state state;                                                                                 \
@@ -46,19 +52,27 @@ typedef const struct json *json; // The first character of a value in JSON text 
         return (void)version, granary_load_fields(granary_state_fields, &state, saved);                                \
     }
 
+// Declares the grain type. Options follow as designated initializers, as in GRAIN("counter", "...", .version = 2):
+//
+//     .durability  "committed" (default), "relaxed" or "volatile"
+//     .placement   "primary" (default), "prefer-local", "random" or "balanced"
+//     .version     the state version; 1 by default
+//     .stateless   true to run each call in a fresh instance
 #define GRAIN(grain_name, grain_doc, ...)                                                                              \
     static const struct granary_grain granary_grain = {.name = grain_name, .doc = grain_doc, __VA_ARGS__};
 
-// Ends a method with its own error, as in FAIL(409, "Sold out.", "SoldOut"): an HTTP status from 400 to 599, a sentence
-// for people, a value for programs. What the method has changed stands.
+// Returns an application error from a method, as in FAIL(409, "Sold out.", "SoldOut"). The arguments are an HTTP status
+// from 400 to 599, a human-readable message and a machine-readable value. Returning an error does not roll back the
+// turn.
 #define FAIL(...)                                                                                                      \
     do {                                                                                                               \
         GRANARY_FAIL(__VA_ARGS__);                                                                                     \
         return 0;                                                                                                      \
     } while (0)
 
-// Calls another grain, as in CALL(int64_t, "counter", "alice", "add", 5). After a failure the value is 0, and the
-// method that called fails in the same way, unless it calls `granary_forgive`.
+// Calls another grain and waits for its reply, as in CALL(int64_t, "counter", "alice", "add", 5). If the call fails,
+// the result is 0 and execution continues. The calling method then fails with the same error when it returns, unless it
+// calls `granary_forgive`.
 #define CALL(type, grain, key, method, ...)                                                                            \
     ({                                                                                                                 \
         type granary_value = 0;                                                                                        \
@@ -75,6 +89,8 @@ typedef const struct json *json; // The first character of a value in JSON text 
 // SCHEDULE("tick", granary_every(1000), "add", 1). Returns false as SEND does.
 #define SCHEDULE(name, timing, method, ...) granary_schedule(name, timing, method, ARRAY(__VA_ARGS__))
 
+// When a schedule runs: once after a delay, once at a Unix time, at an interval, or whenever a cron expression matches
+// the local time in an IANA time zone.
 typedef struct {
     int kind;
     uint64_t ms;
@@ -91,30 +107,38 @@ static bool granary_delete_self(void); // Deletes the grain when the turn commit
 // Writes a log record: LOG(info, "%d left", n). The levels are trace, debug, info, warn and error.
 #define LOG(level, ...) granary_log(GRANARY_LOG_##level, granary_format(__VA_ARGS__))
 
-// Makes JSON: JSON(5), ARRAY(1, "two"), OBJECT("name", name, "parts", ARRAY()). In C `true` is a number: (bool)true.
+// Builds JSON: JSON(5), ARRAY(1, "two"), OBJECT("name", name, "parts", ARRAY()). Before C23, `true` is an int, so write
+// (bool)true for a JSON boolean.
 #define JSON(value) granary_json(GRANARY_TYPE(value), &(__typeof__((void)0, (value))){value})
 #define ARRAY(...) granary_join('[', (json[]){GRANARY_EACH(GRANARY_ITEM, , __VA_ARGS__) 0})
 #define OBJECT(...) granary_join('{', (json[]){GRANARY_EACH(GRANARY_ITEM, , __VA_ARGS__) 0})
 
-// Reads JSON: whether `value` is of the type of `*to`, which then holds it.
+// Decodes a JSON value into `*to`. Returns false if the value does not have the type of `*to`.
 #define GET(value, to) granary_read(value, GRANARY_TYPE(*(to)), to)
 
 static text granary_key;        // The grain's key.
-static text granary_request_id; // The request's id, the same in the logs of all grains that it reaches.
+static text granary_request_id; // The request ID, which is the same in the logs of every grain the request reaches.
 
-static text granary_failed(void);   // The code of the failure that the method will end with, or 0.
-static bool granary_in_doubt(void); // Whether the call that failed may have had its effect nevertheless.
-static void granary_forgive(void);  // Forgets the failure.
+static text granary_failed(void);   // Returns the code of the pending error that the method will fail with, or 0.
+static bool granary_in_doubt(void); // Returns whether the failed call may have taken effect anyway.
+static void granary_forgive(void);  // Clears the pending error.
 
-// Whether the callee's turn was committed, after a call that failed. A callee that returns an error commits.
+// After a failed call, returns whether the callee's turn was committed. A callee that returns an error still commits.
 enum granary_committed { GRANARY_COMMITTED_NO, GRANARY_COMMITTED_YES, GRANARY_COMMITTED_UNKNOWN };
 static enum granary_committed granary_committed(void);
 
+// Formats a string like printf. The result is freed when the turn ends.
 static text granary_format(text format, ...) __attribute__((format(printf, 1, 2)));
-static json granary_first(json list); // An array's first item, an object's first name; 0 when it's empty.
-static json granary_next(json item);  // The next item, in an object a name's value or the next name; 0 at the end.
-static json granary_member(json object, text name);     // The value, or 0.
-static json granary_join(char open, const json *items); // '[': an array of all items up to a 0; '{': an object.
+// Returns the first element of an array or the first key of an object, or 0 if it is empty.
+static json granary_first(json list);
+// Returns the next element, or 0 at the end. In an object, keys and values alternate.
+static json granary_next(json item);
+// Returns the value of an object's member, or 0 if there is none.
+static json granary_member(json object, text name);
+// Builds an array ('[') from items that end with a 0, or an object ('{') from alternating keys and values.
+static json granary_join(char open, const json *items);
+
+// The rest of this file is the implementation.
 
 // ---- Types of values ----
 

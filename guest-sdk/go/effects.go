@@ -21,23 +21,24 @@ func SendAfter(delay time.Duration, grain, key, method string, args ...any) erro
 	return refusal()
 }
 
-// Timing is when a schedule runs.
+// Timing specifies when a schedule runs.
 type Timing struct {
 	kind       uint32
 	millis     uint64
 	cron, zone string
 }
 
-// After runs once, after a delay.
+// After returns a Timing that runs once, after a delay.
 func After(delay time.Duration) Timing { return Timing{kind: 0, millis: millis(delay)} }
 
-// At runs once, at a time.
+// At returns a Timing that runs once, at the given time.
 func At(when time.Time) Timing { return Timing{kind: 1, millis: uint64(max(when.UnixMilli(), 0))} }
 
-// Every runs repeatedly, first after one interval.
+// Every returns a Timing that runs repeatedly, starting after one interval.
 func Every(interval time.Duration) Timing { return Timing{kind: 2, millis: millis(interval)} }
 
-// Cron runs whenever the local time in an IANA time zone matches: Cron("0 9 * * MON-FRI", "Europe/Berlin").
+// Cron returns a Timing that runs whenever the expression matches the local time in an IANA time zone: Cron("0 9 * *
+// MON-FRI", "Europe/Berlin").
 func Cron(expression, zone string) Timing { return Timing{kind: 3, cron: expression, zone: zone} }
 
 // Schedule schedules a method of this grain, replacing any schedule of that name:

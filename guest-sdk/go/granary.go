@@ -1,13 +1,15 @@
-// Package granary makes grains in Go: it hides the ABI of wit/.
+// Package granary is the Granary SDK for Go. It implements the ABI of wit/.
 //
-// A grain is a struct. Its fields are the state, its exported methods are the grain's methods. Those of the value
-// (func (c Counter) Get()) change nothing, those of the pointer commit what they change. A method returns a value, an
-// error, both or nothing. All values are what encoding/json reads and writes; a parameter that's a pointer is optional.
-// The description takes the comments and the names of parameters from the source. Only grains and schedules may call a
-// method whose comment ends with the line //granary:internal. effects.go has messages and schedules.
+// A grain is a struct that is registered with [Serve]. Its fields are the state and must be exported. Its exported
+// methods are the grain's methods, with their names in snake_case. A method with a value receiver is read-only, and one
+// with a pointer receiver commits its changes. A method returns a value, an error, both or nothing. Arguments, results
+// and the state are encoded with encoding/json, and a pointer parameter is optional.
 //
-// Not here: several calls at a time, schemas of errors and structs, states that JSON can't say, outgoing HTTP,
-// configuration, listing schedules.
+// Doc comments and parameter names become part of the type's description. Only grains and schedules may call a method
+// whose comment ends with the line //granary:internal. For messages and schedules, see [Send] and [Schedule].
+//
+// Not supported: concurrent calls, schemas for errors and structs, state that JSON cannot represent, outgoing HTTP,
+// configuration, end users, events, and listing schedules.
 package granary
 
 import (
@@ -21,35 +23,37 @@ import (
 	"unsafe"
 )
 
-// Key is the grain's key, and RequestID the request's id, the same in the logs of all grains that it reaches.
+// Key is the grain's key. RequestID is the ID of the current request, which is the same in the logs of every grain that
+// the request reaches.
 var Key, RequestID string
 
-// Options is what a grain may say of itself beside its code.
+// Options configures a grain type. Options passed to [Serve] replace all the defaults, so set every field.
 type Options struct {
-	Durability string // "committed", "relaxed" or "volatile"
-	Placement  string // "primary", "prefer-local", "random" or "balanced"
-	Version    uint32 // the state's version
+	Durability string // "committed" (default), "relaxed" or "volatile"
+	Placement  string // "primary" (default), "prefer-local", "random" or "balanced"
+	Version    uint32 // the state version; 1 by default
 }
 
-// Error is a method's own error. What the method has changed stands. Other errors have status 422, and their text as
-// the value.
+// Error is an application error for a method to return. Any other error except a [CallError] gets status 422, with its
+// text as the value. Returning an error does not roll back the turn.
 type Error struct {
 	Status  uint16 // an HTTP status from 400 to 599
-	Message string // for people
-	Value   any    // for programs
+	Message string // a human-readable message
+	Value   any    // a machine-readable value, encoded as JSON
 }
 
 func (e *Error) Error() string { return e.Message }
 
-// CallError is why a call gave no value. A method that returns it fails in the same way.
+// CallError is the error of a failed call or a refused effect. Code is an error code of the HTTP API, such as
+// "deadlock". A method that returns a CallError propagates the failure to its own caller.
 type CallError struct {
 	Code, Message string
-	Value         json.RawMessage // the callee's own error
+	Value         json.RawMessage // the callee's application error, if Code is "guest_error"
 }
 
 func (e *CallError) Error() string { return e.Message }
 
-// Committed says whether a failed call's effect on its callee persists.
+// Committed indicates whether the callee of a failed call committed its turn.
 type Committed string
 
 // The values of Committed, as in HTTP problem documents.
@@ -59,7 +63,7 @@ const (
 	CommittedUnknown Committed = "unknown"
 )
 
-// Committed says whether the callee's turn was committed. A callee that returns an error commits.
+// Committed reports whether the callee's turn was committed. A callee that returns an error still commits.
 func (e *CallError) Committed() Committed {
 	propagated := strings.HasPrefix(e.Message, "a call made by the method failed: ")
 	if propagated || e.Code == "guest_error" || e.Code == "reply_not_kept" {
@@ -76,12 +80,13 @@ func (e *CallError) Committed() Committed {
 	return CommittedUnknown
 }
 
-// InDoubt says whether the call may have had its effect nevertheless.
+// InDoubt reports whether the failed call may have taken effect anyway. It is false for an application error.
 func (e *CallError) InDoubt() bool {
 	return e.Code != "guest_error" && e.Committed() != CommittedNo
 }
 
-// Call calls another grain: Call[int64]("counter", "alice", "add", 5).
+// Call calls another grain and waits for its reply: Call[int64]("counter", "alice", "add", 5). If the call fails, the
+// error is a [*CallError].
 func Call[Result any](grain, key, method string, args ...any) (result Result, err error) {
 	if args == nil {
 		args = []any{}
@@ -102,9 +107,10 @@ func Call[Result any](grain, key, method string, args ...any) (result Result, er
 	return result, failure
 }
 
-// Level is how grave a log record is.
+// Level is the severity of a log record.
 type Level uint32
 
+// The log levels, from least to most severe.
 const (
 	LevelTrace Level = iota
 	LevelDebug
@@ -113,7 +119,7 @@ const (
 	LevelError
 )
 
-// Log writes a log record.
+// Log writes a log record, formatted as by fmt.Printf.
 func Log(level Level, format string, args ...any) {
 	message := fmt.Appendf(nil, format, args...)
 	writeLog(uint32(level), address(message), len32(message))
@@ -125,7 +131,9 @@ var (
 	options Options
 )
 
-// Serve makes a grain of a pointer to its first state. It wants the source of the struct and its methods, too.
+// Serve registers the grain type. Call it from init with a pointer to the initial state and with the source text of the
+// struct and its methods, which go:embed can provide. The source must be formatted with gofmt. The type's name is the
+// struct's name in kebab-case.
 func Serve(state any, text string, more ...Options) {
 	grain, source = reflect.ValueOf(state), text
 	// All memory is the grain's state, also garbage: by Go's own measure it would be 9 MiB instead of 6.

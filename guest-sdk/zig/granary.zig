@@ -1,43 +1,50 @@
-//! Grains in Zig: the root of a grain's module, which hides the ABI of `wit/`.
+//! The Granary SDK for Zig. This file is the root module of a grain and implements the ABI of `wit/`.
 //!
-//! The author's file is the module `grain`, and a struct as all files are. Its fields are the state and have defaults.
-//! Its public functions with `self` are the methods, those with `self: *const` reads. Comments (`//!`, `///`) and the
-//! names of parameters go into the description. Arguments, results and states are what `std.json` reads and writes.
+//! Your source file is the module `grain`, and like every Zig file it is a struct. Its fields are the state and must
+//! have default values. Its public functions that take `self: *@This()` are the grain's methods, and those that take
+//! `self: *const @This()` are read-only methods. Doc comments (`//!`, `///`) and parameter names become part of the
+//! type's description. Arguments, results and the state can have any type that `std.json` reads and writes.
 //!
-//! All memory stays from turn to turn, except `turn`, which a turn's end frees. Texts and slices that a method gets are
-//! in there: copy by `gpa` what the state is to keep.
+//! All memory persists between turns, except for allocations from `turn`, which are freed when the turn ends. The
+//! strings and slices that a method receives are allocated there, so copy them with `gpa` to keep them in the state.
 //!
-//! Not here: several calls at a time, schemas of errors, states that JSON can't say, outgoing HTTP, configuration,
-//! listing schedules.
+//! Not supported: concurrent calls, error schemas, state that JSON cannot represent, outgoing HTTP, configuration, end
+//! users, events, and listing schedules.
 
 const std = @import("std");
 const Grain = @import("grain");
 const source = @embedFile("grain");
 
-/// What a grain may say of itself: `pub const options: granary.Options = .{ .durability = .relaxed };`
+/// The options of a grain type. Declare them in your file:
+/// `pub const options: granary.Options = .{ .durability = .relaxed };`
 pub const Options = struct {
-    /// The grain type's name: that of the file.
+    /// The grain type's name. The default is the name of the file.
     name: []const u8 = @typeName(Grain),
+    /// When a turn's changes become durable, relative to its reply.
     durability: enum { committed, relaxed, @"volatile" } = .committed,
+    /// Which of the hosts that hold a grain's replicas activates it.
     placement: enum { primary, @"prefer-local", random, balanced } = .primary,
+    /// Whether each call runs in a fresh instance.
     stateless: bool = false,
-    /// The state's version. `pub fn migrate(version: u32, saved: std.json.Value) !@This()` gets that of a saved state.
+    /// The state version. If your file defines `pub fn migrate(version: u32, saved: std.json.Value) !@This()`, every
+    /// upgrade calls it with the saved state and its version.
     version: u32 = 1,
     /// The methods that only grains and schedules may call.
     internal: []const []const u8 = &.{},
 };
 
-/// Memory that the state keeps.
+/// The allocator for memory that persists between turns.
 pub const gpa = std.heap.wasm_allocator;
-/// Memory that the turn's end frees.
+/// The allocator for memory that is freed when the turn ends.
 pub const turn = arena.allocator();
 /// The grain's key.
 pub var key: []const u8 = "";
-/// The request's id, the same in the logs of all grains that it reaches.
+/// The request ID, which is the same in the logs of every grain that the request reaches.
 pub var request_id: []const u8 = "";
 
-/// Makes a method's own error: an HTTP status from 400 to 599, a sentence for people, a value for programs. What the
-/// method has changed stands. Any other Zig error has status 422 and its name as the value.
+/// Creates an application error for a method to return, from an HTTP status (400 to 599), a human-readable message and
+/// a machine-readable value. Any other Zig error gets status 422, with its name as the value. Returning an error does
+/// not roll back the turn.
 pub fn fail(status: u16, message: []const u8, value: anytype) error{Refused} {
     fault = .{
         .kind = .guest_error,
@@ -50,8 +57,8 @@ pub fn fail(status: u16, message: []const u8, value: anytype) error{Refused} {
     return error.Refused;
 }
 
-/// Calls another grain: `try call(i64, "counter", "alice", "add", .{5})`. A method that returns the error fails in the
-/// same way as the call.
+/// Calls another grain and waits for its reply: `try call(i64, "counter", "alice", "add", .{5})`. A method that returns
+/// `error.CallFailed` propagates the call's failure to its own caller.
 pub fn call(
     comptime Reply: type,
     grain: []const u8,
@@ -100,10 +107,13 @@ pub fn sendAfter(
 
 /// When a schedule runs.
 pub const Timing = union(enum) {
+    /// Once, after this delay.
     after_ms: u64,
-    /// A Unix time.
+    /// Once, at this Unix time.
     at_ms: u64,
+    /// Repeatedly, starting after one interval.
     every_ms: u64,
+    /// Whenever the cron expression matches the local time in an IANA time zone.
     cron: struct { expression: []const u8, zone: []const u8 },
 };
 
@@ -151,10 +161,10 @@ pub fn deleteSelf() error{CallFailed}!void {
     try reply.check();
 }
 
-/// Whether a failed call's effect on its callee persists.
+/// Whether the callee of a failed call committed its turn.
 pub const Committed = enum { yes, no, unknown };
 
-/// Whether the callee's turn was committed, for the call that failed last. A callee that returns an error commits.
+/// Returns whether the callee of the last failed call committed its turn. A callee that returns an error still commits.
 pub fn committed() Committed {
     const code = fault.code.slice();
     if (std.mem.eql(u8, code, "guest_error") or std.mem.eql(u8, code, "reply_not_kept")) return .yes;
@@ -170,15 +180,15 @@ pub fn committed() Committed {
     return .unknown;
 }
 
-/// Whether the call that failed last may have had its effect nevertheless.
+/// Returns whether the last failed call may have taken effect anyway.
 pub fn isInDoubt() bool {
     if (fault.kind != .call_failed or std.mem.eql(u8, fault.code.slice(), "guest_error")) return false;
     return committed() != .no;
 }
 
-/// `std.log` writes log records.
+/// Sends the output of `std.log` to the host's log.
 pub const std_options: std.Options = .{ .logFn = log };
-/// A panic's message goes into a log record and to the caller. The grain is then as it was before the turn.
+/// A panic rolls back the turn. Its message is logged and returned to the caller.
 pub const panic = std.debug.FullPanic(lastWords);
 
 fn log(comptime level: std.log.Level, comptime _: @EnumLiteral(), comptime format: []const u8, args: anytype) void {

@@ -1,4 +1,4 @@
-// What the running turn can know and do.
+// `ctx`: the current turn's grain, request and caller, and its calls and effects.
 
 import { type Class, className } from './classes.ts';
 import { running, typeName } from './decorators.ts';
@@ -8,12 +8,14 @@ import { stringifyArguments } from './json.ts';
 import { call } from './runtime/calls.ts';
 import { host } from './runtime/host.ts';
 
+/** An end user with a verified token. */
 export interface User {
   /** The token's `sub`. */
   subject: string;
   claims: Record<string, unknown>;
 }
 
+/** The immediate caller of a method. A method's own calls and messages come from its grain. */
 export type Caller =
   | ({ kind: 'user' } & User)
   | { kind: 'service'; name: string | null }
@@ -24,6 +26,7 @@ export type Caller =
 /** Durations are in milliseconds. `zone` is an IANA name, and `UTC` by default. */
 export type Timing = { after: number } | { at: Date | number } | { every: number } | { cron: string; zone?: string };
 
+/** A pending schedule, as listed by `ctx.schedules`. */
 export interface Schedule {
   name: string;
   method: string;
@@ -37,7 +40,7 @@ type Method = (...args: never[]) => unknown;
 type MethodNames<T> = { [K in keyof T]: T[K] extends Method ? K : never }[keyof T];
 type Args<F> = F extends (...args: infer A) => unknown ? A : never;
 
-/** The methods of a grain, as others call them. */
+/** A typed client: each of the grain's methods, returning a promise of its result. */
 export type Client<T> = {
   [K in MethodNames<T>]: (
     ...args: Args<T[K]>
@@ -89,6 +92,7 @@ function encodeTiming(timing: Timing): [number, number, string, string] {
   throw new TypeError('a schedule needs one of `after`, `at`, `every` and `cron`');
 }
 
+/** The context of the current turn: the grain's key and caller, calls to other grains, and effects. */
 export const ctx = {
   /** The grain's key. */
   get key(): string {
@@ -165,7 +169,7 @@ export const ctx = {
     return accepted(host.cancelFetch(BigInt(id)));
   },
 
-  /** Makes this turn's commit delete the grain. */
+  /** Deletes the grain when this turn commits. */
   deleteSelf(): void {
     accepted(host.deleteSelf());
   },

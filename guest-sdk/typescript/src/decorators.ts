@@ -8,7 +8,9 @@ export type SavedFields = Record<string, any>;
 export interface GrainOptions<T = never> {
   /** The type's name. The default is the class's name in kebab-case. */
   name?: string;
+  /** When a turn's changes become durable, relative to its reply. The default is `committed`. */
   durability?: 'committed' | 'relaxed' | 'volatile';
+  /** Which of the hosts that hold a grain's replicas activates it. The default is `primary`. */
   placement?: 'primary' | 'prefer-local' | 'random' | 'balanced';
   /** How long a retry gets the stored reply, from `1s` to `30d`. */
   idempotencyWindow?: string;
@@ -18,9 +20,9 @@ export interface GrainOptions<T = never> {
   version?: number;
   /** Converts the fields that an older version saved to this version's. */
   migrate?(fields: SavedFields, version: number): SavedFields;
-  /** Paths whose values an upgrade leaves behind, such as `email`, `lines.note` or `gifts.*.note`. */
+  /** The paths of the fields that an upgrade is meant to drop, such as `email`, `lines.note` or `gifts.*.note`. */
   drops?: string[];
-  /** Throws to keep an upgraded grain on its old revision. */
+  /** Validates the state after an upgrade. If it throws, the grain stays on its old revision. */
   check?(grain: T): void;
 }
 
@@ -53,7 +55,7 @@ export const methodOptions = new Map<unknown, MethodOptions>();
 /** The grain type of this module, once top-level code has run. */
 export const running: { type?: Class } = {};
 
-/** Makes an exported class a grain type. */
+/** Declares an exported class as a grain type. */
 export function grain<T>(options: GrainOptions<T> & { prototype?: never }): (type: Class<T>, context?: unknown) => void;
 export function grain(type: Class, context?: unknown): void;
 export function grain(given: GrainOptions<object> | Class): unknown {
@@ -84,7 +86,7 @@ function optional<T>(options: (given: Partial<T>) => MethodOptions): Decorator &
   return decorator as Decorator & ((given: T) => Decorator);
 }
 
-/** The method changes nothing, so it commits nothing and allows `GET`. With `staleMs`, replies may be that old. */
+/** Marks a read-only method, which commits nothing and allows `GET`. With `staleMs`, replies are cached that long. */
 export const read = optional<{ staleMs: number }>(({ staleMs }) => ({ kind: 'read', stale_ms: staleMs }));
 
 /** Opens the method to end users: to all, or to those who meet a rule. */

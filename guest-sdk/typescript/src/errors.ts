@@ -1,4 +1,4 @@
-// The exceptions that end a turn without undoing it.
+// The exceptions that end a turn without rolling it back.
 
 import { type Class, className } from './classes.ts';
 
@@ -39,7 +39,7 @@ export function errorValue(error: GrainError): unknown {
 
 const RESERVED = { __proto__: null, name: 0, message: 0, stack: 0, cause: 0, status: 0 };
 
-/** A call to a grain failed. Uncaught, it commits the turn and passes the failure on to the caller. */
+/** A call to a grain failed. Uncaught, it commits the turn and propagates the failure to the caller. */
 export class CallError extends Error {
   override name = 'CallError';
 
@@ -53,7 +53,7 @@ export class CallError extends Error {
     super(message);
   }
 
-  /** Whether the callee's turn was committed. Only after `no` is it safe to compensate blindly. */
+  /** Whether the callee's turn was committed. Only `no` guarantees that the call had no effect. */
   get committed(): 'yes' | 'no' | 'unknown' {
     if (this.code === 'guest_error' || this.code === 'reply_not_kept') return 'yes';
     if (this.message.startsWith(PROPAGATED)) return 'yes';

@@ -12,9 +12,9 @@ export interface FetchOptions {
   body?: string | Uint8Array;
   /** A value to send as JSON, with that `Content-Type`. */
   json?: unknown;
-  /** Limits all attempts together. */
+  /** The timeout for all attempts together. */
   timeoutMs?: number;
-  /** Never repeats the request. */
+  /** Disables retries, for a server that ignores `Idempotency-Key`. */
   atMostOnce?: boolean;
   /** A topic to which the response is published while it arrives. */
   streamTo?: { readonly name: string };
@@ -33,7 +33,7 @@ export class FetchResult {
   readonly status: number;
   readonly headers: [name: string, value: string][];
   readonly body: Uint8Array;
-  /** Why there is no response. The server may have carried out the request nevertheless. */
+  /** The error, if there is no response. The server may still have processed the request. */
   readonly error: { code: string; message: string } | undefined;
 
   constructor({ Ok: response, Err: error }: Outcome) {

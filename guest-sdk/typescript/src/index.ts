@@ -24,7 +24,7 @@ export { type Topic, topic } from './topic.ts';
 export type Int = number & { readonly granaryInt?: never };
 /** A safe integer that is not negative. */
 export type Uint = number & { readonly granaryUint?: never };
-/** A bigint that fits into 64 bits with a sign. */
+/** A signed 64-bit integer. */
 export type Int64 = bigint & { readonly granaryInt64?: never };
-/** A bigint that fits into 64 bits without a sign. */
+/** An unsigned 64-bit integer. */
 export type Uint64 = bigint & { readonly granaryUint64?: never };

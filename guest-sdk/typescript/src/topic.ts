@@ -21,7 +21,7 @@ export class Topic<Event> {
     accepted(host.publish(this.name, stringify(event), true));
   }
 
-  /** The position after the last event. A subscription from there continues the state that this turn sees. */
+  /** The position after the last event. Subscribe from it to get exactly the events that the state lacks. */
   cursor(): string {
     return host.cursor(this.name);
   }

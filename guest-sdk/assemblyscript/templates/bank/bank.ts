@@ -7,14 +7,14 @@ class Account {
   /** Sent, but not yet confirmed by the recipients. */
   centsInDoubt: u64 = 0;
 
-  /** Adds to the balance and returns the new one. */
+  /** Deposits an amount and returns the new balance. */
   deposit(amount: u64): u64 {
-    // Leave room for transfers that come back.
+    // Leave room for refunds of pending transfers.
     if (amount == 0 || amount > u64.MAX_VALUE - this.cents - this.centsInDoubt) return invalidAmount();
     return this.cents += amount;
   }
 
-  /** Takes from the balance and returns the new one. */
+  /** Withdraws an amount and returns the new balance. */
   withdraw(amount: u64): u64 {
     if (amount == 0) return invalidAmount();
     if (amount > this.cents) {
@@ -24,25 +24,25 @@ class Account {
     return this.cents -= amount;
   }
 
-  /** The balance. */
+  /** Returns the balance. */
   @read
   balance(): u64 {
     return this.cents;
   }
 
-  /** The total of transfers that their recipients have not yet confirmed. */
+  /** Returns the total of transfers that their recipients have not yet confirmed. */
   @read
   in_doubt(): u64 {
     return this.centsInDoubt;
   }
 
-  /** Sends money to another account and returns what's left here. */
+  /** Sends money to another account and returns the remaining balance. */
   transfer(to: string, amount: u64): u64 {
     if (to == key) return fail<u64>(422, "Cannot transfer to the same account.", json("SameAccount"));
     this.withdraw(amount);
     if (failed()) return 0;
     if (send("bank", to, "receive", [json(key), json(amount)])) this.centsInDoubt += amount;
-    else this.cents += amount; // A method that fails keeps its changes.
+    else this.cents += amount; // An error does not roll back the withdrawal.
     return this.cents;
   }
 
@@ -57,7 +57,7 @@ class Account {
     return cancel(to);
   }
 
-  /** Credits a transfer, unless the account is full, and tells the sender. */
+  /** Credits a transfer, unless it would overflow, and notifies the sender. */
   @internal
   receive(from: string, amount: u64): u64 {
     this.deposit(amount);
@@ -68,7 +68,7 @@ class Account {
     return this.cents;
   }
 
-  /** Ends a transfer, and takes the money back if it was not accepted. */
+  /** Completes a transfer, and refunds the money if it was not accepted. */
   @internal
   confirm(amount: u64, accepted: bool): u64 {
     // An account that was deleted meanwhile has nothing in doubt.

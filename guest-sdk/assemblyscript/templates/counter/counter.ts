@@ -15,7 +15,7 @@ class Counter {
     return this.value;
   }
 
-  /** Adds this counter's value to another counter and returns that one's new value. */
+  /** Adds this counter's value to another counter and returns the other's new value. */
   mirror(to: string): i64 {
     return call<i64>("counter", to, "add", [json(this.value)]);
   }

@@ -1,10 +1,10 @@
 # Builds the grain with clang and wasi-libc. With the WASI SDK: make CC=/opt/wasi-sdk/bin/clang
 CC = clang
-# A reactor can be called again and again.
+# Link a WASI reactor, whose exports the host can call repeatedly.
 FLAGS = --target=wasm32-wasi -mexec-model=reactor -O2 -Wall
-# The stack is a part of each grain's memory: 64 KiB, and first in it, so that running over its end traps.
+# The stack is part of every grain's memory, so keep it small. Placing it first makes a stack overflow trap.
 FLAGS += -Wl,--stack-first,-zstack-size=65536,--strip-debug
-# A sum that's too large ends the turn, and the grain is as it was before.
+# Signed integer overflow traps and rolls the turn back.
 FLAGS += -fsanitize=signed-integer-overflow -fsanitize-trap=signed-integer-overflow
 
 bank.wasm: bank.c sdk/granary.h

@@ -8,13 +8,13 @@ GRAIN("bank", "One account for each key.")
 // `in_doubt` is what was sent, but not yet confirmed by the recipients.
 STATE((uint64_t, balance), (uint64_t, in_doubt))
 
-WRITE(uint64_t, deposit, "Adds to the balance and returns the new one.", (uint64_t, amount)) {
-    // Leave room for transfers that come back.
+WRITE(uint64_t, deposit, "Deposits an amount and returns the new balance.", (uint64_t, amount)) {
+    // Leave room for refunds of pending transfers.
     if (amount == 0 || amount > UINT64_MAX - state.balance - state.in_doubt) FAIL(INVALID_AMOUNT);
     return state.balance += amount;
 }
 
-WRITE(uint64_t, withdraw, "Takes from the balance and returns the new one.", (uint64_t, amount)) {
+WRITE(uint64_t, withdraw, "Withdraws an amount and returns the new balance.", (uint64_t, amount)) {
     if (amount == 0) FAIL(INVALID_AMOUNT);
     if (amount > state.balance) {
         json error = OBJECT("InsufficientFunds", OBJECT("balance", state.balance));
@@ -23,15 +23,15 @@ WRITE(uint64_t, withdraw, "Takes from the balance and returns the new one.", (ui
     return state.balance -= amount;
 }
 
-READ(uint64_t, balance, "The balance.") {
+READ(uint64_t, balance, "Returns the balance.") {
     return state.balance;
 }
 
-READ(uint64_t, in_doubt, "The total of transfers that their recipients have not yet confirmed.") {
+READ(uint64_t, in_doubt, "Returns the total of transfers that their recipients have not yet confirmed.") {
     return state.in_doubt;
 }
 
-WRITE(uint64_t, transfer, "Sends money to another account and returns what's left here.", (text, to),
+WRITE(uint64_t, transfer, "Sends money to another account and returns the remaining balance.", (text, to),
     (uint64_t, amount)) {
     if (!strcmp(to, granary_key)) FAIL(422, "Cannot transfer to the same account.", "SameAccount");
     withdraw(amount);
@@ -39,7 +39,7 @@ WRITE(uint64_t, transfer, "Sends money to another account and returns what's lef
     if (SEND("bank", to, "receive", granary_key, amount)) {
         state.in_doubt += amount;
     } else {
-        state.balance += amount; // A method that fails keeps its changes.
+        state.balance += amount; // An error does not roll back the withdrawal.
     }
     return state.balance;
 }
@@ -54,7 +54,7 @@ WRITE(bool, cancel_standing_order, "Cancels a standing order and returns whether
     return granary_cancel(to);
 }
 
-INTERNAL(uint64_t, receive, "Credits a transfer, unless the account is full, and tells the sender.", (text, from),
+INTERNAL(uint64_t, receive, "Credits a transfer, unless it would overflow, and notifies the sender.", (text, from),
     (uint64_t, amount)) {
     deposit(amount);
     bool accepted = !granary_failed();
@@ -64,7 +64,7 @@ INTERNAL(uint64_t, receive, "Credits a transfer, unless the account is full, and
     return state.balance;
 }
 
-INTERNAL(uint64_t, confirm, "Ends a transfer, and takes the money back if it was not accepted.", (uint64_t, amount),
+INTERNAL(uint64_t, confirm, "Completes a transfer, and refunds the money if it was not accepted.", (uint64_t, amount),
     (bool, accepted)) {
     // An account that was deleted meanwhile has nothing in doubt.
     state.in_doubt -= amount < state.in_doubt ? amount : state.in_doubt;

@@ -12,6 +12,6 @@ READ(int64_t, get, "The value.") {
     return state.value;
 }
 
-WRITE(int64_t, mirror, "Adds this counter's value to another counter and returns that one's new value.", (text, to)) {
+WRITE(int64_t, mirror, "Adds this counter's value to another counter and returns the other's new value.", (text, to)) {
     return CALL(int64_t, "counter", to, "add", state.value);
 }

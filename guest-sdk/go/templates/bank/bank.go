@@ -26,14 +26,14 @@ var (
 	sameAccount = &granary.Error{Status: 422, Message: "Cannot transfer to the same account.", Value: "SameAccount"}
 )
 
-// InsufficientFunds is an error's value.
+// InsufficientFunds is the JSON value of the error for an overdraft.
 type InsufficientFunds struct {
 	Balance uint64 `json:"balance"`
 }
 
-// Deposit adds to the balance and returns the new one.
+// Deposit deposits an amount and returns the new balance.
 func (b *Bank) Deposit(amount uint64) (uint64, error) {
-	// Leave room for transfers that come back.
+	// Leave room for refunds of pending transfers.
 	if amount == 0 || amount > math.MaxUint64-b.Cents-b.CentsInDoubt {
 		return 0, invalidAmount
 	}
@@ -41,7 +41,7 @@ func (b *Bank) Deposit(amount uint64) (uint64, error) {
 	return b.Cents, nil
 }
 
-// Withdraw takes from the balance and returns the new one.
+// Withdraw withdraws an amount and returns the new balance.
 func (b *Bank) Withdraw(amount uint64) (uint64, error) {
 	if amount == 0 {
 		return 0, invalidAmount
@@ -54,17 +54,17 @@ func (b *Bank) Withdraw(amount uint64) (uint64, error) {
 	return b.Cents, nil
 }
 
-// Balance gives the balance.
+// Balance returns the balance.
 func (b Bank) Balance() uint64 {
 	return b.Cents
 }
 
-// InDoubt gives the total of transfers that their recipients have not yet confirmed.
+// InDoubt returns the total of transfers that their recipients have not yet confirmed.
 func (b Bank) InDoubt() uint64 {
 	return b.CentsInDoubt
 }
 
-// Transfer sends money to another account and returns what's left here.
+// Transfer sends money to another account and returns the remaining balance.
 func (b *Bank) Transfer(to string, amount uint64) (uint64, error) {
 	if to == granary.Key {
 		return 0, sameAccount
@@ -73,7 +73,7 @@ func (b *Bank) Transfer(to string, amount uint64) (uint64, error) {
 		return 0, err
 	}
 	if err := granary.Send("bank", to, "receive", granary.Key, amount); err != nil {
-		b.Cents += amount // A method that fails keeps its changes.
+		b.Cents += amount // An error does not roll back the withdrawal.
 		return 0, err
 	}
 	b.CentsInDoubt += amount
@@ -90,7 +90,7 @@ func (b *Bank) CancelStandingOrder(to string) (bool, error) {
 	return granary.Cancel(to)
 }
 
-// Receive credits a transfer, unless the account is full, and tells the sender.
+// Receive credits a transfer, unless it would overflow, and notifies the sender.
 //
 //granary:internal
 func (b *Bank) Receive(from string, amount uint64) uint64 {
@@ -101,7 +101,7 @@ func (b *Bank) Receive(from string, amount uint64) uint64 {
 	return b.Cents
 }
 
-// Confirm ends a transfer, and takes the money back if it was not accepted.
+// Confirm completes a transfer, and refunds the money if it was not accepted.
 //
 //granary:internal
 func (b *Bank) Confirm(amount uint64, accepted bool) uint64 {

@@ -20,12 +20,12 @@ func (c *Counter) Add(n int64) int64 {
 	return c.Value
 }
 
-// Get gives the value.
+// Get returns the value.
 func (c Counter) Get() int64 {
 	return c.Value
 }
 
-// Mirror adds this counter's value to another counter and returns that one's new value.
+// Mirror adds this counter's value to another counter and returns the other's new value.
 func (c *Counter) Mirror(to string) (int64, error) {
 	return granary.Call[int64]("counter", to, "add", c.Value)
 }

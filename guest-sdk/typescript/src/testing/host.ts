@@ -82,7 +82,7 @@ export class TestHost {
     this.#world.configuration.set(typeName(type), values);
   }
 
-  /** The events that a topic has had since the last call. */
+  /** Takes the events published to a topic since the last call. */
   takeEvents(type: GrainType, key: string, topic: string): unknown[] {
     requireString(topic, "a topic's name");
     const { effects, revision } = this.#find(type, key);

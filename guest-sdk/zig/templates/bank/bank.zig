@@ -11,15 +11,15 @@ cents: u64 = 0,
 /// Sent, but not yet confirmed by the recipients.
 cents_in_doubt: u64 = 0,
 
-/// Adds to the balance and returns the new one.
+/// Deposits an amount and returns the new balance.
 pub fn deposit(self: *Account, amount: u64) !u64 {
-    // Leave room for transfers that come back.
+    // Leave room for refunds of pending transfers.
     if (amount == 0 or amount > std.math.maxInt(u64) - self.cents -| self.cents_in_doubt) return error.InvalidAmount;
     self.cents += amount;
     return self.cents;
 }
 
-/// Takes from the balance and returns the new one.
+/// Withdraws an amount and returns the new balance.
 pub fn withdraw(self: *Account, amount: u64) !u64 {
     if (amount == 0) return error.InvalidAmount;
     if (amount > self.cents) {
@@ -30,21 +30,21 @@ pub fn withdraw(self: *Account, amount: u64) !u64 {
     return self.cents;
 }
 
-/// The balance.
+/// Returns the balance.
 pub fn balance(self: *const Account) u64 {
     return self.cents;
 }
 
-/// The total of transfers that their recipients have not yet confirmed.
+/// Returns the total of transfers that their recipients have not yet confirmed.
 pub fn in_doubt(self: *const Account) u64 {
     return self.cents_in_doubt;
 }
 
-/// Sends money to another account and returns what's left here.
+/// Sends money to another account and returns the remaining balance.
 pub fn transfer(self: *Account, to: []const u8, amount: u64) !u64 {
     if (std.mem.eql(u8, to, granary.key)) return error.SameAccount;
     _ = try self.withdraw(amount);
-    errdefer self.cents += amount; // A method that fails keeps its changes.
+    errdefer self.cents += amount; // An error does not roll back the withdrawal.
     try granary.send("bank", to, "receive", .{ granary.key, amount });
     self.cents_in_doubt += amount;
     return self.cents;
@@ -61,7 +61,7 @@ pub fn cancel_standing_order(_: *Account, to: []const u8) !bool {
     return granary.cancel(to);
 }
 
-/// Credits a transfer, unless the account is full, and tells the sender.
+/// Credits a transfer, unless it would overflow, and notifies the sender.
 pub fn receive(self: *Account, from: []const u8, amount: u64) u64 {
     const accepted = if (self.deposit(amount)) |_| true else |_| false;
     // A panic undoes the deposit, and the host delivers the message again.
@@ -69,7 +69,7 @@ pub fn receive(self: *Account, from: []const u8, amount: u64) u64 {
     return self.cents;
 }
 
-/// Ends a transfer, and takes the money back if it was not accepted.
+/// Completes a transfer, and refunds the money if it was not accepted.
 pub fn confirm(self: *Account, amount: u64, accepted: bool) u64 {
     // An account that was deleted meanwhile has nothing in doubt.
     self.cents_in_doubt -|= amount;

@@ -16,7 +16,7 @@ pub fn get(self: *const Counter) i64 {
     return self.value;
 }
 
-/// Adds this counter's value to another counter and returns that one's new value.
+/// Adds this counter's value to another counter and returns the other's new value.
 pub fn mirror(self: *Counter, to: []const u8) !i64 {
     return granary.call(i64, "counter", to, "add", .{self.value});
 }

@@ -1,7 +1,7 @@
 // Accounts that transfer money to one another by messages. Amounts are in cents.
 //
 // A message is part of its sender's commit and takes effect exactly once. So no crash can lose or create money, and
-// transfers that cross cannot deadlock.
+// opposing transfers cannot deadlock.
 
 import { ctx, GrainError, grain, internal, read, type Uint } from 'granary-sdk';
 
@@ -26,33 +26,33 @@ export class Account {
   /** Sent, but not yet confirmed by the recipients. */
   #inDoubt = 0;
 
-  /** Adds to the balance and returns the new one. */
+  /** Deposits an amount and returns the new balance. */
   deposit(amount: Uint): Uint {
     if (!this.#hasRoom(amount)) throw new InvalidAmount();
     this.#cents += amount;
     return this.#cents;
   }
 
-  /** Takes from the balance and returns the new one. */
+  /** Withdraws an amount and returns the new balance. */
   withdraw(amount: Uint): Uint {
     this.#checkFunds(amount);
     this.#cents -= amount;
     return this.#cents;
   }
 
-  /** The balance. */
+  /** Returns the balance. */
   @read
   balance(): Uint {
     return this.#cents;
   }
 
-  /** The total of this account's transfers that their recipients have not yet confirmed. */
+  /** Returns the total of this account's transfers that their recipients have not yet confirmed. */
   @read
   inDoubt(): Uint {
     return this.#inDoubt;
   }
 
-  /** Sends money to another account and returns what is left here. */
+  /** Sends money to another account and returns the remaining balance. */
   transfer(to: string, amount: Uint): Uint {
     if (to === ctx.key) throw new SameAccount();
     // A `GrainError` or a refused message keeps earlier changes, so the steps that can fail come first.
@@ -73,7 +73,7 @@ export class Account {
     return ctx.cancelSchedule(to);
   }
 
-  /** Credits a transfer, unless the account is full, and tells the sender. Returns the balance. */
+  /** Credits a transfer, unless it would overflow, and notifies the sender. Returns the balance. */
   @internal
   receive(from: string, amount: Uint): Uint {
     const accepted = this.#hasRoom(amount);
@@ -86,7 +86,7 @@ export class Account {
     return accepted ? this.deposit(amount) : this.#cents;
   }
 
-  /** Ends a transfer, and takes the money back if it was not accepted. Returns the balance. */
+  /** Completes a transfer, and refunds the money if it was not accepted. Returns the balance. */
   @internal
   confirm(amount: Uint, accepted: boolean): Uint {
     // An account that was deleted meanwhile has nothing in doubt.
@@ -95,7 +95,7 @@ export class Account {
     return this.#cents;
   }
 
-  /** Leaves room for transfers that come back. */
+  /** Leaves room for refunds of pending transfers. */
   #hasRoom(amount: number): boolean {
     return amount > 0 && amount <= Number.MAX_SAFE_INTEGER - this.#cents - this.#inDoubt;
   }

@@ -17,7 +17,7 @@ export class Counter {
     return this.value;
   }
 
-  /** Adds this counter's value to another counter and returns that one's new value. */
+  /** Adds this counter's value to another counter and returns the other's new value. */
   async mirror(to: string): Promise<Int> {
     return await ctx.grain(Counter, to).add(this.value);
   }
