@@ -18,7 +18,10 @@ pub(crate) mod throughput;
 mod turn;
 mod typescript;
 
+use std::time::Duration;
+
 use crate::Outcome;
+use crate::load::Until;
 use crate::table::Row;
 
 /// How long a run takes.
@@ -29,16 +32,24 @@ pub(crate) struct Effort {
 }
 
 impl Effort {
-    fn rounds(self) -> usize {
+    pub(crate) fn rounds(self) -> usize {
         if self.is_quick { 1 } else { 3 }
     }
 
     /// How long one run of a round takes.
-    fn seconds(self) -> f64 {
+    pub(crate) fn seconds(self) -> f64 {
         if self.is_quick { 0.5 } else { 2.0 }
     }
 
-    fn of(self, count: usize) -> usize {
+    /// The warm-up and the time of such a run.
+    pub(crate) fn timed(self) -> Until {
+        Until::Passed {
+            warm_up: Duration::from_secs_f64(self.seconds() / 5.0),
+            time: Duration::from_secs_f64(self.seconds()),
+        }
+    }
+
+    pub(crate) fn of(self, count: usize) -> usize {
         if self.is_quick { count / 10 } else { count }
     }
 

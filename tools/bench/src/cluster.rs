@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::Outcome;
 use crate::host::Server;
 use crate::load::{self, Call, Load, Until};
+use crate::{Outcome, cpu_time};
 
 pub(crate) const KEYS: usize = 200;
 /// How long a cluster may take to come together.
@@ -161,18 +161,5 @@ pub(crate) fn total(hosts: &[Server], metric: &str) -> Outcome<f64> {
 
 /// Processor time of all hosts.
 pub(crate) fn processor_us(hosts: &[Server]) -> Outcome<f64> {
-    let mut ticks = 0.0;
-    for host in hosts {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", host.pid()))?;
-        // User and system time are the 12th and 13th field behind the name, which may hold anything.
-        let (_, fields) = stat.rsplit_once(") ").ok_or("no fields")?;
-        ticks += fields
-            .split(' ')
-            .skip(11)
-            .take(2)
-            .filter_map(|field| field.parse::<f64>().ok())
-            .sum::<f64>();
-    }
-    // The kernel counts in hundredths of a second.
-    Ok(ticks * 10_000.0)
+    cpu_time::total_us(&hosts.iter().map(Server::pid).collect::<Vec<_>>())
 }

@@ -11,6 +11,9 @@ use tempfile::TempDir;
 use crate::Outcome;
 use crate::cpu_share::CpuShare;
 
+/// Names the directory in which servers keep their data.
+pub(crate) const DATA_VARIABLE: &str = "GRANARY_BENCH_DATA";
+
 /// A running process that serves counters; killed when dropped.
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -56,10 +59,9 @@ impl Server {
     }
 
     fn started_by(mut command: Command, flags: &[&str]) -> Outcome<Server> {
-        // Beside the target folder rather than in /tmp, which may be memory: syncs have to cost what they cost.
         let folder = tempfile::Builder::new()
             .prefix("granary-bench-")
-            .tempdir_in(release_folder()?)?;
+            .tempdir_in(data_directory()?)?;
         command
             .args(["up", "--listen", "127.0.0.1:0", "--data"])
             .arg(folder.path())
@@ -71,6 +73,13 @@ impl Server {
     /// Deploys one of this repository's guests under its own name.
     pub(crate) fn deploy(&self, guest: &str) -> Outcome<()> {
         self.request("PUT", &format!("/v1/modules/{guest}"), &module(guest)?)?;
+        Ok(())
+    }
+
+    /// Deploys one of the TypeScript guests under its own name.
+    pub(crate) fn deploy_script(&self, guest: &str) -> Outcome<()> {
+        let module = module(&format!("script/.granary/modules/{guest}"))?;
+        self.request("PUT", &format!("/v1/modules/{guest}"), &module)?;
         Ok(())
     }
 
@@ -127,13 +136,13 @@ impl Server {
 
     /// Sends one request; a reply that isn't 2xx is an error.
     pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> Outcome<String> {
-        request(TcpStream::connect(self.address)?, method, path, body)
+        request(TcpStream::connect(self.address)?, method, path, "", body)
     }
 
     /// Sends one request that only the data folder's owner may make.
     pub(crate) fn request_as_owner(&self, method: &str, path: &str) -> Outcome<String> {
         let socket = self.folder().join("admin.sock");
-        request(UnixStream::connect(socket)?, method, path, b"")
+        request(UnixStream::connect(socket)?, method, path, "", b"")
     }
 
     /// A metric with its labels, or the sum over all of them when none are named; 0 when it isn't there.
@@ -147,10 +156,17 @@ impl Server {
     }
 }
 
-fn request(mut stream: impl Read + Write, method: &str, path: &str, body: &[u8]) -> Outcome<String> {
+/// Posts JSON to any server; a reply that isn't 2xx is an error.
+pub(crate) fn post_json(to: SocketAddr, path: &str, body: &str) -> Outcome<String> {
+    let headers = "content-type: application/json\r\n";
+    request(TcpStream::connect(to)?, "POST", path, headers, body.as_bytes())
+}
+
+fn request(mut stream: impl Read + Write, method: &str, path: &str, headers: &str, body: &[u8]) -> Outcome<String> {
     let length = body.len();
-    let head =
-        format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
+    let head = format!(
+        "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}content-length: {length}\r\n\r\n"
+    );
     stream.write_all(head.as_bytes())?;
     stream.write_all(body)?;
     let mut reply = String::new();
@@ -237,6 +253,15 @@ pub(crate) fn module(name: &str) -> Outcome<Vec<u8>> {
 /// The folder of the built guests.
 pub(crate) fn guests_folder() -> Outcome<PathBuf> {
     Ok(std::env::var_os("GRANARY_GUESTS").map_or(release_folder()?.join("../wasm32-wasip1/release"), PathBuf::from))
+}
+
+/// Where servers keep their data. The default is in the target directory, since `/tmp` may be in memory, where a sync
+/// costs nothing.
+pub(crate) fn data_directory() -> Outcome<PathBuf> {
+    match std::env::var_os(DATA_VARIABLE) {
+        Some(path) => Ok(std::fs::canonicalize(path).map_err(|error| format!("{DATA_VARIABLE}: {error}"))?),
+        None => release_folder(),
+    }
 }
 
 /// The folder that this program is in.

@@ -19,9 +19,14 @@ use tokio::task::LocalSet;
 use crate::Outcome;
 use crate::connection::Connection;
 
+/// Where a host serves its grains.
+pub(crate) const GRAINS: &str = "/v1/grains";
+
 /// One kind of call.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
+    /// The part of the path before the type.
+    pub(crate) root: &'static str,
     pub(crate) grain_type: &'static str,
     pub(crate) method: &'static str,
     /// The keys' beginning, before a number.
@@ -34,6 +39,7 @@ impl Call {
     /// `add` of 1 to a grain of this type.
     pub(crate) fn add(grain_type: &'static str, prefix: &str) -> Call {
         Call {
+            root: GRAINS,
             grain_type,
             method: "add",
             prefix: prefix.to_owned(),
@@ -44,15 +50,15 @@ impl Call {
     /// A read of a probe that takes about a millisecond of a processor.
     pub(crate) fn compute() -> Call {
         Call {
-            grain_type: "probe",
             method: "compute",
-            prefix: "key-".to_owned(),
             body: |_, _| "[200000]".into(),
+            ..Call::add("probe", "key-")
         }
     }
 
     pub(crate) fn render(&self, to: SocketAddr, key: usize, number: usize, out: &mut Vec<u8>) {
         let Call {
+            root,
             grain_type,
             method,
             prefix,
@@ -63,7 +69,7 @@ impl Call {
         // Writing to a vector can't fail.
         let _ = write!(
             out,
-            "POST /v1/grains/{grain_type}/{prefix}{key}/{method} HTTP/1.1\r\nhost: {to}\r\ncontent-type: application/json\r\n\
+            "POST {root}/{grain_type}/{prefix}{key}/{method} HTTP/1.1\r\nhost: {to}\r\ncontent-type: application/json\r\n\
              content-length: {}\r\n\r\n{body}",
             body.len()
         );

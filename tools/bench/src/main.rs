@@ -10,6 +10,7 @@ mod cases;
 mod cluster;
 mod connection;
 mod cpu_share;
+mod cpu_time;
 mod curve;
 mod density;
 mod footprint;
@@ -20,6 +21,7 @@ mod load;
 mod memory;
 mod open;
 mod passed_on;
+mod peers;
 mod picture;
 mod postgres;
 mod profile;
@@ -66,6 +68,9 @@ fn main() -> ExitCode {
     let own_child = match args.as_slice() {
         ["reference"] => Some(reference::serve()),
         ["postgres-reference", url] => Some(postgres::serve_reference(url)),
+        ["redis-counter", redis, replicas] => Some(peers::redis_counter::serve(redis, replicas)),
+        ["peer", name, "quick"] => Some(peers::compare(name, Effort { is_quick: true })),
+        ["peer", name, "full"] => Some(peers::compare(name, Effort { is_quick: false })),
         ["gate-write", folder, grains] => Some(gate::write(folder.as_ref(), grains.parse().unwrap_or(0))),
         ["gate-open", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), false)),
         ["gate-read", folder, grains] => Some(gate::open_again(folder.as_ref(), grains.parse().unwrap_or(0), true)),
@@ -94,13 +99,16 @@ fn main() -> ExitCode {
 fn usage() -> String {
     let names = |names: Vec<&str>| names.join(", ");
     format!(
-        "usage: bench [--quick] [--only NAME]...\n       bench room URL SUBSCRIBERS SECONDS [SUBSCRIBE PUBLISH]\n\n  \
+        "usage: bench [--peers] [--quick] [--only NAME]...\n       bench room URL SUBSCRIBERS SECONDS [SUBSCRIBE PUBLISH]\n\n  \
          cases of the table: {}\n  \
          details, tables of their own: {}\n  \
+         peers: {}\n  \
+         --peers        install other systems and compare with them; --only then selects among the peers\n  \
          --quick        a tenth of the time and of the grains, to see that it works\n  \
          --only NAME    one of these; can be repeated. Without it, all cases and no details",
         names(cases::ALL.iter().map(|case| case.0).collect()),
         names(DETAILS.iter().map(|detail| detail.0).collect()),
+        names(peers::ALL.iter().map(|peer| peer.name).collect()),
     )
 }
 
@@ -108,20 +116,28 @@ fn usage() -> String {
 #[derive(Debug)]
 struct Wanted {
     effort: Effort,
+    is_peers: bool,
     only: Vec<String>,
 }
 
 impl Wanted {
     fn read(args: &[&str]) -> Option<Wanted> {
-        let known =
-            |name: &str| cases::ALL.iter().any(|case| case.0 == name) || DETAILS.iter().any(|detail| detail.0 == name);
+        let is_peers = args.contains(&"--peers");
+        let known = |name: &str| {
+            if is_peers {
+                return peers::ALL.iter().any(|peer| peer.name == name);
+            }
+            cases::ALL.iter().any(|case| case.0 == name) || DETAILS.iter().any(|detail| detail.0 == name)
+        };
         let mut wanted = Wanted {
             effort: Effort { is_quick: false },
+            is_peers,
             only: Vec::new(),
         };
         let mut rest = args;
         while let [first, others @ ..] = rest {
             rest = match (*first, others) {
+                ("--peers", _) => others,
                 ("--quick", _) => {
                     wanted.effort.is_quick = true;
                     others
@@ -137,6 +153,9 @@ impl Wanted {
     }
 
     fn measure(&self) -> Outcome<()> {
+        if self.is_peers {
+            return peers::measure(self.effort, &self.only);
+        }
         let asked = |name: &str| self.only.iter().any(|only| only == name);
         let (mut rows, mut notes) = (Vec::new(), Vec::new());
         for (name, measure) in cases::ALL.iter().filter(|case| self.only.is_empty() || asked(case.0)) {
@@ -170,5 +189,14 @@ mod tests {
         for wrong in [&["w1"][..], &["--only"], &["--only", "w9"]] {
             assert!(Wanted::read(wrong).is_none(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn only_selects_among_the_peers_when_they_are_asked_for() {
+        let wanted = Wanted::read(&["--only", "redis", "--peers"]).unwrap();
+        assert!(wanted.is_peers);
+        assert_eq!(wanted.only, ["redis"]);
+        assert!(Wanted::read(&["--only", "redis"]).is_none());
+        assert!(Wanted::read(&["--peers", "--only", "w1"]).is_none());
     }
 }

@@ -39,12 +39,7 @@ struct Pool(Semaphore, std::sync::Mutex<Vec<(Client, Statement)>>);
 
 pub(crate) fn measure_rates(is_quick: bool) -> Outcome<()> {
     let (effort, database) = (Effort { is_quick }, Database::create()?);
-    sql(
-        &database.url(),
-        "CREATE TABLE counter (key text PRIMARY KEY, n bigint NOT NULL)",
-    )?;
-    let ours = Server::granary_with(&[], &["--storage", &database.url()])?;
-    let other = Server::own(&["postgres-reference", &database.url()])?;
+    let (ours, other) = start_counters(&database.url())?;
     let add = Call::add("counter", "key-");
     load::touch(ours.address(), &add, KEYS)?;
     load::touch(other.address(), &add, KEYS)?;
@@ -70,6 +65,13 @@ pub(crate) fn measure_rates(is_quick: bool) -> Outcome<()> {
         );
     }
     Ok(())
+}
+
+/// Starts a host and the hand-written counter on the empty database at `url`.
+pub(crate) fn start_counters(url: &str) -> Outcome<(Server, Server)> {
+    sql(url, "CREATE TABLE counter (key text PRIMARY KEY, n bigint NOT NULL)")?;
+    let host = Server::granary_with(&[], &["--storage", url])?;
+    Ok((host, Server::own(&["postgres-reference", url])?))
 }
 
 /// Autovacuum runs once a minute by default, so the size needs a few minutes to level off.
@@ -175,7 +177,7 @@ async fn connect(url: &str) -> Outcome<Client> {
 }
 
 /// Runs a statement, and returns the first value that it gives.
-fn sql(url: &str, statement: &str) -> Outcome<String> {
+pub(crate) fn sql(url: &str, statement: &str) -> Outcome<String> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?

@@ -110,6 +110,7 @@ fn calls(host: &Server) -> Outcome<f64> {
     let answered = open::run(&Offer {
         to: vec![host.address()],
         call: Call {
+            root: load::GRAINS,
             grain_type: "counter",
             method: "add",
             prefix: "called-".to_owned(),

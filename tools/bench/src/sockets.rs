@@ -23,8 +23,8 @@ use crate::Outcome;
 use crate::load::{Chance, Load, Measured, Until};
 use crate::table::thousands;
 
-const SUBSCRIBE: &str = r#"{"op":"subscribe","id":1,"type":"courier","key":"room","topic":"news"}"#;
-const PUBLISH: &str = r#"{"op":"call","id":{id},"type":"courier","key":"room","method":"publish","args":["A chat message of an ordinary length, which is about sixty bytes."]}"#;
+pub(crate) const SUBSCRIBE: &str = r#"{"op":"subscribe","id":1,"type":"courier","key":"room","topic":"news"}"#;
+pub(crate) const PUBLISH: &str = r#"{"op":"call","id":{id},"type":"courier","key":"room","method":"publish","args":["A chat message of an ordinary length, which is about sixty bytes."]}"#;
 /// Events that may be on their way to the average subscriber. The loop is closed, so no server builds a backlog.
 const WINDOW: u64 = 64;
 
@@ -119,7 +119,13 @@ impl Room<'_> {
             Ok((progress.0.get() - before) as f64 / began.elapsed().as_secs_f64())
         };
         publish_for(self.seconds / 5.0).await?;
-        publish_for(self.seconds).await
+        let rate = publish_for(self.seconds).await?;
+        match progress.0.get() {
+            delivered if delivered > published * count => {
+                Err(format!("{delivered} deliveries of {published} events to {count} subscribers").into())
+            }
+            _ => Ok(rate),
+        }
     }
 }
 

@@ -17,14 +17,18 @@ const HEADS: [&str; 6] = ["case", "ours", "against, same run", "ratio", "bar", "
 
 /// The rows in Markdown, in columns.
 pub(crate) fn text(rows: &[Row]) -> String {
-    let mut lines: Vec<[String; 6]> = vec![HEADS.map(str::to_owned)];
-    lines.extend(rows.iter().map(cells));
+    columns(&HEADS, rows.iter().map(|row| cells(row).to_vec()).collect())
+}
+
+/// Any table in Markdown, in columns. Each line has a cell for each head.
+pub(crate) fn columns(heads: &[&str], mut lines: Vec<Vec<String>>) -> String {
+    lines.insert(0, heads.iter().map(|head| (*head).to_owned()).collect());
     let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; 6] = std::array::from_fn(width);
-    lines.insert(1, widths.map(|width| "-".repeat(width)));
+    let widths: Vec<usize> = (0..heads.len()).map(width).collect();
+    lines.insert(1, widths.iter().map(|width| "-".repeat(*width)).collect());
     let mut text = String::new();
     for line in lines {
-        for (cell, width) in line.iter().zip(widths) {
+        for (cell, width) in line.iter().zip(&widths) {
             text.push_str(&format!("| {cell:width$} "));
         }
         text.push_str("|\n");

@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: builds what the bench needs and runs it.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,6 +19,9 @@ const GUESTS: [&str; 6] = [
     "probe-volatile",
 ];
 
+/// The cases and peers that need the TypeScript guests.
+const WITH_TYPESCRIPT: [&str; 3] = ["typescript", "workerd", "restate"];
+
 /// Builds all, then runs the bench with `args`.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     let workspace = Workspace::find()?;
@@ -26,24 +30,20 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     if args.contains(&"density") {
         build_density_guests(&workspace, &modules)?;
     }
-    if args.contains(&"typescript") || !args.contains(&"--only") {
+    if args.iter().any(|arg| WITH_TYPESCRIPT.contains(arg)) || !args.contains(&"--only") {
         build_script_guests(&workspace, &modules)?;
     }
     run_quietly(
         "bench",
         &mut workspace.cargo(&["build", "--profile=dist", "--locked", ANCHOR, "--package=bench"]),
     )?;
-    let status = Command::new(workspace.target.join("dist/bench"))
+    // The bench replaces this process, so that it receives the signals and has stopped its servers when the command ends.
+    let error = Command::new(workspace.target.join("dist/bench"))
         .args(args)
         .env("GRANARY_BIN", workspace.shipped())
         .env("GRANARY_GUESTS", modules)
-        .status()
-        .map_err(|error| format!("the bench can't be started: {error}"))?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("the bench failed: {status}"))
-    }
+        .exec();
+    Err(format!("the bench can't be started: {error}"))
 }
 
 /// Builds guests as users do, by `granary build`, and returns the modules' folder. Those of tests stay as they are.

@@ -24,6 +24,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn courier(method: &'static str, body: fn(usize, usize) -> std::borrow::Cow<'static, str>) -> Call {
     Call {
+        root: load::GRAINS,
         grain_type: "courier",
         method,
         prefix: "key-".into(),

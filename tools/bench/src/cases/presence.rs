@@ -37,6 +37,7 @@ pub(super) fn measure(effort: Effort) -> Outcome<Found> {
 pub(crate) fn start() -> Outcome<(Server, Call)> {
     let server = Server::granary(&["presence-player", "presence-session"])?;
     let call = Call {
+        root: load::GRAINS,
         grain_type: "presence-session",
         method: "heartbeat",
         prefix: "session-".into(),
@@ -48,6 +49,7 @@ pub(crate) fn start() -> Outcome<(Server, Call)> {
     };
     // All players and sessions are in memory before the measurement.
     let players = Call {
+        root: load::GRAINS,
         grain_type: "presence-player",
         method: "presence",
         prefix: "player-".into(),

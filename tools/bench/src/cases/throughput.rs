@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::compared::Compared;
 use super::{Effort, Found};
 use crate::Outcome;
 use crate::host::Server;
-use crate::load::{self, Call, Load, Until};
+use crate::load::{self, Call, Load};
 use crate::table::{Row, median};
 
 /// W1: 1,000 keys, 64 connections, every reply after its sync.
@@ -149,10 +149,7 @@ pub(crate) fn timed(effort: Effort, server: &Server, call: &Call, connections: u
         call: call.clone(),
         connections,
         keys,
-        until: Until::Passed {
-            warm_up: Duration::from_secs_f64(effort.seconds() / 5.0),
-            time: Duration::from_secs_f64(effort.seconds()),
-        },
+        until: effort.timed(),
     }
 }
 

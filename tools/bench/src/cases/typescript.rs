@@ -22,8 +22,7 @@ const COMPUTE_ROUNDS: usize = 3;
 pub(super) fn measure(effort: Effort) -> Outcome<Found> {
     let server = Server::granary_with(&[], &["--idle-timeout", "1h"])?;
     for kind in ["script", "workshop"] {
-        let module = std::fs::read(guests_folder()?.join(format!("script/.granary/modules/{kind}.wasm")))?;
-        server.request("PUT", &format!("/v1/modules/{kind}"), &module)?;
+        server.deploy_script(kind)?;
     }
     let mut rows = vec![resident(effort, &server)?, throughput(effort, &server)?];
     rows.extend(garbage(effort, &server)?);
