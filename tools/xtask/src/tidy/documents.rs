@@ -38,6 +38,8 @@ fn missing(document: &str, text: &str, sources: &[Source]) -> Vec<Finding> {
     let named = lines.flat_map(|(line, text)| text.split(|c| !is_part(c)).map(move |word| (line + 1, word)));
     named
         .filter(|(_, word)| word.ends_with(".rs") && !word.starts_with("//"))
+        // What remains of the pattern `*.rs` names no file.
+        .filter(|(_, word)| *word != ".rs")
         .filter(|(_, word)| !sources.iter().any(|source| is_end(&source.path, word)))
         .map(|(line, word)| Finding::new(format!("{document}:{line}"), format!("there is no file `{word}`")))
         .collect()
@@ -60,8 +62,7 @@ mod tests {
             text: String::new(),
         };
         let sources = [source("host/src/http/routes/invoke.rs"), source("host/src/http.rs")];
-        let text =
-            "see `routes/invoke.rs`, `http.rs` and `host/src/http.rs`;\n[rustup](https://rustup.rs)\nand `voke.rs`";
+        let text = "see `routes/invoke.rs`, `http.rs` and `host/src/http.rs`;\n[rustup](https://rustup.rs)\nand `voke.rs` in `*.rs`";
         let found = missing("docs/a.md", text, &sources);
         assert_eq!(found, [Finding::new("docs/a.md:3", "there is no file `voke.rs`")]);
     }
