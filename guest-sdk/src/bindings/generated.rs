@@ -9,22 +9,25 @@
 #[allow(dead_code, clippy::all)]
 pub mod granary {
     pub mod grain {
-        /// Calling other grains. A call is its own commit: it stands when the caller's turn fails later.
+        /// Synchronous calls to other grains.
+        ///
+        /// The callee commits independently, so it keeps its changes even if the caller's turn fails afterwards.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod calls {
             #[used]
             #[doc(hidden)]
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
-            /// One call.
+            /// The target, method and arguments of a call.
             #[derive(Clone)]
             pub struct Call {
                 /// The callee's grain type.
                 pub grain_type: _rt::String,
                 /// The callee's key.
                 pub key: _rt::String,
+                /// The name of the method.
                 pub method: _rt::String,
-                /// UTF-8 JSON array, as for `handler.call`.
+                /// The arguments as a UTF-8 JSON array, as for `handler.call`.
                 pub args: _rt::Vec<u8>,
             }
             impl ::core::fmt::Debug for Call {
@@ -40,14 +43,14 @@ pub mod granary {
                         .finish()
                 }
             }
-            /// Why a call gave no value.
+            /// The error of a failed call.
             #[derive(Clone)]
             pub struct CallError {
-                /// The code as in HTTP problem documents: `guest_error`, `deadlock`, `deadline`, `trap`, `mailbox_full`, ...
+                /// An error code of the HTTP API, such as `guest_error`, `deadlock`, `deadline`, `trap` or `mailbox_full`.
                 pub code: _rt::String,
-                /// For a person.
+                /// Human-readable message.
                 pub message: _rt::String,
-                /// `guest_error`: the callee's own error value, UTF-8 JSON.
+                /// For `guest_error`: the callee's application error as UTF-8 JSON.
                 pub error: ::core::option::Option<_rt::Vec<u8>>,
             }
             impl ::core::fmt::Debug for CallError {
@@ -72,8 +75,9 @@ pub mod granary {
             }
             impl ::core::error::Error for CallError {}
             #[allow(unused_unsafe, clippy::all)]
-            /// Calls one grain and suspends this turn until its reply is there. A call that could never be answered because
-            /// its callee waits for this grain fails with `deadlock` at once.
+            /// Calls a grain and suspends this turn until the reply arrives. Returns the method's result as UTF-8 JSON.
+            ///
+            /// Grains are not reentrant: a call that would form a cycle fails with `deadlock`.
             #[allow(async_fn_in_trait)]
             pub fn invoke(
                 call: &Call,
@@ -230,7 +234,7 @@ pub mod granary {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// Makes all the calls at the same time; the replies are in the order of the calls.
+            /// Makes the calls concurrently and waits for all of them. The replies are in the order of the calls.
             #[allow(async_fn_in_trait)]
             pub fn invoke_all(
                 calls: &[Call],
@@ -426,12 +430,13 @@ pub mod granary {
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
             pub type Call = super::super::super::granary::grain::calls::Call;
-            /// Why an effect was refused. Nothing was recorded, and the turn continues.
+            /// The error of a refused effect. Nothing was recorded, and the turn continues.
             #[derive(Clone)]
             pub struct Refusal {
-                /// The code as in HTTP problem documents: `effect_not_allowed`, `unknown_type`, `outbox_full`, `bad_schedule`, ...
+                /// An error code of the HTTP API, such as `effect_not_allowed`, `unknown_type`, `outbox_full` or
+                /// `bad_schedule`.
                 pub code: _rt::String,
-                /// For a person.
+                /// Human-readable message.
                 pub message: _rt::String,
             }
             impl ::core::fmt::Debug for Refusal {
@@ -454,7 +459,7 @@ pub mod granary {
                 }
             }
             impl ::core::error::Error for Refusal {}
-            /// When a schedule runs.
+            /// The ways to specify when a schedule runs.
             #[repr(u8)]
             #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
             pub enum TimingKind {
@@ -462,9 +467,10 @@ pub mod granary {
                 After,
                 /// Once, at a point in time. A time in the past runs immediately.
                 At,
-                /// Repeatedly, first after one interval. Missed runs collapse into one, and later runs keep their phase.
+                /// Repeatedly, starting after one interval. Missed runs collapse into one, and a late run does not shift later
+                /// ones.
                 Every,
-                /// Whenever a cron expression matches the local time of a zone.
+                /// Whenever a cron expression matches the local time in a time zone.
                 Cron,
             }
             impl ::core::fmt::Debug for TimingKind {
@@ -495,8 +501,10 @@ pub mod granary {
                     }
                 }
             }
+            /// When a schedule runs.
             #[derive(Clone)]
             pub struct Timing {
+                /// Determines which of the other fields apply.
                 pub kind: TimingKind,
                 /// The delay, the Unix time or the interval, in milliseconds. Zero for `cron`.
                 pub millis: u64,
@@ -867,8 +875,8 @@ pub mod granary {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// This grain's schedules, including this turn's changes, as a UTF-8 JSON array sorted by name. Each is an object
-            /// with `name`, `method` and `next_ms`, and with `every_ms` or `cron` and `zone` if it repeats.
+            /// Returns this grain's schedules, including this turn's changes, as a UTF-8 JSON array sorted by name. Each is an
+            /// object with `name`, `method` and `next_ms`. One that repeats also has `every_ms`, or `cron` and `zone`.
             #[allow(async_fn_in_trait)]
             pub fn schedules() -> _rt::Vec<u8> {
                 unsafe {
@@ -907,7 +915,8 @@ pub mod granary {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// Makes this turn's commit delete the grain and its schedules. Its reply and its messages are still delivered.
+            /// Deletes the grain, its schedules and its pending HTTP requests when this turn commits. The turn's reply and the
+            /// grain's messages are still delivered.
             #[allow(async_fn_in_trait)]
             pub fn delete_self() -> ::core::result::Result<(), Refusal> {
                 unsafe {
@@ -979,7 +988,8 @@ pub mod granary {
                 }
             }
         }
-        /// Outgoing HTTP. A request is an effect: it leaves once its turn is durable, and its response arrives in a later turn.
+        /// Outgoing HTTP. A request is an effect: the host sends it once its turn is durable, and delivers the response in a
+        /// later turn.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod http {
             #[used]
@@ -988,7 +998,7 @@ pub mod granary {
             use super::super::super::_rt;
             pub type Refusal = super::super::super::granary::grain::effects::Refusal;
             #[allow(unused_unsafe, clippy::all)]
-            /// Records a request and returns an id for `cancel`.
+            /// Records a request and returns an ID for `cancel`.
             ///
             /// `request` is a UTF-8 JSON object: `{"method", "url", "headers": [{"name", "value", "secret"?}], "timeout_ms"?,
             /// "at_most_once"?, "stream_to"?}`. A header with `secret` is sent as `value` followed by the secret of that name.
@@ -1193,7 +1203,7 @@ pub mod granary {
                 }
             }
         }
-        /// The configuration of the grain's type.
+        /// Read access to the configuration of the grain's type.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod config {
             #[used]
@@ -1201,7 +1211,8 @@ pub mod granary {
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
             #[allow(unused_unsafe, clippy::all)]
-            /// A value set by `granary config`. A turn sees one version of the configuration. Secrets are never returned.
+            /// Returns the value that `granary config` set under this name, if any. All lookups in one turn see the same
+            /// version of the configuration. Secrets are never returned.
             #[allow(async_fn_in_trait)]
             pub fn get(name: &str) -> ::core::option::Option<_rt::String> {
                 unsafe {
@@ -1258,7 +1269,8 @@ pub mod granary {
                 }
             }
         }
-        /// Events for a grain's subscribers. A topic is one that the type's description declares, and an event is UTF-8 JSON.
+        /// Publishes events to a grain's subscribers. The type's description must declare the topic, and an event must be UTF-8
+        /// JSON.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod events {
             #[used]
@@ -1267,8 +1279,8 @@ pub mod granary {
             use super::super::super::_rt;
             pub type Refusal = super::super::super::granary::grain::effects::Refusal;
             #[allow(unused_unsafe, clippy::all)]
-            /// Appends an event to a topic's history as part of this turn's commit. Subscribers get it once that is durable.
-            /// It is refused wherever other effects are.
+            /// Appends an event to a topic's history as part of this turn's commit. Subscribers receive it once the commit is
+            /// durable. It is refused wherever other effects are; see `effects`.
             #[allow(async_fn_in_trait)]
             pub fn publish(
                 topic: &str,
@@ -1455,8 +1467,8 @@ pub mod granary {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// The position after the topic's last durable event, including this turn's. A subscription from there continues
-            /// the state that this turn sees.
+            /// Returns the position after the topic's last durable event, including this turn's. A subscription from this
+            /// cursor receives exactly the events that the current state does not reflect yet.
             #[allow(async_fn_in_trait)]
             pub fn cursor(topic: &str) -> _rt::String {
                 unsafe {
@@ -1497,7 +1509,7 @@ pub mod granary {
                 }
             }
         }
-        /// Who has made the call or sent the message that the turn runs.
+        /// Identifies the caller of the current turn.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod caller {
             #[used]
@@ -1505,13 +1517,13 @@ pub mod granary {
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
             #[allow(unused_unsafe, clippy::all)]
-            /// A UTF-8 JSON object, one of:
+            /// Returns the immediate caller as a UTF-8 JSON object, which is one of:
             ///
             /// - `{"kind": "user", "subject": "...", "claims": {...}}`: an end user, with the claims of the verified token;
-            /// - `{"kind": "service", "name": "..."}`: a client with service rights; `name` is that of its token, or null;
-            /// - `{"kind": "grain", "type": "...", "key": "..."}`: a grain, by a call or a message;
-            /// - `{"kind": "schedule", "name": "..."}`: one of the grain's own schedules;
-            /// - `{"kind": "callback"}`: the result of one of the grain's own HTTP requests.
+            /// - `{"kind": "service", "name": "..."}`: a client with service rights; `name` is the name of its token, or null;
+            /// - `{"kind": "grain", "type": "...", "key": "..."}`: a grain that made a call or sent a message;
+            /// - `{"kind": "schedule", "name": "..."}`: one of this grain's schedules;
+            /// - `{"kind": "callback"}`: the result of one of this grain's HTTP requests.
             ///
             /// Later releases may add kinds and fields.
             #[allow(async_fn_in_trait)]
@@ -1552,13 +1564,15 @@ pub mod granary {
                 }
             }
         }
-        /// Log records of a grain; the host adds type, key and request id. What a grain writes to stdout (info) and stderr
-        /// (warn) through WASI becomes records, too, a line each.
+        /// Logging. The host tags each record with the grain's type and key and with the request ID.
+        ///
+        /// Each line that a grain writes through WASI also becomes a record: stdout at level `info`, and stderr at `warn`.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod log {
             #[used]
             #[doc(hidden)]
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            /// The severity of a record.
             #[repr(u8)]
             #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
             pub enum Level {
@@ -1599,7 +1613,7 @@ pub mod granary {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// Writes one record.
+            /// Writes one log record. It is kept even if the turn is rolled back.
             #[allow(async_fn_in_trait)]
             pub fn write(level: Level, message: &str) -> () {
                 unsafe {
@@ -1620,7 +1634,7 @@ pub mod granary {
                 }
             }
         }
-        /// Unique IDs that survive a retry.
+        /// Unique IDs that stay the same when a request is retried.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod ids {
             #[used]
@@ -1628,10 +1642,11 @@ pub mod granary {
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
             #[allow(unused_unsafe, clippy::all)]
-            /// The 128 bits of the turn's ID with this number. A turn should ask for each number once.
+            /// Returns the turn's ID with this number as 128 bits, high half first. A turn should request each number only
+            /// once.
             ///
-            /// In a call that has an idempotency key, directly or through its callers, the bits depend only on the call and the
-            /// number: a repeat gets the same ones on any host. Otherwise they are random.
+            /// If the call has an idempotency key, directly or through its callers, the ID depends only on the call and the
+            /// number, so a retry gets the same ID on any host. Otherwise it is random.
             #[allow(async_fn_in_trait)]
             pub fn get(number: u32) -> (u64, u64) {
                 unsafe {
@@ -1657,19 +1672,19 @@ pub mod granary {
                 }
             }
         }
-        /// Plain data that several interfaces share.
+        /// Types shared by several interfaces.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod types {
             #[used]
             #[doc(hidden)]
             static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
             use super::super::super::_rt;
-            /// On whose behalf a turn runs.
+            /// Identifies the grain and the request of a turn.
             #[derive(Clone)]
             pub struct Context {
                 /// The grain's key: 1 to 1,024 bytes of UTF-8.
                 pub key: _rt::String,
-                /// The request's id, the same in logs, replies and errors of every grain that the request reaches.
+                /// The request ID. It is the same in the logs, replies and errors of every grain that the request reaches.
                 pub request_id: _rt::String,
             }
             impl ::core::fmt::Debug for Context {
@@ -1683,17 +1698,17 @@ pub mod granary {
                         .finish()
                 }
             }
-            /// Which kind of failure a turn ended with.
+            /// The kinds of error that a guest can return.
             #[repr(u8)]
             #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
             pub enum FaultKind {
-                /// An argument is missing, unknown or of a wrong type. The method did not run; nothing is committed.
+                /// An argument is missing, unknown or of the wrong type. The method did not run, and nothing is committed.
                 BadArguments,
                 /// The module has no such method. Nothing is committed.
                 UnknownMethod,
-                /// The method returned its own error. What it changed before stands and is committed.
+                /// The method returned an application error. The turn is not rolled back: its changes are committed.
                 GuestError,
-                /// The method passed on the failure of a call that it had made. What it changed before stands.
+                /// The method propagated the failure of a call or an effect. The turn's changes are committed.
                 CallFailed,
             }
             impl ::core::fmt::Debug for FaultKind {
@@ -1732,17 +1747,18 @@ pub mod granary {
                     }
                 }
             }
-            /// Why a turn did not end with a value. The instance stays usable: a trap is something else.
+            /// An error that the guest returns instead of a result. Unlike a trap, it leaves the instance usable.
             #[derive(Clone)]
             pub struct Fault {
+                /// The kind of error.
                 pub kind: FaultKind,
-                /// For a person: what would have been right.
+                /// Human-readable message.
                 pub message: _rt::String,
-                /// The guest's own error value, or the callee's where it's passed on: UTF-8 JSON.
+                /// The application error as UTF-8 JSON: the guest's own, or a callee's that it propagates.
                 pub error: ::core::option::Option<_rt::Vec<u8>>,
-                /// `guest-error`: the HTTP status that the guest chose, 400 to 599.
+                /// For `guest-error`: the HTTP status of the response, from 400 to 599. The default is 422.
                 pub status: ::core::option::Option<u16>,
-                /// `call-failed`: the code of the failed call, for example `deadlock`.
+                /// For `call-failed`: the error code of the failed call, such as `deadlock`.
                 pub code: ::core::option::Option<_rt::String>,
             }
             impl ::core::fmt::Debug for Fault {
@@ -1776,8 +1792,10 @@ pub mod granary {
 pub mod exports {
     pub mod granary {
         pub mod grain {
-            /// Saving a state so that nothing is lost. Optional: whoever exports it also takes in `handler.load` what it writes. A host asks for it
-            /// when both revisions have it, and else asks `handler.save`.
+            /// Optional export that saves the state in a lossless binary format.
+            ///
+            /// A module that exports this interface must accept both that format and JSON in `handler.load`. During an upgrade, the
+            /// host calls `exact.save` if both revisions export it, and `handler.save` otherwise.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod exact {
                 #[used]
@@ -1960,8 +1978,8 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// The whole state in the form of docs/reference/states.md. A state that would be another when it's read back is refused: its grain stays
-                    /// where it is.
+                    /// Serializes the state in the format of docs/reference/states.md. Fails if the state does not survive a round
+                    /// trip, in which case the grain stays on its current revision.
                     #[allow(async_fn_in_trait)]
                     fn save() -> ::core::result::Result<_rt::Vec<u8>, Fault>;
                 }
@@ -1992,7 +2010,8 @@ pub mod exports {
                         * ::core::mem::size_of::<*const u8>()],
                 );
             }
-            /// What a grain does when it's called, and how its state passes from one revision to the next.
+            /// The functions that every grain module exports: its description, method dispatch, and state transfer between
+            /// revisions.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod handler {
                 #[used]
@@ -2779,30 +2798,35 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// The grain type's description: a UTF-8 JSON document with names, docs and JSON Schemas (docs/reference/describe.md).
-                    /// Called at upload; calls to other grains trap.
+                    /// Returns the grain type's description: a UTF-8 JSON document with names, documentation and JSON Schemas
+                    /// (docs/reference/describe.md). The host calls it when the module is uploaded. Calling another grain from it
+                    /// traps.
                     #[allow(async_fn_in_trait)]
                     fn describe() -> _rt::Vec<u8>;
-                    /// Runs one method. `args` is a UTF-8 JSON array with one value for each parameter, in the order of the
-                    /// description; the result is one UTF-8 JSON value. The first call of a grain makes its state first.
+                    /// Runs one method. `args` is a UTF-8 JSON array with one value per parameter, in the order of the description. The
+                    /// result is one UTF-8 JSON value. On a grain's first call, the guest must initialize the state before it runs the
+                    /// method.
                     #[allow(async_fn_in_trait)]
                     fn call(
                         context: Context,
                         method: _rt::String,
                         args: _rt::Vec<u8>,
                     ) -> ::core::result::Result<_rt::Vec<u8>, Fault>;
-                    /// The whole state as bytes that `load` of a later or earlier revision understands; the SDK's are UTF-8 JSON. A state that they
-                    /// can't say (JSON has no NaN) is refused.
+                    /// Serializes the state for `load` of a newer or older revision. The SDKs write UTF-8 JSON. Fails if the encoding
+                    /// cannot represent the state, as with NaN in JSON.
+                    ///
+                    /// The host calls it for upgrades and to inspect a state. Between turns it persists the grain's memory instead.
                     #[allow(async_fn_in_trait)]
                     fn save() -> ::core::result::Result<_rt::Vec<u8>, Fault>;
-                    /// Makes the state from what another revision saved, here or by `exact.save`. `version` is that revision's state version.
+                    /// Restores the state from the output of another revision's `save` or `exact.save`. `version` is that revision's
+                    /// state version. If it fails, the grain stays on its old revision.
                     #[allow(async_fn_in_trait)]
                     fn load(
                         context: Context,
                         version: u32,
                         state: _rt::Vec<u8>,
                     ) -> ::core::result::Result<(), Fault>;
-                    /// Whether the loaded state is one that this revision can go on with.
+                    /// Validates the state after `load`. If it fails, the grain stays on its old revision.
                     #[allow(async_fn_in_trait)]
                     fn check(context: Context) -> ::core::result::Result<(), Fault>;
                 }
