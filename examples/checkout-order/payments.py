@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""A pretend payment server for the checkout example: payments.py [PORT [TOKEN]]
+"""A mock payment server for the checkout example: payments.py [PORT [TOKEN]]
 
-POST /charges   {"order", "card", "cents"} with a bearer token and an Idempotency-Key. Answers 201, or 402 for the card
-                "declined". A repeated key gets its first answer and is not charged again.
+POST /charges   {"order", "card", "cents"} with a bearer token and an Idempotency-Key. Returns 201, or 402 for the card
+                "declined". A repeated key gets its first response and is not charged again.
 GET  /charges   The charges by key, each with the number of requests that carried the key.
 
 It listens on the loopback interface and keeps everything in memory. Port 0 picks a free port.

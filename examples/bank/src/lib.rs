@@ -1,7 +1,7 @@
 //! Accounts that transfer money to one another by messages. Amounts are in cents.
 //!
 //! A message is part of its sender's commit and takes effect exactly once. So no crash can lose or create money, and
-//! transfers that cross cannot deadlock.
+//! opposing transfers cannot deadlock.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub struct Account {
     in_doubt: u64,
 }
 
-/// Why an account refuses.
+/// The errors of an account's methods.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum BankError {
     /// Insufficient funds.
@@ -32,9 +32,9 @@ pub enum BankError {
 
 #[grain(name = "bank")]
 impl Account {
-    /// Adds to the balance and returns the new one.
+    /// Deposits an amount and returns the new balance.
     pub fn deposit(&mut self, amount: u64) -> Result<u64, BankError> {
-        // Leave room for transfers that come back.
+        // Leave room for refunds of pending transfers.
         let room = (u64::MAX - self.balance).saturating_sub(self.in_doubt);
         if amount == 0 || amount > room {
             return Err(BankError::InvalidAmount);
@@ -43,26 +43,26 @@ impl Account {
         Ok(self.balance)
     }
 
-    /// Takes from the balance and returns the new one.
+    /// Withdraws an amount and returns the new balance.
     pub fn withdraw(&mut self, amount: u64) -> Result<u64, BankError> {
         self.check_funds(amount)?;
         self.balance -= amount;
         Ok(self.balance)
     }
 
-    /// The balance.
+    /// Returns the balance.
     #[read]
     pub fn balance(&self) -> u64 {
         self.balance
     }
 
-    /// The total of this account's transfers that their recipients have not yet confirmed.
+    /// Returns the total of this account's transfers that their recipients have not yet confirmed.
     #[read]
     pub fn in_doubt(&self) -> u64 {
         self.in_doubt
     }
 
-    /// Sends money to another account and returns what's left here.
+    /// Sends money to another account and returns the remaining balance.
     pub fn transfer(&mut self, ctx: &Context, to: String, amount: u64) -> Result<u64, BankError> {
         if to == ctx.key() {
             return Err(BankError::SameAccount);
@@ -87,7 +87,7 @@ impl Account {
         Ok(ctx.cancel_schedule(&to)?)
     }
 
-    /// Credits a transfer, unless the account is full, and tells the sender.
+    /// Credits a transfer, unless the balance would overflow, and notifies the sender.
     #[internal]
     pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) {
         let accepted = self.deposit(amount).is_ok();
@@ -96,7 +96,7 @@ impl Account {
         sent.expect("the confirmation fits into the outbox");
     }
 
-    /// Ends a transfer, and takes the money back if it was not accepted.
+    /// Completes a transfer, and refunds the money if it was not accepted.
     #[internal]
     pub fn confirm(&mut self, amount: u64, accepted: bool) {
         // An account that was deleted meanwhile has nothing in doubt.

@@ -1,4 +1,4 @@
-//! The bank on the SDK's test host: whatever fails, every cent is accounted for.
+//! Tests on the SDK's test host, including that no injected failure loses or creates money.
 
 use granary_sdk::testing::{Fail, Host, seeds};
 

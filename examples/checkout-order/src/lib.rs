@@ -1,4 +1,4 @@
-//! An order: reserves stock, charges a card, and gives the stock back if the card is declined or nobody pays.
+//! An order: reserves stock, charges a card, and releases the stock if the card is declined or nobody pays.
 //!
 //! Each step commits its new status together with the message, schedule or request that leads to the next one, so a
 //! crash cannot leave an order stuck. Steps that no client waits for use `expect`: a panic undoes the step and the host
@@ -24,7 +24,7 @@ pub struct Order {
     total_cents: u64,
 }
 
-/// How far an order has come. The last four are final.
+/// The status of an order. `Paid`, `OutOfStock`, `Declined` and `Expired` are final.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub enum Status {
     #[default]
@@ -38,7 +38,7 @@ pub enum Status {
     Expired,
 }
 
-/// Why an order refuses.
+/// The errors of an order's methods.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum OrderError {
     /// The order's status does not allow this.
@@ -76,13 +76,13 @@ impl Order {
         Ok(self.status)
     }
 
-    /// How far the order has come.
+    /// Returns the order's status.
     #[read]
     pub fn status(&self) -> Status {
         self.status
     }
 
-    /// The stock's answer: the total price, or `null` if it has too few items.
+    /// Receives the result of the reservation: the total price, or `null` if too few items are in stock.
     #[internal]
     pub fn reserved(&mut self, ctx: &Context, total_cents: Option<u64>) {
         let Some(total_cents) = total_cents else {
@@ -96,13 +96,13 @@ impl Order {
         scheduled.expect("the expiry can be scheduled");
     }
 
-    /// The payment server's answer.
+    /// Receives the payment server's response.
     #[callback]
     pub fn charged(&mut self, ctx: &Context, card: String, result: FetchResult) {
         match result.map(|response| response.status) {
             Ok(200..300) => self.status = Status::Paid,
             Ok(402) => self.abandon(ctx, Status::Declined),
-            // The card may have been charged, so keep the stock and ask again.
+            // The card may have been charged, so keep the stock and retry.
             other => {
                 log::warn!("the outcome of the charge is unknown: {other:?}");
                 let scheduled = ctx.schedule::<Self>("retry").after(RETRY_DELAY).retry(card);
@@ -111,13 +111,13 @@ impl Order {
         }
     }
 
-    /// Repeats a charge whose outcome is unknown.
+    /// Retries a charge whose outcome is unknown.
     #[internal]
     pub fn retry(&mut self, ctx: &Context, card: String) {
         self.charge(ctx, card).expect("the payment server is configured");
     }
 
-    /// Ends the order and gives its items back.
+    /// Ends the order and releases its items.
     #[internal]
     pub fn abandon(&mut self, ctx: &Context, status: Status) {
         let sent = ctx.send::<Stock>(&self.product).release(self.quantity);
@@ -127,8 +127,8 @@ impl Order {
 
     fn charge(&self, ctx: &Context, card: String) -> Result<(), OrderError> {
         let url = ctx.config("payment-url").ok_or(OrderError::NotConfigured)?;
-        // The host's own key covers only its repeats of one request. This one also covers `retry`. It is hexadecimal,
-        // because a grain's key can contain characters that a header cannot.
+        // The host's idempotency key covers only its own retries of one request, whereas this one also covers `retry`.
+        // It is hex-encoded because a grain's key can contain characters that a header cannot.
         let key: String = ctx.key().bytes().map(|byte| format!("{byte:02x}")).collect();
         let request = Request::post(url)
             .header("idempotency-key", key)

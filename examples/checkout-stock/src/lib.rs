@@ -1,4 +1,5 @@
-//! The stock of a product, from which orders reserve. Messages take effect exactly once, so a count is all it needs.
+//! The stock of a product, from which orders reserve items. Messages take effect exactly once, so a plain count needs
+//! no deduplication.
 
 use std::time::Duration;
 
@@ -13,20 +14,20 @@ pub struct Stock {
 
 #[grain(name = "checkout-stock")]
 impl Stock {
-    /// Adds items, sets the price of one, and returns how many are available.
+    /// Adds items, sets the unit price, and returns how many are available.
     pub fn restock(&mut self, quantity: u32, price_cents: u32) -> u32 {
         self.price_cents = price_cents;
         self.release(quantity);
         self.available
     }
 
-    /// How many items are neither reserved nor sold.
+    /// Returns how many items are neither reserved nor sold.
     #[read]
     pub fn available(&self) -> u32 {
         self.available
     }
 
-    /// Sets items aside and tells the order their total price, or `null` if there are too few.
+    /// Reserves items and sends the order their total price, or `null` if too few are available.
     #[internal]
     pub fn reserve(&mut self, ctx: &Context, order: String, quantity: u32) {
         let mut total_cents = None;
@@ -34,14 +35,14 @@ impl Stock {
             self.available -= quantity;
             total_cents = Some(u64::from(quantity) * u64::from(self.price_cents));
         }
-        // By name, because the order's crate depends on this one.
+        // An untyped message, because the order's crate depends on this one and Cargo allows no cycles.
         let answer: Call<()> = Call::new("checkout-order", &order, "reserved", &[total_cents]);
         // A panic undoes the reservation, and the host delivers the message again.
         ctx.send_call(answer, Duration::ZERO)
             .expect("the order can be answered");
     }
 
-    /// Takes back the items of an order that was not paid.
+    /// Returns the items of an unpaid order to the stock.
     #[internal]
     pub fn release(&mut self, quantity: u32) {
         self.available = self.available.saturating_add(quantity);

@@ -1,4 +1,4 @@
-//! A counter for each key: the smallest grain that is good for something.
+//! A minimal grain: one counter per key.
 
 use granary_sdk::prelude::*;
 
@@ -22,7 +22,7 @@ impl Counter {
         self.value
     }
 
-    /// Adds this counter's value to another counter and returns that one's new value.
+    /// Adds this counter's value to another counter and returns the other's new value.
     pub fn mirror(&mut self, ctx: &Context, to: String) -> Result<i64, CallError> {
         ctx.grain::<Counter>(&to).add(self.value)
     }

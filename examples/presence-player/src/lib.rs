@@ -1,6 +1,6 @@
-//! Players whose friends want to know where they are: what a session's heartbeats leave, one grain for each player.
+//! One grain per player, which records the player's current session and score from that session's heartbeats.
 //!
-//! The type is `relaxed`: a heartbeat that a crash loses is made good by the next one.
+//! The type uses `relaxed` durability, because the next heartbeat replaces any update lost in a crash.
 
 use granary_sdk::prelude::*;
 
@@ -11,18 +11,18 @@ pub struct Player {
     heartbeats: u64,
 }
 
-/// Where a player is.
+/// A player's current session and score.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Presence {
     /// The session's key.
     pub session: String,
-    /// The player's score there.
+    /// The player's score in that session.
     pub score: u64,
 }
 
 #[grain(name = "presence-player", durability = "relaxed", placement = "prefer-local")]
 impl Player {
-    /// Takes what the session says of this player.
+    /// Records a heartbeat from a session.
     pub fn seen(&mut self, session: String, score: u64) {
         self.heartbeats += 1;
         match &mut self.presence {
@@ -32,18 +32,18 @@ impl Player {
         }
     }
 
-    /// The player has left this session; nothing happens if it's in another one by now.
+    /// Removes the player from a session. Does nothing if the player has since joined another one.
     pub fn left(&mut self, session: String) {
         self.presence.take_if(|presence| presence.session == session);
     }
 
-    /// Where the player is; null when in no session.
+    /// Returns the player's session and score, or `null` if the player is not in a session.
     #[read]
     pub fn presence(&self) -> Option<Presence> {
         self.presence.clone()
     }
 
-    /// How many heartbeats have named this player.
+    /// Returns the number of heartbeats recorded for this player.
     #[read]
     pub fn heartbeats(&self) -> u64 {
         self.heartbeats

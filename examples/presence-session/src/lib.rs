@@ -1,13 +1,13 @@
-//! Running games that consoles send heartbeats to: a session keeps the scores and tells each player's grain.
+//! Game sessions that receive heartbeats from consoles. A session records the scores and updates each player's grain.
 //!
-//! Heartbeat -> session -> player: two calls. The type is `relaxed`, as the player's is.
+//! Each heartbeat makes two calls: console to session, and session to player. Both types use `relaxed` durability.
 
 use std::collections::BTreeMap;
 
 use granary_sdk::prelude::*;
 use presence_player::Player;
 
-/// Stops a session from growing with every name that a console sends.
+/// Bounds a session's state, which would otherwise grow with every player name that a console sends.
 const PLAYERS_MOST: usize = 64;
 
 /// One session for each key.
@@ -17,20 +17,20 @@ pub struct Session {
     heartbeats: u64,
 }
 
-/// Why a session refuses.
+/// The errors of a session's methods.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum SessionError {
-    /// The session has as many players as it can hold.
+    /// The session is full.
     #[status(409)]
     Full,
-    /// The player could not be told.
+    /// The call to the player failed.
     #[from]
     Call(CallError),
 }
 
 #[grain(name = "presence-session", durability = "relaxed")]
 impl Session {
-    /// A console's word that this player is in the session, with its score. Returns how many players there are.
+    /// Records that a player is in the session with this score, and returns the number of players.
     pub fn heartbeat(&mut self, ctx: &Context, player: String, score: u64) -> Result<u64, SessionError> {
         if !self.scores.contains_key(&player) && self.scores.len() == PLAYERS_MOST {
             return Err(SessionError::Full);
@@ -47,7 +47,7 @@ impl Session {
             .scores
             .keys()
             .map(|player| ctx.prepare::<Player>(player).left(ctx.key().to_owned()));
-        // All are told at once; the first that could not be is reported, and the session stays for another try.
+        // Notify all players concurrently. If a call fails, return its error and keep the scores for a retry.
         ctx.all(calls.collect::<Vec<_>>())
             .into_iter()
             .collect::<Result<Vec<()>, _>>()?;
@@ -55,13 +55,13 @@ impl Session {
         Ok(())
     }
 
-    /// The players with their scores.
+    /// Returns each player's score.
     #[read]
     pub fn scores(&self) -> BTreeMap<String, u64> {
         self.scores.clone()
     }
 
-    /// How many heartbeats the session has taken.
+    /// Returns the number of heartbeats that the session has recorded.
     #[read]
     pub fn heartbeats(&self) -> u64 {
         self.heartbeats

@@ -1,4 +1,4 @@
-//! Orders, each for some pieces of one product.
+//! Orders, each for a quantity of one product.
 
 use granary_sdk::prelude::*;
 
@@ -10,7 +10,7 @@ pub struct Order {
     status: Status,
 }
 
-/// How far an order has come.
+/// The status of an order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub enum Status {
     #[default]
@@ -24,13 +24,13 @@ pub enum Status {
     },
 }
 
-/// Why an order was not placed.
+/// The errors of placing an order.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum OrderError {
     /// The order has already been placed.
     #[status(409)]
     AlreadyPlaced,
-    /// The stock refused or did not answer.
+    /// The call to the stock failed or returned an error.
     #[from]
     Call(CallError),
 }
@@ -52,14 +52,14 @@ impl Order {
         Ok(reservation)
     }
 
-    /// Notes that a product which was sold out is available again.
+    /// Records that a sold-out product is available again.
     pub fn back_in_stock(&mut self, product: String) {
         if self.status == Status::Open {
             self.status = Status::BackInStock { product };
         }
     }
 
-    /// How far the order has come.
+    /// Returns the order's status.
     #[read]
     pub fn status(&self) -> Status {
         self.status.clone()

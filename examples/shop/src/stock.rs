@@ -19,7 +19,7 @@ pub struct Stock {
     waiting: BTreeSet<String>,
 }
 
-/// Why nothing was reserved.
+/// The errors of a reservation.
 #[derive(Debug, PartialEq, Serialize, Deserialize, JsonSchema, GrainError)]
 pub enum StockError {
     /// There are not enough pieces in stock.
@@ -53,7 +53,7 @@ impl Stock {
         self.free
     }
 
-    /// How many pieces can be reserved.
+    /// Returns how many pieces can be reserved.
     #[read]
     pub fn free(&self) -> u32 {
         self.free
