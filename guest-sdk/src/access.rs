@@ -1,7 +1,11 @@
-//! Who calls a grain, and what end users may do.
+//! Caller identity and access control for end users.
 //!
-//! Users may do nothing until a method or topic says so. `#[users]` admits every signed-in user, `key = "sub"` only the
-//! one whose claim is the grain's key, and `hook = NAME` those for whom a read method returns `true`.
+//! An end user is a client that presents a token from your identity provider. Users can do nothing until a method is
+//! opened to them with [`#[users]`](macro@crate::users), or a [topic](macro@crate::topic) with `users`. These rules do
+//! not apply to services or to other grains. Inside a method, [`Context::caller`] and [`Context::user`] identify the
+//! caller.
+//!
+//! This room lets any signed-in user join, and only its members read:
 //!
 //! ```
 //! use granary_sdk::access::User;
@@ -32,13 +36,11 @@
 //!     }
 //! }
 //!
-//! # fn main() {
 //! let host = granary_sdk::testing::Host::new().with::<Room>();
 //! let alice = host.user(User::new("alice"));
 //! assert!(alice.grain::<Room>("lobby").members().is_err());
 //! alice.grain::<Room>("lobby").join().unwrap();
 //! assert_eq!(alice.grain::<Room>("lobby").members().unwrap(), ["alice"]);
-//! # }
 //! ```
 
 use std::borrow::Cow;
@@ -49,7 +51,19 @@ use serde_json::{Map, Value};
 
 use crate::Context;
 
-/// The immediate caller of a method. It is not passed on: a method's own calls and messages come from its grain.
+/// The immediate caller of a method, as returned by [`Context::caller`].
+///
+/// The identity is not forwarded: when a method calls another grain or sends it a message, that grain sees
+/// [`Caller::Grain`].
+///
+/// ```
+/// use granary_sdk::access::Caller;
+/// # use granary_sdk::prelude::*;
+///
+/// fn is_from_an_order(ctx: &Context) -> bool {
+///     matches!(ctx.caller(), Caller::Grain { grain_type, .. } if grain_type == "order")
+/// }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 #[non_exhaustive]
@@ -61,7 +75,7 @@ pub enum Caller {
         /// The name of its token. `None` without a token, in a query, and in a stale read of a replica.
         name: Option<String>,
     },
-    /// A grain, by a call or a message.
+    /// A grain that made a call or sent a message.
     Grain {
         /// The grain's type.
         #[serde(rename = "type")]
@@ -81,7 +95,15 @@ pub enum Caller {
     Other,
 }
 
-/// An end user.
+/// An end user, with the claims of their verified token.
+///
+/// ```
+/// use granary_sdk::access::User;
+///
+/// let user = User::new("alice").with_claim("email", "alice@example.com");
+/// assert_eq!(user.subject, "alice");
+/// assert_eq!(user.claim("email"), Some("alice@example.com"));
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct User {
@@ -92,27 +114,28 @@ pub struct User {
 }
 
 impl User {
-    /// A user whose only claim is `sub`, for tests.
+    /// Creates a user whose only claim is `sub`, for tests.
     pub fn new(subject: impl Into<String>) -> Self {
         let subject = subject.into();
         let claims = Map::from_iter([("sub".to_owned(), subject.as_str().into())]);
         Self { subject, claims }
     }
 
-    /// The same user with another claim, for tests.
+    /// Adds or replaces a claim, for tests.
     #[must_use]
     pub fn with_claim(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.claims.insert(name.to_owned(), value.into());
         self
     }
 
-    /// A claim that is a string, such as `name` or `email`.
+    /// Returns a claim such as `name` or `email`, or `None` if it is missing or not a string.
     pub fn claim(&self, name: &str) -> Option<&str> {
         self.claims.get(name)?.as_str()
     }
 }
 
-/// What a user wants to do. An authorization hook may take it as its argument.
+/// The operation that a user requests. An authorization hook can take it as an argument; see
+/// [`#[users]`](macro@crate::users).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -142,12 +165,12 @@ impl JsonSchema for Action {
 }
 
 impl Context {
-    /// Who has made the call or sent the message that this turn runs.
+    /// Returns the immediate caller of the current turn.
     pub fn caller(&self) -> Caller {
         self.link.called_by()
     }
 
-    /// The [caller](Self::caller) if it is an end user.
+    /// Returns the [caller](Self::caller) if it is an end user.
     pub fn user(&self) -> Option<User> {
         match self.caller() {
             Caller::User(user) => Some(user),

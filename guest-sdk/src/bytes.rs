@@ -10,7 +10,17 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-/// Bytes that travel as base64 text.
+/// Binary data that is encoded as a base64 string in JSON, where a `Vec<u8>` would be an array of numbers.
+///
+/// The encoding is the standard alphabet with padding (RFC 4648, section 4). Decoding rejects any other.
+///
+/// ```
+/// use granary_sdk::{Bytes, serde_json};
+///
+/// let bytes = Bytes::from(b"foo".to_vec());
+/// assert_eq!(bytes.len(), 3);
+/// assert_eq!(serde_json::to_string(&bytes).unwrap(), r#""Zm9v""#);
+/// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bytes(pub Vec<u8>);
 

@@ -6,7 +6,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{AnyError, CallError, CalleeError, Context, Grain};
 
-/// A call in the form of `calls.call` in `wit/`.
+/// An untyped call whose arguments are already encoded. Convert it to a [`Call`] to run it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawCall {
     /// The callee's grain type.
@@ -43,8 +43,17 @@ impl Failure {
     }
 }
 
-/// A call that has been prepared but not made: [`Context::prepare`] makes it of a typed client's method,
-/// [`Context::all`] runs many at the same time.
+/// A prepared call to a method that returns `T` or the application error `E`.
+///
+/// [`Context::prepare`] creates one for a known grain type, and [`Call::new`] for any type. Nothing happens until it is
+/// passed to [`Context::run`], [`Context::all`] or [`Context::send_call`].
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// fn add_five(ctx: &Context) -> Result<i64, CallError> {
+///     ctx.run(Call::new("counter", "alice", "add", &(5,)))
+/// }
+/// ```
 #[derive(Debug, Clone)]
 #[must_use = "a prepared call does nothing until passed to `ctx.all` or `ctx.run`"]
 pub struct Call<T, E = AnyError> {
@@ -54,7 +63,10 @@ pub struct Call<T, E = AnyError> {
 }
 
 impl<T, E> Call<T, E> {
-    /// Prepares a call by names. `args` is anything that serialises to a JSON array: a tuple, a `Vec`.
+    /// Prepares a call without a typed client. `args` must serialize to a JSON array with one value per parameter, as a
+    /// tuple or a `Vec` does. For no arguments, pass `&[(); 0]`, because `()` serializes to `null`.
+    ///
+    /// If `args` cannot be serialized, running the call fails with `bad_arguments`.
     pub fn new(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized)) -> Self {
         let call = serde_json::to_vec(args)
             .map(|args| RawCall {
@@ -70,7 +82,7 @@ impl<T, E> Call<T, E> {
         }
     }
 
-    /// Reads the call's reply and error as any JSON, so that calls of different types fit into one list.
+    /// Erases the result and error types, so that calls to different methods fit into one `Vec`.
     pub fn untyped(self) -> Call<serde_json::Value> {
         Call {
             call: self.call,
@@ -108,14 +120,14 @@ impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
     }
 }
 
-/// Calls that [`Context::all`] takes: an array, a `Vec`, or a tuple of two to four calls.
+/// A collection of calls that [`Context::all`] accepts: an array, a `Vec`, or a tuple of two to four calls.
 #[diagnostic::on_unimplemented(
     message = "`ctx.all` does not accept `{Self}`",
     label = "expected prepared calls in an array, a `Vec` or a tuple of up to four",
     note = "prepare each call: `ctx.prepare::<Counter>(\"alice\").add(5)`"
 )]
 pub trait CallList {
-    /// The replies, in the shape of the calls.
+    /// A collection of the same shape, with one `Result` per call.
     type Replies;
 
     #[doc(hidden)]

@@ -13,8 +13,38 @@ use crate::bindings as outside;
 #[cfg(not(target_arch = "wasm32"))]
 use crate::testing as outside;
 
-/// A turn's grain, its request, and the way to other grains. A method may take `&Context` as its first parameter;
-/// callers don't pass it.
+/// The context of a turn: the grain's key and caller, and access to other grains and to [effects](crate::effects).
+///
+/// A method receives it by declaring `ctx: &Context` directly after `self`. Callers do not pass this argument.
+///
+/// ```
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Greeter;
+///
+/// #[grain]
+/// impl Greeter {
+///     #[read]
+///     pub fn greet(&self, ctx: &Context, name: String) -> String {
+///         format!("Hello {name}, this is {}", ctx.key())
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Greeter>();
+/// let greeting = host.grain::<Greeter>("bob").greet("Alice".into());
+/// assert_eq!(greeting.unwrap(), "Hello Alice, this is bob");
+/// ```
+///
+/// | Purpose | Methods |
+/// |---|---|
+/// | Identity | [`key`](Self::key), [`request_id`](Self::request_id), [`caller`](Self::caller), [`user`](Self::user) |
+/// | Calls | [`grain`](Self::grain), [`prepare`](Self::prepare), [`all`](Self::all), [`run`](Self::run) |
+/// | Messages | [`send`](Self::send), [`send_after`](Self::send_after), [`send_call`](Self::send_call) |
+/// | Schedules | [`schedule`](Self::schedule), [`cancel_schedule`](Self::cancel_schedule) |
+/// | HTTP | [`fetch`](Self::fetch), [`cancel_fetch`](Self::cancel_fetch), [`config`](Self::config) |
+/// | Events | [`publish`](Self::publish), [`publish_ephemeral`](Self::publish_ephemeral), [`cursor`](Self::cursor) |
+/// | Other | [`now`](Self::now), [`new_id`](Self::new_id), [`delete_self`](Self::delete_self) |
 #[derive(Debug)]
 pub struct Context {
     key: String,
@@ -36,12 +66,12 @@ impl Context {
         }
     }
 
-    /// This grain's key.
+    /// Returns this grain's key.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The request's id, the same in the logs, replies and errors of every grain that the request reaches.
+    /// Returns the request ID. It is the same in the logs, replies and errors of every grain that the request reaches.
     pub fn request_id(&self) -> &str {
         &self.request_id
     }
@@ -50,8 +80,9 @@ impl Context {
         self.link.id(self.ids.next())
     }
 
-    /// The time now: the host's clock, which may be set, also backwards. In a test it stands still until
-    /// `testing::Host::advance` lets time pass.
+    /// Returns the host's wall-clock time. It is not monotonic: the clock can be adjusted in either direction.
+    ///
+    /// On the test host, time is virtual and moves only when the test advances it.
     pub fn now(&self) -> SystemTime {
         #[cfg(target_arch = "wasm32")]
         {
@@ -63,22 +94,42 @@ impl Context {
         }
     }
 
-    /// The grain of type `G` with this key: `ctx.grain::<Counter>("alice").add(5)` calls it and waits for its reply.
+    /// Returns a typed client for the grain of type `G` with this key.
     ///
-    /// Each call is a commit of its own: the callee's changes stand even if this turn fails later. A call whose callee
-    /// waits for this grain fails at once with the code `deadlock`.
+    /// The client has one method per method of the grain, which makes the call and waits for the reply. A method that
+    /// returns `T` yields `Result<T, CallError>`, and one that returns `Result<T, E>` yields `Result<T, CallError<E>>`.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Counter { value: i64 }
+    /// # #[grain]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+    /// # }
+    /// fn count_visit(ctx: &Context) -> Result<i64, CallError> {
+    ///     ctx.grain::<Counter>("visits").add(1)
+    /// }
+    /// # let host = granary_sdk::testing::Host::new().with::<Counter>();
+    /// # assert_eq!(count_visit(host.outside()), Ok(1));
+    /// ```
+    ///
+    /// The callee commits independently, so it keeps its changes even if this turn fails afterwards. This grain handles
+    /// no other call while it waits, and a call that would form a cycle fails with `deadlock`.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         G::client(self, key.into())
     }
 
-    /// Prepares a call that [`Context::all`] makes together with others.
+    /// Like [`Context::grain`], but the methods return a [`Call`] instead of making it. See [`Context::all`] for an
+    /// example.
     pub fn prepare<G: Grain>(&self, key: impl Into<String>) -> G::Calls {
         G::calls(key.into())
     }
 
-    /// Makes many calls at the same time and waits for all replies, which come in the order of the calls.
+    /// Makes [prepared](Self::prepare) calls concurrently and waits for all of them.
     ///
-    /// Takes an array, a `Vec`, or a tuple of calls of different types, and gives back the same shape:
+    /// Takes an array, a `Vec`, or a tuple of two to four calls of different types. Returns one `Result` per call, in
+    /// the same shape and order. A failed call does not cancel or undo the others.
     ///
     /// ```
     /// # use granary_sdk::prelude::*;
@@ -107,18 +158,26 @@ impl Context {
         calls.run(self)
     }
 
-    /// Makes one prepared call.
+    /// Makes one prepared call and waits for the reply. See [`Call`] for an example.
     ///
     /// # Errors
-    /// As the typed client's methods.
+    /// [`CallError::Guest`] if the callee returns an application error, and [`CallError::Failed`] for any other
+    /// failure.
     pub fn run<T: DeserializeOwned, E: CalleeError>(&self, call: Call<T, E>) -> Result<T, CallError<E>> {
         call.run(self)
     }
 
-    /// Calls a grain whose type this crate does not know. `args` is a JSON array by position; the reply is JSON, too.
+    /// Calls a grain without a typed client. `args` is a JSON array in parameter order, and the result is JSON too.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// fn add_five(ctx: &Context) -> Result<Vec<u8>, CallError> {
+    ///     ctx.call_raw("counter", "alice", "add", b"[5]")
+    /// }
+    /// ```
     ///
     /// # Errors
-    /// As the typed client's methods; the callee's own error is untyped.
+    /// As for [`Context::run`]. The callee's application error is an [`AnyError`].
     pub fn call_raw(
         &self,
         grain_type: &str,

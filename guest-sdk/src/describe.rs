@@ -1,7 +1,25 @@
-//! A grain type's description: one JSON document, asked for once at upload (`docs/reference/describe.md`).
+//! The description of a grain type: its options, methods, topics and JSON Schemas.
 //!
-//! `describe` runs with all imports trapping: a clock, random numbers and any other. So no `HashMap` with its random
-//! seed may be used here.
+//! [`#[grain]`](macro@crate::grain) generates it, and the host reads it when a module is uploaded. It is the source of
+//! `granary describe`, the OpenAPI document and the compatibility check of a deploy. `docs/reference/describe.md`
+//! specifies its JSON format.
+//!
+//! ```
+//! # use granary_sdk::prelude::*;
+//! # #[derive(Default, Serialize, Deserialize)]
+//! # pub struct Counter { value: i64 }
+//! # #[grain]
+//! # impl Counter {
+//! #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+//! # }
+//! let description = Counter::describe();
+//! assert_eq!(description.name, "counter");
+//! assert_eq!(description.methods[0].name, "add");
+//! assert_eq!(description.methods[0].params[0].name, "n");
+//! ```
+//!
+//! The description must be deterministic. A hand-written `JsonSchema` implementation must not use the clock or random
+//! numbers, which also rules out a `HashMap` with the default hasher.
 
 use schemars::generate::{Contract, SchemaSettings};
 use schemars::{JsonSchema, Schema};
@@ -9,18 +27,18 @@ use serde::Serialize;
 
 use crate::{CalleeError, Durability, Grain, Placement};
 
-/// A grain type: its methods, and when a reply may leave.
+/// The description of a grain type, as returned by [`Grain::describe`].
 #[derive(Debug, Clone, Serialize)]
 pub struct Description {
     /// The grain type's name.
     pub name: &'static str,
-    /// The doc comment of the type or its `#[grain]` block.
+    /// The doc comment of the `#[grain]` block, or else of the type.
     pub doc: &'static str,
-    /// When a reply may leave.
+    /// When a turn's changes become durable, relative to its reply.
     pub durability: Durability,
     /// Which host activates a grain of this type.
     pub placement: Placement,
-    /// How long replies are stored for retries: `#[grain(idempotency_window = "24h")]`.
+    /// How long replies are cached for retries: `#[grain(idempotency_window = "24h")]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idempotency_window: Option<&'static str>,
     /// Whether grains have no state: `#[grain(stateless)]`.
@@ -29,9 +47,9 @@ pub struct Description {
     /// Whether the type accepts states that fail the round-trip check: `#[grain(skip_save_check)]`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub skip_save_check: bool,
-    /// The state's version.
+    /// The state version.
     pub version: u32,
-    /// The methods in the order of the source.
+    /// The methods, in source order.
     pub methods: Vec<Method>,
     /// The topics that grains publish to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -51,7 +69,7 @@ pub struct Topic {
     pub users: Option<UserRule>,
 }
 
-/// The conditions of `#[users(...)]`. Without any, every signed-in user is admitted.
+/// The conditions of [`#[users(...)]`](macro@crate::users). Without any, every signed-in user is admitted.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[non_exhaustive]
 pub struct UserRule {
@@ -82,7 +100,7 @@ pub struct Method {
     pub doc: &'static str,
     /// Whether the method may change the state.
     pub kind: Kind,
-    /// How old a reply may be, in milliseconds: `#[read(stale_ms = 100)]`.
+    /// The maximum age of a cached reply, in milliseconds: `#[read(stale_ms = 100)]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale_ms: Option<u32>,
     /// `Some("internal")` if only grains, schedules and callbacks may call the method.
@@ -94,11 +112,11 @@ pub struct Method {
     /// `Some("join")` for `#[on_join]`, and `Some("leave")` for `#[on_leave]`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub presence: Option<&'static str>,
-    /// The method's parameters by position.
+    /// The method's parameters, in order.
     pub params: Vec<Param>,
-    /// The schema of the method's value.
+    /// The schema of the method's result.
     pub result: Schema,
-    /// The schema of the method's own error, if it has one.
+    /// The schema of the method's application error, if it has one.
     pub error: Option<Schema>,
 }
 
@@ -109,7 +127,7 @@ pub struct Param {
     pub name: &'static str,
     /// The schema of the argument.
     pub schema: Schema,
-    /// False for an `Option`, which is `None` when absent.
+    /// Whether callers must pass the argument. False for an `Option`, which defaults to `None`.
     pub required: bool,
 }
 
@@ -132,10 +150,10 @@ impl Description {
         }
     }
 
-    /// The description as JSON.
+    /// Serializes the description as UTF-8 JSON.
     ///
     /// # Panics
-    /// Never: names, texts and schemas all have a JSON form.
+    /// Never, because every part of a description can be represented in JSON.
     pub fn to_json(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("a description is made of texts and schemas only")
     }

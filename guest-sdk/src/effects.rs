@@ -1,7 +1,20 @@
-//! What a grain does on its own: one-way messages, schedules, outgoing HTTP and events.
+//! One-way messages, schedules, outgoing HTTP requests and events.
 //!
 //! **An effect is part of its turn's commit**, so it happens if and only if the turn's state change does. A panic
 //! discards the turn's effects. Returning `Err` keeps them, as it keeps the state.
+//!
+//! | To | Use |
+//! |---|---|
+//! | Send a message to a grain | [`Context::send`](crate::Context::send) |
+//! | Run a method later or repeatedly | [`Context::schedule`](crate::Context::schedule) |
+//! | Make an HTTP request | [`Context::fetch`](crate::Context::fetch) |
+//! | Publish an event | [`Context::publish`](crate::Context::publish) |
+//! | Delete the grain | [`Context::delete_self`](crate::Context::delete_self) |
+//!
+//! Effects are refused with an [`EffectError`] in `#[read]` methods, during upgrades, and in volatile and stateless
+//! types. Only [ephemeral events](crate::Context::publish_ephemeral) are also allowed in reads and volatile types.
+//!
+//! This monitor probes a URL every minute, and sends an alert when a probe fails:
 //!
 //! ```
 //! use std::time::Duration;
@@ -39,10 +52,18 @@
 //!         self.alerts.push(url);
 //!     }
 //! }
+//! # let host = granary_sdk::testing::Host::new().with::<Monitor>();
+//! # host.grain::<Monitor>("site").watch("https://site.example/".into()).unwrap();
+//! # host.advance(Duration::from_secs(60));
+//! # host.respond(|_| Ok(granary_sdk::effects::Response::new(500, "")));
+//! # assert_eq!(host.state("on-call", |monitor: &Monitor| monitor.alerts.len()), Some(1));
 //! ```
 //!
-//! The entry points are methods of [`Context`](crate::Context): `send`, `schedule`, `fetch`, `publish` and those next to them.
-//! Effects are refused in a `#[read]` method and in volatile and stateless types.
+//! # Failures of the receiving method
+//!
+//! No caller waits for a method that runs as a message, schedule or callback, so its `Err` is discarded. If it panics,
+//! the turn is rolled back and the host retries it. After five panics it becomes a dead letter, which an operator can
+//! retry. So panic, instead of returning `Err`, when such a method cannot finish its work.
 
 mod error;
 mod events;

@@ -11,43 +11,53 @@ use serde_json::Value;
 
 use crate::{Fault, describe};
 
-/// An error that a method returns on purpose: a type of the grain's own, or `String`.
+/// An application error that a grain's method returns. Derive it for your own type, or use `String`.
 ///
 /// ```
 /// use granary_sdk::prelude::*;
 ///
 /// #[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]
 /// pub enum OrderError {
-///     /// There is not that much in stock.
+///     /// Not enough items are in stock.
 ///     #[status(409)]
 ///     OutOfStock { left: u32 },
-///     /// An order wants at least one piece.
+///     /// An order needs at least one item.
 ///     Empty,
-///     /// The warehouse gave no answer.
+///     /// The call to the warehouse failed.
 ///     #[from]
 ///     Warehouse(CallError),
 /// }
-/// # assert_eq!(OrderError::Empty.message(), "An order wants at least one piece.");
-/// # assert_eq!(OrderError::OutOfStock { left: 1 }.status(), Some(409));
+///
+/// assert_eq!(OrderError::Empty.message(), "An order needs at least one item.");
+/// assert_eq!(OrderError::OutOfStock { left: 1 }.status(), Some(409));
 /// ```
 ///
-/// The caller gets `guest_error` (HTTP 422, or the variant's `#[status]`) with the value as JSON. The variant's doc
-/// comment is the sentence for people. Changes that the method made before it returned the error **stand**.
+/// An HTTP client gets the code `guest_error` with the error as JSON, and status 422 or the variant's `#[status]`. A
+/// calling grain gets [`CallError::Guest`]. The variant's doc comment is the error message.
 ///
-/// `#[from]` on a variant that wraps a [`CallError`] makes `?` work and passes a failed call on unchanged: a `deadlock`
-/// stays a `deadlock`. A callee's own error arrives inside the variant, with the callee's sentence and status. If the
-/// callee has this very error type, `?` makes its error this grain's own. Outside a `#[grain]` block, a callee with
-/// another error type needs `.map_err(<CallError>::from)?`.
+/// **Returning an error does not roll back the turn.** Validate before you change the state, or panic to discard the
+/// changes.
+///
+/// # Propagating failed calls
+///
+/// `#[from]` on a variant that wraps a [`CallError`] lets `?` propagate a failed call:
+///
+/// - A [`CallError::Failed`] keeps its code, so a `deadlock` reaches the caller as a `deadlock`.
+/// - The callee's application error is wrapped in the variant, and keeps its message and HTTP status.
+/// - If the callee has the same error type, its error is returned unwrapped.
+///
+/// Outside a `#[grain]` block and inside macro arguments, a callee with a different error type needs
+/// `.map_err(<CallError>::from)?`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid grain error type",
     label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
     note = "derive it: `#[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]`"
 )]
 pub trait GrainError: Serialize + DeserializeOwned + JsonSchema {
-    /// The error in one sentence for a person.
+    /// Returns the human-readable error message.
     fn message(&self) -> String;
 
-    /// The HTTP status, 400 to 599; 422 if none.
+    /// Returns the HTTP status, from 400 to 599. `None` means 422.
     fn status(&self) -> Option<u16> {
         None
     }
@@ -65,15 +75,18 @@ impl GrainError for String {
     }
 }
 
-/// Types that may stand for `E` in a method's `Result<T, E>`: a [`GrainError`], a [`CallError`] that is passed on, or a
-/// `&'static str`.
+/// The types allowed as `E` in a method's `Result<T, E>`.
+///
+/// These are every [`GrainError`], which includes `String`, as well as `&'static str`, [`CallError`],
+/// [`EffectError`](crate::effects::EffectError) and [`StateError`](crate::StateError). Derive [`GrainError`] instead of
+/// implementing this trait.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid grain error type",
     label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
     note = "derive it: `#[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]`"
 )]
 pub trait MethodError {
-    /// The error that a caller finds in [`CallError::Guest`].
+    /// The type that a calling grain receives in [`CallError::Guest`].
     type Callee: CalleeError;
 
     #[doc(hidden)]
@@ -111,7 +124,7 @@ impl<E: CalleeError> MethodError for CallError<E> {
     }
 }
 
-/// A callee's own error as its caller sees it: a [`GrainError`], or [`AnyError`].
+/// The types allowed as `E` in [`CallError<E>`]: every [`GrainError`], and [`AnyError`].
 pub trait CalleeError: Serialize + DeserializeOwned {
     #[doc(hidden)]
     fn read(json: &[u8], message: &str) -> serde_json::Result<Self>;
@@ -147,15 +160,22 @@ impl<E: GrainError> CalleeError for E {
     }
 }
 
-/// A callee's own error of whatever type, as JSON: the default `E` of [`CallError`].
+/// A callee's application error as untyped JSON. This is the default `E` of [`CallError`].
 ///
-/// It is no [`GrainError`], which lets `?` turn every `CallError<E>` into a `CallError`.
+/// It does not implement [`GrainError`], so that `?` can convert any `CallError<E>` to a plain `CallError`.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// fn is_sold_out(error: &CallError) -> bool {
+///     matches!(error, CallError::Guest(AnyError { value, .. }) if value == "SoldOut")
+/// }
+/// ```
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(description = "A callee's own error.")]
+#[schemars(description = "An application error of the called grain.")]
 pub struct AnyError {
     /// The error value.
     pub value: Value,
-    /// The callee's sentence for people.
+    /// Human-readable message.
     pub message: String,
 }
 
@@ -184,10 +204,11 @@ impl CalleeError for AnyError {
     }
 }
 
-/// Whether a failed call's effect on its callee persists, as `committed` in HTTP problem documents.
+/// Whether the callee of a failed call committed its turn, as returned by [`CallError::committed`]. It corresponds to
+/// the field `committed` of an HTTP error response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Committed {
-    /// The callee's turn ran to its end, and its changes persist.
+    /// The callee's turn completed, and its changes persist.
     Yes,
     /// The callee is unchanged.
     No,
@@ -195,16 +216,46 @@ pub enum Committed {
     Unknown,
 }
 
-/// Why a call of another grain gave no value.
+/// The error of a failed call to another grain. `E` is the callee's application error type.
+///
+/// A failed call may still have taken effect, for example if its reply was lost. Check
+/// [`is_in_doubt`](Self::is_in_doubt) or [`committed`](Self::committed) before you retry or compensate.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Stock;
+/// # #[grain]
+/// # impl Stock {
+/// #     pub fn reserve(&mut self, _count: u32) -> Result<(), String> { Err("sold out".into()) }
+/// # }
+/// fn reserve(ctx: &Context) -> String {
+///     match ctx.grain::<Stock>("tea").reserve(2) {
+///         Ok(()) => "reserved".into(),
+///         Err(CallError::Guest(reason)) => format!("rejected: {reason}"),
+///         Err(error) if error.is_in_doubt() => "may have been reserved".into(),
+///         Err(error) => format!("not reserved: {}", error.code()),
+///     }
+/// }
+/// # let host = granary_sdk::testing::Host::new().with::<Stock>();
+/// # assert_eq!(reserve(host.outside()), "rejected: sold out");
+/// # host.fail_next::<Stock>("tea", granary_sdk::testing::Fail::ReplyLost);
+/// # assert_eq!(reserve(host.outside()), "may have been reserved");
+/// # host.fail_next::<Stock>("tea", "mailbox_full");
+/// # assert_eq!(reserve(host.outside()), "not reserved: mailbox_full");
+/// ```
+///
+/// `?` converts any `CallError<E>` to a plain `CallError`. To convert it to your own error type, see [`GrainError`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "A call to another grain failed.")]
 pub enum CallError<E = AnyError> {
-    /// The callee returned its own error. What it changed before stands.
+    /// The callee returned an application error. Its turn was not rolled back.
     Guest(E),
-    /// There was no answer to give.
+    /// The call failed for any other reason.
     Failed {
-        /// As in HTTP problem documents: `deadlock`, `deadline`, `trap`, `mailbox_full`, `unknown_type`, ...
+        /// An error code of the HTTP API, such as `deadlock`, `deadline`, `trap` or `mailbox_full`.
         code: String,
-        /// For a person.
+        /// Human-readable message.
         message: String,
     },
 }
@@ -213,7 +264,7 @@ impl<E> CallError<E> {
     pub(crate) const GUEST_ERROR: &'static str = "guest_error";
     pub(crate) const BAD_REPLY: &'static str = "bad_reply";
 
-    /// The code: `guest_error` for [`CallError::Guest`].
+    /// Returns the error code, which is `guest_error` for [`CallError::Guest`].
     pub fn code(&self) -> &str {
         match self {
             Self::Guest(_) => Self::GUEST_ERROR,
@@ -221,7 +272,7 @@ impl<E> CallError<E> {
         }
     }
 
-    /// Whether the callee's turn was committed, taking all attempts of the call into account.
+    /// Returns whether the callee's turn was committed, taking all attempts of the call into account.
     ///
     /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
     /// failure of a call that it made.
@@ -236,8 +287,10 @@ impl<E> CallError<E> {
         }
     }
 
-    /// Whether the callee may have done some or all of its work although neither a value nor its own error came back.
-    /// If this is false, the callee refused with [`CallError::Guest`] or is unchanged, so it is safe to compensate.
+    /// Returns whether the callee may have done some or all of its work, although it returned neither a value nor an
+    /// application error.
+    ///
+    /// If this is false, the callee either returned [`CallError::Guest`] or is unchanged.
     pub fn is_in_doubt(&self) -> bool {
         matches!(self, Self::Failed { .. }) && self.committed() != Committed::No
     }

@@ -1,28 +1,31 @@
 //! Why a turn did not end with a value: the SDK's form of `types.fault` in `wit/`.
 
-/// The kind of failure that a turn ended with.
+/// The kind of a [`Fault`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// An argument is missing, unknown or of a wrong type. The method did not run.
+    /// An argument is missing, unknown or of the wrong type. The method did not run.
     BadArguments,
     /// The grain type has no such method.
     UnknownMethod,
-    /// The method returned its own error. Changes from before the error stand.
+    /// The method returned an application error, which does not roll back the turn. Also used for a failed upgrade.
     GuestError,
-    /// The method passed on the failure of a call that it had made. Changes from before the failure stand.
+    /// The method propagated the failure of a call or an effect, which does not roll back the turn.
     CallFailed,
 }
 
-/// Why a turn did not end with a value.
+/// An error that a grain reports to its host.
+///
+/// Methods do not construct one: the SDK converts their errors. Tests get one from `testing::load` and
+/// `testing::upgrade` when a state cannot be upgraded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fault {
     /// The kind of failure.
     pub kind: FaultKind,
-    /// For a person: what would have been right.
+    /// Human-readable message.
     pub message: String,
-    /// The grain's own error value, or a callee's that is passed on, as UTF-8 JSON.
+    /// The application error as UTF-8 JSON: the grain's own, or a callee's that it propagates.
     pub error: Option<Vec<u8>>,
-    /// The HTTP status that the error's type chose: 400 to 599.
+    /// The HTTP status of the application error, from 400 to 599.
     pub status: Option<u16>,
     /// The code of the failed call, for [`FaultKind::CallFailed`].
     pub code: Option<String>,

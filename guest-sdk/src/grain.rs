@@ -8,51 +8,91 @@ use crate::saved::{self, SavedState};
 use crate::saving::Passage;
 use crate::{Context, Fault, MethodError, describe::Description};
 
-/// When a reply may leave, seen from the state that the turn changed.
+/// When a turn's changes become durable, relative to its reply.
+///
+/// Select it with the `durability` option of [`#[grain]`](macro@crate::grain):
+///
+/// ```
+/// # use granary_sdk::{Durability, prelude::*};
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Player;
+/// #[grain(durability = "relaxed")]
+/// impl Player {
+///     pub fn heartbeat(&mut self) {}
+/// }
+///
+/// assert_eq!(Player::DURABILITY, Durability::Relaxed);
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
-    /// The reply leaves once the turn's changes are durable. No acknowledged change is ever lost.
+    /// The reply is sent after the changes are durable, so a crash loses no acknowledged change. This is the default.
     Committed,
-    /// The reply leaves at once; the turn's changes are durable within 100 ms.
+    /// The reply is sent immediately, and the changes become durable within 100 ms. A crash can lose them until then.
     Relaxed,
-    /// The reply leaves at once; the state lives in memory only and a crash loses it.
+    /// The reply is sent immediately, and the state is stored only when the grain leaves memory gracefully, as on
+    /// eviction or shutdown. A crash loses all changes since then.
     Volatile,
 }
 
-/// Which of the hosts that keep a grain's copies activates it for a call. A host alone has no choice.
+/// Which of the hosts that hold a grain's replicas activates it.
+///
+/// The policy is a hint for the next activation, and has no effect on a single host. Select it with the `placement`
+/// option of [`#[grain]`](macro@crate::grain):
+///
+/// ```
+/// # use granary_sdk::{Placement, prelude::*};
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Player;
+/// #[grain(placement = "prefer-local")]
+/// impl Player {
+///     pub fn heartbeat(&mut self) {}
+/// }
+///
+/// assert_eq!(Player::PLACEMENT, Placement::PreferLocal);
+/// ```
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Placement {
-    /// The first host with a copy that answers. No third host is asked.
+    /// The first reachable replica. Locating the grain then needs no request to a third host.
     #[default]
     Primary,
-    /// The host where the first call comes in, if it keeps a copy: for grains that are called from one place.
+    /// The host that receives the first call, if it is a replica and not overloaded; otherwise as
+    /// [`Balanced`](Self::Balanced). For grains with one main caller.
     PreferLocal,
-    /// Any host with a copy.
+    /// A random replica.
     Random,
-    /// The less loaded of two hosts with a copy: for few, busy grains.
+    /// The less loaded of two random replicas. For a small number of busy grains.
     Balanced,
 }
 
-/// A grain type. Implemented by `#[grain]` on an `impl` block, not by hand.
+/// A grain type. Implement it with [`#[grain]`](macro@crate::grain), not by hand.
+///
+/// Most code needs this trait only as a bound, or to read a type's options:
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// fn path<G: Grain>(key: &str) -> String {
+///     format!("{}/{key}", G::NAME)
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a grain type",
     label = "put `#[grain]` on an `impl {Self}` block",
     note = "a grain type must also derive `Serialize` and `Deserialize`, which transfer its state to a new revision"
 )]
 pub trait Grain: Sized + 'static {
-    /// The grain type's name: `[a-z][a-z0-9-]{0,62}`.
+    /// The grain type's name, matching `[a-z][a-z0-9-]{0,62}`.
     const NAME: &'static str;
-    /// The state's version, which a later revision gets when it loads the state.
+    /// The state version. Another revision uses it to choose a migration.
     const VERSION: u32;
-    /// When a reply of this type may leave.
+    /// When a turn's changes become durable, relative to its reply.
     const DURABILITY: Durability;
     /// Which host activates a grain of this type.
     const PLACEMENT: Placement = Placement::Primary;
-    /// How long replies are stored for retries, such as `24h`; `None` for the host's default.
+    /// How long replies are cached for retries, such as `24h`; `None` for the host's default.
     const IDEMPOTENCY_WINDOW: Option<&'static str> = None;
-    /// Whether grains have no state: each call begins with a new one.
+    /// Whether each call runs in a fresh instance, whose changes are discarded.
     const STATELESS: bool = false;
     /// Whether an upgrade to this type fails if it would drop data that [`DROPS`](Self::DROPS) does not name.
     const DENY_DROPS: bool = false;
@@ -60,46 +100,48 @@ pub trait Grain: Sized + 'static {
     const DROPS: &'static [&'static str] = &[];
     /// Whether this type accepts a state that failed the previous revision's round-trip check.
     const SKIP_SAVE_CHECK: bool = false;
-    /// Fills the statics that all grains of a revision share, before any of them has a state: `#[grain(init = path)]`.
+    /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
 
-    /// Calls a grain of this type and waits; has a method for each method of the grain.
+    /// The typed client that [`Context::grain`] returns. Its methods call the grain and wait for the reply.
     type Client<'c>;
-    /// Prepares calls of a grain of this type for [`Context::all`].
+    /// The type that [`Context::prepare`] returns. Its methods return a [`Call`](crate::Call).
     type Calls;
-    /// Has a method for each method of the grain that [`Context::send`] and [`Context::schedule`] can run: all but reads
-    /// and callbacks. Each returns `Result<(), EffectError>`.
+    /// The methods that [`Context::send`] and [`Context::schedule`] can run: all but reads and callbacks. Each returns
+    /// `Result<(), EffectError>`.
     type MessageMethods<S>: From<S>;
-    /// Has a method for each `#[callback]` of the grain, without its last parameter, for [`Context::fetch`]. Each returns
+    /// The `#[callback]` methods for [`Context::fetch`], without their last parameter. Each returns
     /// `Result<RequestId, EffectError>`.
     type CallbackMethods<S>: From<S>;
 
-    /// The client that [`Context::grain`] hands out.
+    /// Creates the typed client. Use [`Context::grain`] instead.
     fn client(ctx: &Context, key: String) -> Self::Client<'_>;
 
-    /// The prepared calls that [`Context::prepare`] hands out.
+    /// Creates the builder of prepared calls. Use [`Context::prepare`] instead.
     fn calls(key: String) -> Self::Calls;
 
-    /// The type's methods, with schemas.
+    /// Returns the type's [description](crate::describe).
     fn describe() -> Description;
 
-    /// The state of a grain that has never been called: `activate(ctx)` if the type has it, else `Default`.
+    /// Creates the initial state, with `activate` if the type defines it and otherwise with `Default`.
     ///
     /// # Errors
-    /// `activate`'s own error. The grain then has no state, and the next call tries again.
+    /// The error of `activate`. The grain then has no state, and the next call tries again.
     fn activate_first(ctx: &Context) -> Result<Self, Fault>;
 
-    /// Runs one method. `args` is a JSON array by position, the result one JSON value.
+    /// Runs one method. `args` is a JSON array in parameter order, and the result is one JSON value.
     ///
     /// # Errors
-    /// [`Fault`] with the reason. Changes that the method made before its own error stand.
+    /// If the method is unknown, the arguments are invalid, or the method returns an error. The method's changes are
+    /// not rolled back.
     fn dispatch(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
 
-    /// Makes a state of one that another version saved: by `migrate`, else by the names of the fields.
+    /// Converts a state that another version saved, with the type's migration if one applies and otherwise by field
+    /// name.
     ///
     /// # Errors
-    /// When this type has no migration from that version, or the migration refuses. The grain stays on its old
-    /// revision.
+    /// If the state cannot be decoded, no migration covers its version, or the migration fails. The grain stays on its
+    /// old revision.
     fn migrate_saved(saved: SavedState) -> Result<Self, Fault> {
         saved::read_as_it_is(&saved)
     }
@@ -108,7 +150,7 @@ pub trait Grain: Sized + 'static {
     #[doc(hidden)]
     fn passage() -> Passage<Self>;
 
-    /// Runs the method marked `#[check]`: whether the grain can go on with a state that another revision saved.
+    /// Validates a state loaded from another revision, by running the [`#[check]`](macro@crate::check) method if any.
     ///
     /// # Errors
     /// The `#[check]` method's error. The grain stays on its old revision.

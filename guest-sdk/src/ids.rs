@@ -5,19 +5,27 @@
 use crate::Context;
 
 impl Context {
-    /// A new unique ID, as a hyphenated UUID.
+    /// Returns a new unique ID, formatted as a hyphenated UUID.
     ///
-    /// When a request is repeated with the same idempotency key, the method's n-th ID is the same as before, in nested
-    /// calls and on other hosts too. Use it instead of a random ID in arguments of other grains, so that they recognize
-    /// the repeated call. Without a key the IDs are random.
+    /// When a request is retried with the same idempotency key, the method's n-th ID is the same as before, even in
+    /// nested calls and on other hosts. Use it instead of a random ID in the arguments of a call, so that the retried
+    /// call is deduplicated. Without an idempotency key, the IDs are random.
     ///
-    /// Anyone who knows the key can compute the IDs, so do not use them as secrets.
+    /// Anyone who knows the idempotency key can compute the IDs, so do not use them as secrets.
+    ///
+    /// ```
+    /// # let host = granary_sdk::testing::Host::new();
+    /// # let ctx = host.outside();
+    /// let reservation = ctx.new_id();
+    /// assert_eq!(reservation.len(), 36);
+    /// assert_ne!(reservation, ctx.new_id());
+    /// ```
     pub fn new_id(&self) -> String {
         let hex = format!("{:032x}", as_uuid(self.next_id_bits()));
         [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
     }
 
-    /// [`Context::new_id`] as a `Uuid`. Needs the feature `uuid`.
+    /// Like [`Context::new_id`], but returns a `Uuid`. Requires the feature `uuid`.
     #[cfg(feature = "uuid")]
     pub fn new_uuid(&self) -> uuid::Uuid {
         uuid::Uuid::from_u128(as_uuid(self.next_id_bits()))

@@ -13,9 +13,10 @@ use serde::de::DeserializeOwned;
 use crate::form::{self, FormError, Unread};
 use crate::{Fault, FaultKind, Grain, MethodError};
 
-/// A state as another revision saved it.
+/// The serialized state of another revision, as the input of a [migration](macro@crate::grain#migrations).
 ///
-/// A migration takes a `SavedState` to choose by the version itself, or to know the grain's key:
+/// Take a `SavedState` instead of the old state type to handle several versions in one function, or to get the grain's
+/// key:
 ///
 /// ```
 /// use granary_sdk::prelude::*;
@@ -46,10 +47,9 @@ use crate::{Fault, FaultKind, Grain, MethodError};
 ///         self.total
 ///     }
 /// }
-/// # fn main() {
+///
 /// let counter: Counter = granary_sdk::testing::load(2, r#"{"value": 5}"#).unwrap();
 /// assert_eq!(counter.get(), 5);
-/// # }
 /// ```
 #[derive(Debug, Clone)]
 pub struct SavedState {
@@ -122,22 +122,23 @@ impl SavedState {
         }
     }
 
-    /// The version of the type that saved the state.
+    /// Returns the state version of the revision that saved the state.
     pub fn version(&self) -> u32 {
         self.version
     }
 
-    /// The grain's key.
+    /// Returns the grain's key.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The state as it was saved: UTF-8 JSON, or the SDK's own form (docs/reference/states.md), which begins with the byte 255.
+    /// Returns the state as it was saved: either UTF-8 JSON, or the SDK's binary format (`docs/reference/states.md`),
+    /// whose first byte is 255.
     pub fn bytes(&self) -> &[u8] {
         &self.encoded.bytes
     }
 
-    /// The state as UTF-8 JSON, converted if it was saved in the binary format.
+    /// Returns the state as UTF-8 JSON, converted if it was saved in the binary format.
     ///
     /// As with `serde_json`, NaN, infinity and `Some(None)` become `null`. [`decode`](Self::decode) preserves them.
     ///
@@ -153,10 +154,10 @@ impl SavedState {
         })
     }
 
-    /// Reads the state as the type that it had. Fields that `T` doesn't know are passed over.
+    /// Deserializes the state as `T`, usually the state type of the old version. Fields that `T` lacks are skipped.
     ///
     /// # Errors
-    /// When the state is no `T`.
+    /// If the state does not match `T`.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, StateError> {
         self.read(form::read_noting).map_err(|reason| StateError {
             version: self.version,
@@ -187,7 +188,7 @@ impl SavedState {
         Ok(state)
     }
 
-    /// The error that a migration returns for a version that it doesn't know.
+    /// Creates the error for a migration to return when it does not handle this version.
     pub fn unknown(&self) -> StateError {
         StateError {
             version: self.version,
@@ -208,7 +209,7 @@ impl Drop for Encoded {
     }
 }
 
-/// A saved state that can't be read.
+/// The error of a migration: the saved state cannot be decoded, or its version is unknown. See [`SavedState`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateError {
     version: u32,

@@ -1,4 +1,4 @@
-//! A host for a grain crate's own tests: `cargo test`, natively, without a Granary host.
+//! Unit tests for grains, which run natively under `cargo test` and need no Granary host.
 //!
 //! ```
 //! # use granary_sdk::prelude::*;
@@ -8,26 +8,31 @@
 //! # impl Counter {
 //! #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
 //! # }
-//! let host = granary_sdk::testing::Host::new().with::<Counter>();
+//! use granary_sdk::testing::Host;
+//!
+//! let host = Host::new().with::<Counter>();
 //! assert_eq!(host.grain::<Counter>("alice").add(5), Ok(5));
-//! host.fail_next::<Counter>("alice", "mailbox_full");
-//! assert!(host.grain::<Counter>("alice").add(5).is_err());
+//! assert_eq!(host.state("alice", |counter: &Counter| counter.value), Some(5));
 //! ```
 //!
-//! As on a real host, arguments and replies travel as JSON, and a grain's state is made at its first call. Calls that
-//! wait for each other in a circle get `deadlock`, and a panic leaves no trace in its grain. There are no limits but
-//! the depth of calls and those of effects, no deadlines and no durability here.
+//! As on a real host, arguments and replies are encoded as JSON, a grain is initialized by its first call, a call cycle
+//! fails with `deadlock`, and a panic rolls back the turn. The test host enforces the limits on call depth and effects,
+//! but no memory limit or deadline, and it persists nothing. Use the `granary-testkit` crate to test those.
 //!
-//! - [`Host::new`] makes calls in order. [`seeds`] runs a test with many orders of calls that overlap.
-//! - [`Fail`] names what can go wrong with a call; [`Host::advance`] lets time pass.
-//! - [`Host::settle`] delivers messages, and [`Host::respond`] answers HTTP requests.
-//! - [`Host::take_events`] shows what a grain has published, and [`Host::join`] tells it about a user.
-//! - [`Host::user`] calls as an end user.
-//! - [`Host::upgrade`], [`load`], [`save`] and [`upgrade`] try new revisions.
-//! - [`connect`] has typed clients call a host elsewhere, by a [`Transport`].
-//!
-//! A call passes through `link`, `caller` and `turn`. `schedule` says when, `catalog` keeps what the call changed, and
-//! `journal` is shown when the test fails.
+//! | To | Use |
+//! |---|---|
+//! | Make calls sequentially | [`Host::new`] |
+//! | Explore interleavings of concurrent calls | [`seeds`] |
+//! | Inject failures and test retries | [`Host::fail_next`], [`Host::idempotent`] |
+//! | Deliver messages and run schedules | [`Host::settle`], [`Host::advance`] |
+//! | Respond to HTTP requests | [`Host::respond`] |
+//! | Check events and logs | [`Host::take_events`], [`take_logs`] |
+//! | Act as an end user | [`Host::user`], [`Host::join`] |
+//! | Test upgrades | [`Host::upgrade`], [`load`], [`save`], [`upgrade`] |
+//! | Use typed clients with an external host | [`connect`] |
+
+// A call passes through `link`, `caller` and `turn`. `schedule` orders the calls, `catalog` stores what they changed,
+// and `journal` is printed when a test fails.
 
 mod caller;
 mod catalog;

@@ -1,10 +1,10 @@
-//! `#[grain]`, and derives that need no other dependency than `granary-sdk`.
-//!
-//! `#[grain]`: `options` reads its brackets, `parse` the `impl` block, `signature` and `types` each function. All of
-//! them report mistakes. `expand` writes the dispatcher and the description, `client` the typed client. None of them
-//! makes an exported symbol: `granary_sdk::export!` does.
-//!
-//! The derives: `delegate` for serde and schemars, `error` for `GrainError`.
+//! The procedural macros of `granary-sdk`. Use them through that crate, whose documentation has the examples.
+
+// `#[grain]`: `options` parses its arguments, `parse` the `impl` block, and `signature` and `types` each function.
+// `expand` generates the dispatcher and the description, and `client` the typed client. None of them exports a symbol:
+// `granary_sdk::export!` does. The derives are in `delegate` (serde and schemars) and `error` (`GrainError`).
+
+#![warn(missing_docs)]
 
 mod client;
 mod delegate;
@@ -26,77 +26,94 @@ mod users;
 
 use proc_macro::TokenStream;
 
-/// Makes a grain type of a struct, on an `impl` block of it.
+/// `#[grain]` on an `impl` block defines a grain type, and accepts these options:
 ///
-/// Every `pub fn` with a `self` is a method of the grain; everything else in the block stays a plain function.
+/// | Option | Default | Meaning |
+/// |---|---|---|
+/// | `name = "chat-room"` | The Rust name in kebab-case | The type's name, matching `[a-z][a-z0-9-]{0,62}` |
+/// | `durability = "relaxed"` | `"committed"` | `"committed"`, `"relaxed"` or `"volatile"` |
+/// | `placement = "random"` | `"primary"` | `"primary"`, `"prefer-local"`, `"random"` or `"balanced"` |
+/// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
+/// | `stateless` | Off | Run each call in a fresh instance, concurrently, on the host that receives it |
+/// | `init = prepare` | None | Run `fn prepare()` once, to fill statics that all grains share |
+/// | `version = 2` | 1 | The state version |
+/// | `migrate = path` | None | Convert the state of an older version; requires `version` |
+/// | `deny_drops` | Off | Fail an upgrade that would drop a field's data, instead of logging a warning |
+/// | `drops("email", "lines.note")` | None | The fields whose data an upgrade is meant to drop |
+/// | `skip_save_check` | Off | Accept a state that fails the previous revision's round-trip check |
 ///
-/// - `#[grain(name = "chat-room")]`: the grain type's name; default: the type's name in kebab-case.
-/// - `#[grain(durability = "relaxed")]`: `"committed"` (default), `"relaxed"` or `"volatile"`.
-/// - `#[grain(placement = "balanced")]`: which of the hosts that keep its copies activates a grain: `"primary"`
-///   (default: the first that answers), `"prefer-local"` (where the first call comes in), `"random"` or `"balanced"`
-///   (the less loaded of two).
-/// - `#[grain(idempotency_window = "24h")]`: how long a retry with the same idempotency key gets the stored reply, from
-///   `"1s"` to `"30d"`; default `"10m"`.
-/// - `#[grain(stateless)]`: grains have no state. Each call has a new one, on the host where it comes in, and any number
-///   of them runs at a time.
-/// - `#[grain(init = prepare)]`: `fn prepare()` runs once when the module is built or deployed, and all grains share the
-///   statics that it fills. It may not use the clock, random numbers, configuration, calls or effects.
-/// - `#[grain(version = 2)]`: the state's version; default 1.
-/// - `#[grain(version = 2, migrate = Self::migrate)]`: makes the state of one that an older version saved. The function
-///   takes the type that the state had in the version before, or a `SavedState` of any older version. The result is
-///   `Self` or `Result<Self, E>`. `migrate(1 => from_v1, 2 => from_v2)` names a function for each version.
-/// - `#[grain(deny_drops)]`: an upgrade fails instead of dropping a field's data. `drops("email", "lines.note")` declares
-///   the fields that are meant to go.
-/// - `#[grain(skip_save_check)]`: accepts a state that fails the previous revision's round-trip check.
-///
-/// On methods: [`#[read]`](macro@read), and `#[check]` on the one that says whether a loaded state is good.
-/// `#[internal]` hides a method from HTTP clients: only grains and schedules can call it. `#[callback]` marks an internal
-/// method whose last parameter is the result of a `ctx.fetch`.
-/// `#[on_join]` and `#[on_leave]` mark internal methods that get the id of a user whose streams begin or end.
-/// `#[users]` opens a method to end users, and `#[topic("name")]` below `#[grain]` declares a topic: see
-/// `granary_sdk::access`.
-/// `fn activate(ctx: &Context) -> Self` (or `-> Result<Self, E>`) makes a new grain's state instead of `Default`.
+/// `stateless` can be combined only with `name` and `init`. The `init` function runs when `granary` builds or deploys
+/// the module, and must not use the clock, random numbers, configuration, calls or effects.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
     expand::grain(options.into(), block.into()).into()
 }
 
-/// Marks a method inside a `#[grain]` block that takes `&self`, changes nothing, commits nothing, and answers to `GET`.
+/// A `#[read]` method of a `#[grain]` block takes `&self` and commits nothing. Clients can call it with HTTP `GET` and
+/// watch its result. It can call other grains, but its only permitted effect is an ephemeral event.
 ///
-/// `#[read(stale_ms = 100)]`: a reply may be up to 100 ms old (1 to 60,000). Each host then keeps the reply for that
-/// time and answers further callers at once, without a turn of the grain. For grains that very many callers read.
+/// With `#[read(stale_ms = N)]`, where `N` is 1 to 60,000, each host caches the reply for up to `N` milliseconds and
+/// serves identical calls without a turn of the grain. Use it for grains with many readers. A caller may then not see
+/// its own latest write.
 ///
-/// Changes behind `&self` (a `Cell`, a library's own random number generator) are kept only if a later turn commits.
-/// Else the same changes come again after a restart. Numbers that must not repeat come from the host: `getrandom`.
+/// Changes made through interior mutability, such as a `Cell` or a library's random number generator, persist only if a
+/// later turn commits. A generator can therefore repeat its output after a restart. Use `getrandom` for numbers that
+/// must not repeat.
 #[proc_macro_attribute]
 pub fn read(_: TokenStream, item: TokenStream) -> TokenStream {
     expand::stray_read(item.into()).into()
 }
 
-/// serde's `Serialize`, for a crate that depends on `granary-sdk` alone. Takes serde's attributes.
+/// Derives serde's `Serialize` without a direct dependency on serde. Accepts `#[serde(...)]` attributes.
+///
+/// Every type parameter gets the trait as a bound. For other bounds, use serde's own derive.
 #[proc_macro_derive(Serialize, attributes(serde))]
 pub fn serialize(item: TokenStream) -> TokenStream {
     delegate::derive(item.into(), delegate::serialize).into()
 }
 
-/// serde's `Deserialize`, for a crate that depends on `granary-sdk` alone. Takes serde's attributes.
+/// Derives serde's `Deserialize` without a direct dependency on serde. Accepts `#[serde(...)]` attributes.
+///
+/// Every type parameter gets the trait as a bound. For other bounds, use serde's own derive.
 #[proc_macro_derive(Deserialize, attributes(serde))]
 pub fn deserialize(item: TokenStream) -> TokenStream {
     delegate::derive(item.into(), delegate::deserialize).into()
 }
 
-/// schemars' `JsonSchema`, for a crate that depends on `granary-sdk` alone. Takes schemars' and serde's attributes.
+/// Derives schemars' `JsonSchema` without a direct dependency on schemars. Accepts `#[schemars(...)]` and
+/// `#[serde(...)]` attributes.
+///
+/// Doc comments become descriptions in the schema, and so in the host's OpenAPI document.
 #[proc_macro_derive(JsonSchema, attributes(schemars, serde))]
 pub fn json_schema(item: TokenStream) -> TokenStream {
     delegate::derive(item.into(), delegate::json_schema).into()
 }
 
-/// An error that a grain's methods return on purpose: see `granary_sdk::GrainError`.
+/// Derives the `GrainError` trait for a struct or enum. The trait's documentation has an example.
 ///
-/// - `#[status(409)]` on a variant, or on the type for all of them: the HTTP status, 400 to 599.
-/// - `#[from]` on a variant that holds a `CallError` or another `GrainError`: `?` works, and the failure is passed on.
-/// - A variant's doc comment is its sentence for people.
+/// - The first paragraph of a variant's or struct's doc comment is its error message. Without one, the message is
+///   derived from the name: `OutOfStock` becomes `out of stock`.
+/// - `#[status(409)]` sets the HTTP status, from 400 to 599. On an enum, it sets the default for the variants.
+/// - `#[from]` on a variant that wraps a `CallError`, an `EffectError` or another `GrainError` lets `?` convert that
+///   error. The variant takes its message and status from the wrapped error.
 #[proc_macro_derive(GrainError, attributes(status, from))]
 pub fn grain_error(item: TokenStream) -> TokenStream {
     error::derive(item.into()).into()
 }
+
+/// Defines a macro for each attribute that `#[grain]` interprets, because rustdoc lists only items that exist.
+/// `granary-sdk` re-exports and documents them under `cfg(doc)`.
+macro_rules! inert_attributes {
+    ($($name:ident),+) => {$(
+        /// This attribute works only within `#[grain]`, and needs no import.
+        #[proc_macro_attribute]
+        pub fn $name(_: TokenStream, item: TokenStream) -> TokenStream {
+            let item = proc_macro2::TokenStream::from(item);
+            let message = concat!("`#[", stringify!($name), "]` works only within `#[grain]`");
+            let error = syn::Error::new_spanned(&item, message).into_compile_error();
+            quote::quote!(#error #item).into()
+        }
+    )+};
+}
+
+inert_attributes!(callback, check, internal, on_join, on_leave, topic, users);

@@ -7,16 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::{AnyError, CallError, Fault, MethodError};
 
-/// Why a message, schedule or request was refused. Nothing was recorded, and the turn continues.
+/// The error of a refused effect. Nothing was recorded, and the turn continues.
 ///
 /// A method can return it directly. `?` also converts it to a `String`, a [`CallError`], or a
-/// [`GrainError`](crate::GrainError) with a `#[from]` variant that holds an `EffectError` or a `CallError`.
+/// [`GrainError`](trait@crate::GrainError) with a `#[from]` variant that holds an `EffectError` or a `CallError`.
+///
+/// ```
+/// use granary_sdk::effects::EffectError;
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Debug, Serialize, Deserialize, JsonSchema, GrainError)]
+/// pub enum CloseError {
+///     #[from]
+///     Refused(EffectError),
+/// }
+///
+/// fn close(ctx: &Context) -> Result<(), CloseError> {
+///     ctx.publish("status", "closed")?;
+///     Ok(ctx.delete_self()?)
+/// }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(description = "A message, schedule or request was refused.")]
 pub struct EffectError {
-    /// As in HTTP problem documents: `outbox_full`, `bad_schedule`, `origin_not_allowed`, ...
+    /// An error code of the HTTP API, such as `outbox_full`, `bad_schedule` or `origin_not_allowed`.
     pub code: String,
-    /// For a person.
+    /// Human-readable message.
     pub message: String,
 }
 

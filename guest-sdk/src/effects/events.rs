@@ -7,10 +7,10 @@ use crate::Context;
 use super::EffectError;
 
 impl Context {
-    /// Publishes an event as part of this turn's commit: `ctx.publish("messages", &message)?`.
+    /// Publishes an event as part of this turn's commit.
     ///
-    /// The type must declare the topic with `#[topic("messages")]`.
-    /// Subscribers get it once the commit is durable, in order. The topic keeps its latest events, so that a client can
+    /// The type must declare the topic with [`#[topic]`](macro@crate::topic), which has an example. Subscribers receive
+    /// a topic's events in order, once the commit is durable. The topic retains its latest events, so that a client can
     /// resume after a disconnection.
     ///
     /// # Errors
@@ -19,17 +19,30 @@ impl Context {
         self.link.publish(topic, &json(event)?)
     }
 
-    /// Sends an event to the topic's current subscribers when this turn ends, unless it panics. The event has no history
-    /// and needs no commit, so a `#[read]` method can publish a cursor position without any write to disk.
+    /// Sends an event to the topic's current subscribers when this turn ends, unless it panics.
+    ///
+    /// The event is not retained and needs no commit, so a `#[read]` method can publish it without writing to disk. It
+    /// may be lost if a host fails.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// use granary_sdk::effects::EffectError;
+    ///
+    /// fn show_typing(ctx: &Context, name: &str) -> Result<(), EffectError> {
+    ///     ctx.publish_ephemeral("typing", name)
+    /// }
+    /// ```
     ///
     /// # Errors
-    /// As [`Context::publish`], but reads and volatile types are allowed.
+    /// As for [`Context::publish`], except that reads and volatile types are allowed.
     pub fn publish_ephemeral(&self, topic: &str, event: &(impl Serialize + ?Sized)) -> Result<(), EffectError> {
         self.link.publish_ephemeral(topic, &json(event)?)
     }
 
-    /// The position after the topic's last durable event, including this turn's. Return it together with the state: a
-    /// client that subscribes from there gets exactly the events that the state does not reflect yet.
+    /// Returns the position after the topic's last durable event, including this turn's.
+    ///
+    /// Return it together with the state: a client that subscribes from this cursor receives exactly the events that
+    /// the state does not reflect yet. See [`#[topic]`](macro@crate::topic) for an example.
     pub fn cursor(&self, topic: &str) -> String {
         self.link.cursor(topic)
     }

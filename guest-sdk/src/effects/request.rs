@@ -33,7 +33,7 @@ pub struct Request {
     /// Whether the host must never repeat the request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub at_most_once: bool,
-    /// The topic that gets the response's chunks.
+    /// The topic to which the response is published while it arrives.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream_to: Option<String>,
     /// Why [`Request::json`] failed. Reported by `fetch`, so that the builder needs no `?`.
@@ -47,7 +47,7 @@ pub struct Request {
 pub struct Header {
     /// The header's name.
     pub name: String,
-    /// Its value, or the part before the secret.
+    /// The header's value, or its prefix if there is a secret.
     pub value: String,
     /// The name of a secret that the host appends to the value.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -55,7 +55,7 @@ pub struct Header {
 }
 
 impl Request {
-    /// A request with any method.
+    /// Creates a request with any HTTP method.
     pub fn new(method: impl Into<String>, url: impl Into<String>) -> Self {
         Self {
             method: method.into(),
@@ -69,27 +69,27 @@ impl Request {
         }
     }
 
-    /// A `GET` request.
+    /// Creates a `GET` request.
     pub fn get(url: impl Into<String>) -> Self {
         Self::new("GET", url)
     }
 
-    /// A `POST` request.
+    /// Creates a `POST` request.
     pub fn post(url: impl Into<String>) -> Self {
         Self::new("POST", url)
     }
 
-    /// A `PUT` request.
+    /// Creates a `PUT` request.
     pub fn put(url: impl Into<String>) -> Self {
         Self::new("PUT", url)
     }
 
-    /// A `PATCH` request.
+    /// Creates a `PATCH` request.
     pub fn patch(url: impl Into<String>) -> Self {
         Self::new("PATCH", url)
     }
 
-    /// A `DELETE` request.
+    /// Creates a `DELETE` request.
     pub fn delete(url: impl Into<String>) -> Self {
         Self::new("DELETE", url)
     }
@@ -129,24 +129,25 @@ impl Request {
         self.header("content-type", "application/json")
     }
 
-    /// Sets the timeout: 30 s by default, and at most 300 s.
+    /// Sets the timeout for all attempts together: 30 s by default, and at most 300 s.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout_ms = Some(millis(timeout));
         self
     }
 
-    /// Never repeats the request, for a server that ignores `Idempotency-Key`. If the host fails after it may have sent
-    /// the request, the callback gets the error `unknown`.
+    /// Disables retries, for a server that ignores `Idempotency-Key`. If the host fails after it may have sent the
+    /// request, the callback gets the error `unknown`.
     pub fn at_most_once(mut self) -> Self {
         self.at_most_once = true;
         self
     }
 
-    /// Publishes a successful response to a topic of this grain while it arrives, as ephemeral events. The callback still
-    /// gets the whole body.
+    /// Publishes a successful response to a topic of this grain while it arrives, as ephemeral events. The callback
+    /// still gets the whole body.
     ///
-    /// Each event is an object with `request` (the [`RequestId`](super::RequestId)), `attempt` and `index`. It has `text`,
-    /// or `data` and perhaps `event` if the response is a `text/event-stream`. A new `attempt` starts the response again.
+    /// Each event is an object with `request` (the [`RequestId`](super::RequestId)), `attempt`, `index` and `text`. For
+    /// a `text/event-stream` response, it has `data` and an optional `event` instead of `text`. When `attempt` changes,
+    /// the request was retried: discard the earlier chunks.
     pub fn stream_to(mut self, topic: impl Into<String>) -> Self {
         self.stream_to = Some(topic.into());
         self

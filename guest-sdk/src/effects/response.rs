@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Bytes;
 
-/// The last parameter of a `#[callback]` method. A response is `Ok` whatever its status.
+/// The result of an HTTP request, and the last parameter of a [`#[callback]`](macro@crate::callback) method. Every
+/// response is `Ok`, whatever its status.
 pub type FetchResult = Result<Response, FetchError>;
 
 /// An HTTP response.
@@ -25,7 +26,15 @@ pub struct Response {
 }
 
 impl Response {
-    /// A response without headers, for a fake server in a test.
+    /// Creates a response without headers, for a mock server in a test.
+    ///
+    /// ```
+    /// use granary_sdk::effects::Response;
+    ///
+    /// let response = Response::new(200, "[1, 2]");
+    /// assert!(response.is_success());
+    /// assert_eq!(response.json::<Vec<u8>>().unwrap(), [1, 2]);
+    /// ```
     pub fn new(status: u16, body: impl Into<Vec<u8>>) -> Self {
         Self {
             status,
@@ -34,18 +43,18 @@ impl Response {
         }
     }
 
-    /// Whether the status is 2xx.
+    /// Returns whether the status is 2xx.
     pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
-    /// The first header with this name, ignoring case.
+    /// Returns the value of the first header with this name, ignoring case.
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(own, _)| own.eq_ignore_ascii_case(name));
         found.map(|(_, value)| value.as_str())
     }
 
-    /// The body as text, with invalid UTF-8 replaced.
+    /// Returns the body as text, with invalid UTF-8 replaced.
     pub fn text(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(&self.body)
     }
@@ -53,24 +62,24 @@ impl Response {
     /// Parses the body as JSON.
     ///
     /// # Errors
-    /// When the body is not the JSON form of a `T`.
+    /// If the body is not valid JSON for a `T`.
     pub fn json<T: DeserializeOwned>(&self) -> serde_json::Result<T> {
         serde_json::from_slice(&self.body)
     }
 }
 
-/// Why a request got no response. The server may still have carried it out.
+/// The error of an HTTP request that got no response. The server may still have processed the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FetchError {
-    /// `timeout`, `connect_failed`, `response_too_large`, `origin_not_allowed`, `address_not_allowed`, `unknown_secret`
-    /// or `unknown`.
+    /// The error code: `timeout`, `connect_failed`, `response_too_large`, `origin_not_allowed`, `address_not_allowed`,
+    /// `unknown_secret` or `unknown`.
     pub code: String,
-    /// For a person.
+    /// Human-readable message.
     pub message: String,
 }
 
 impl FetchError {
-    /// An error for a fake server in a test.
+    /// Creates an error, for a mock server in a test.
     pub fn new(code: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             code: code.into(),

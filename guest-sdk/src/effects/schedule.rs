@@ -23,7 +23,7 @@ pub struct Schedule {
     pub method: String,
     /// The Unix time of the next run, in milliseconds.
     pub next_ms: u64,
-    /// The interval, if it runs at one.
+    /// The interval in milliseconds, if the schedule has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
     /// The cron expression, if it has one.
@@ -35,7 +35,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// The time of the next run.
+    /// Returns the time of the next run.
     pub fn next_run(&self) -> SystemTime {
         UNIX_EPOCH + Duration::from_millis(self.next_ms)
     }
@@ -50,7 +50,7 @@ pub(crate) enum Timing {
     Cron { expression: String, zone: String },
 }
 
-/// A schedule whose timing is yet to be chosen. See [`Context::schedule`].
+/// The builder state of a schedule that still needs its timing. See [`Context::schedule`].
 #[derive(Debug)]
 #[must_use = "nothing is scheduled until a timing and a method are chosen: `.after(delay).method()?`"]
 pub struct NewSchedule<'c, G> {
@@ -70,15 +70,17 @@ impl<'c, G: Grain> NewSchedule<'c, G> {
         self.timed(Timing::At(time.duration_since(UNIX_EPOCH).map_or(0, millis)))
     }
 
-    /// Runs repeatedly, first after one interval, which must be at least 100 ms. Missed runs collapse into one, and
-    /// later runs keep their phase.
+    /// Runs repeatedly, starting after one interval, which must be at least 100 ms. Missed runs collapse into one, and
+    /// a late run does not shift later ones.
     pub fn every(self, interval: Duration) -> G::MessageMethods<Timed<'c>> {
         self.timed(Timing::Every(millis(interval)))
     }
 
-    /// Runs whenever the local time in an IANA time zone matches: `.cron("0 9 * * MON-FRI", "Europe/Berlin")`.
+    /// Runs whenever a cron expression matches the local time in an IANA time zone:
+    /// `.cron("0 9 * * MON-FRI", "Europe/Berlin")`.
     ///
-    /// A time that daylight saving skips runs once when the gap ends, and a fixed time that it repeats runs once.
+    /// The expression has five fields, six with seconds first, or seven with the year last. A fixed time that daylight
+    /// saving skips runs once when the gap ends, and one that it repeats runs only the first time.
     pub fn cron(self, expression: impl Into<String>, zone: impl Into<String>) -> G::MessageMethods<Timed<'c>> {
         self.timed(Timing::Cron {
             expression: expression.into(),
@@ -96,7 +98,7 @@ impl<'c, G: Grain> NewSchedule<'c, G> {
     }
 }
 
-/// The name and timing of a schedule whose method is yet to be chosen. See [`Context::schedule`].
+/// The builder state of a schedule that still needs its method. See [`Context::schedule`].
 #[derive(Debug, Clone)]
 pub struct Timed<'c> {
     ctx: &'c Context,
@@ -119,10 +121,46 @@ impl Sink for Timed<'_> {
 }
 
 impl Context {
-    /// Schedules a method of this grain, replacing any schedule of that name:
-    /// `ctx.schedule::<Self>("expiry").after(delay).expire()?`.
+    /// Schedules a method of this grain, replacing any schedule of that name.
     ///
-    /// A schedule is durable and does not keep its grain in memory.
+    /// Choose a [timing](NewSchedule) on the returned value, and then call the method that is to run. A schedule is
+    /// durable and does not keep its grain in memory.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use granary_sdk::effects::EffectError;
+    /// use granary_sdk::prelude::*;
+    ///
+    /// #[derive(Default, Serialize, Deserialize)]
+    /// pub struct Cart {
+    ///     items: Vec<String>,
+    /// }
+    ///
+    /// #[grain]
+    /// impl Cart {
+    ///     /// Adds an item and postpones the expiry.
+    ///     pub fn add(&mut self, ctx: &Context, item: String) -> Result<(), EffectError> {
+    ///         ctx.schedule::<Self>("expiry").after(Duration::from_secs(3600)).expire()?;
+    ///         self.items.push(item);
+    ///         Ok(())
+    ///     }
+    ///
+    ///     #[internal]
+    ///     pub fn expire(&mut self, ctx: &Context) -> Result<(), EffectError> {
+    ///         ctx.delete_self()
+    ///     }
+    /// }
+    /// # let host = granary_sdk::testing::Host::new().with::<Cart>();
+    /// # host.grain::<Cart>("alice").add("tea".into()).unwrap();
+    /// # assert_eq!(host.state("alice", |cart: &Cart| cart.items.len()), Some(1));
+    /// # host.advance(Duration::from_secs(3600));
+    /// # assert_eq!(host.state("alice", |cart: &Cart| cart.items.len()), None);
+    /// ```
+    ///
+    /// # Errors
+    /// The generated method returns an [`EffectError`] such as `bad_schedule`, `too_many_schedules` or
+    /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn schedule<G: Grain>(&self, name: impl Into<String>) -> NewSchedule<'_, G> {
         NewSchedule {
             ctx: self,
@@ -134,12 +172,12 @@ impl Context {
     /// Cancels a schedule and returns whether it existed.
     ///
     /// # Errors
-    /// `effect_not_allowed`.
+    /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn cancel_schedule(&self, name: &str) -> Result<bool, EffectError> {
         self.link.cancel_schedule(name)
     }
 
-    /// This grain's schedules in the order of their names, including this turn's changes. Also works in a read.
+    /// Returns this grain's schedules sorted by name, including this turn's changes. Also works in a read.
     pub fn schedules(&self) -> Vec<Schedule> {
         self.link.schedules()
     }

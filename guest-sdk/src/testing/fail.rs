@@ -1,20 +1,22 @@
 //! What a test wants to go wrong.
 
-/// What goes wrong with a grain's next call, for [`Host::fail_next`](super::Host::fail_next).
+/// A failure to inject into a grain's next call with [`Host::fail_next`](super::Host::fail_next), which has an example.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fail {
-    /// The call doesn't reach its grain and fails with this code, for example `mailbox_full`. The repeat of a
-    /// keyed call that has committed fails with `deadline` instead.
+    /// The call does not reach the grain, and fails with this code, such as `mailbox_full`. A retry of a call that has
+    /// already committed under an idempotency key fails with `deadline` instead.
     Refused(String),
-    /// The grain traps at the end of its turn: `trap`. What it changed is gone, what it called stands.
+    /// The method runs to completion and is then rolled back. The caller gets `trap`. The grains that it called keep
+    /// their changes.
     Trap,
-    /// The call is carried out, and its reply is lost: `deadline`. Its caller can't know whether it took place.
+    /// The call commits, but its reply is lost. The caller gets `deadline`, and cannot tell whether the call took
+    /// effect.
     ReplyLost,
-    /// The grain's host dies during the turn: `deadline`. What the grain changed is gone, what it called stands. Other
-    /// grains go on, as in a cluster where each is on a host of its own.
+    /// The grain's host crashes during the turn, which is rolled back. The caller gets `deadline`. Other grains keep
+    /// running and keep their changes, as if they were on other hosts.
     HostDies {
-        /// The turn's calls of other grains that are carried out before. A turn that makes fewer ends with the host's
-        /// death, too.
+        /// How many calls to other grains complete before the crash. If the turn makes fewer, the host crashes at its
+        /// end.
         after_calls: usize,
     },
 }

@@ -17,7 +17,10 @@ use super::link::Link;
 use super::name::GrainName;
 use super::turn::{Place, panic_text};
 
-/// A host with the grain types that a test has given it.
+/// An in-process host for unit tests. See the [module documentation](super) for an example.
+///
+/// Register every grain type that the test reaches with [`Host::with`]. If the test panics, the host prints its most
+/// recent calls.
 #[derive(Debug)]
 pub struct Host {
     caller: Rc<Caller>,
@@ -31,16 +34,17 @@ impl Default for Host {
 }
 
 impl Host {
-    /// A host without grain types. It makes all calls one after the other.
+    /// Creates a host that makes all calls sequentially. It has no grain types yet.
     pub fn new() -> Self {
         Self::of(Caller::test(None))
     }
 
-    /// A host without grain types where calls that are made at the same time overlap. The seed chooses their order: the
-    /// same seed gives the same run, unless a grain takes chance or time from elsewhere (a `HashMap`'s order, say).
+    /// Creates a host that interleaves concurrent calls in an order determined by the seed. Most tests use it through
+    /// [`seeds`](super::seeds()).
     ///
-    /// Between two calls a grain's state is written and read, as for a new revision: a field with `#[serde(skip)]`
-    /// begins anew.
+    /// The same seed reproduces a run, unless a grain uses another source of time or randomness, such as the iteration
+    /// order of a `HashMap`. States are serialized and reloaded between calls, as in an upgrade, so a `#[serde(skip)]`
+    /// field is reset.
     pub fn seeded(seed: u64) -> Self {
         Self::of(Caller::test(Some(seed)))
     }
@@ -56,7 +60,7 @@ impl Host {
         &self.caller.place
     }
 
-    /// Adds a grain type.
+    /// Registers a grain type.
     #[must_use]
     pub fn with<G: Grain>(self) -> Self {
         let mut known = self.caller.place.catalog.known();
@@ -65,31 +69,38 @@ impl Host {
         self
     }
 
-    /// The client of a grain, as [`Context::grain`] hands it out.
+    /// Returns a typed client, like [`Context::grain`]. It acts as a client with service rights, so it cannot call
+    /// `#[internal]` methods.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         self.outside.grain::<G>(key)
     }
 
-    /// A context with this key, for calling a method of a state at hand: `counter.mirror(&host.context("a"), ...)`.
+    /// Creates a context with this key, for calling a method directly on a value:
+    /// `counter.mirror(&host.context("a"), ...)`.
+    ///
+    /// Calls through it can reach `#[internal]` methods. It belongs to no turn, so it can send messages but has no
+    /// other effects.
     pub fn context(&self, key: impl Into<String>) -> Context {
         let request_id = self.outside.request_id().to_owned();
         Context::new(key.into(), request_id, Link::to(&Rc::new(self.caller.direct())))
     }
 
-    /// The context that the host's own clients use: for `ctx.all`, `ctx.run` and `ctx.call_raw` in a test.
+    /// Returns the context of an external client, for using [`Context::all`], [`Context::run`], [`Context::send`] or
+    /// [`Context::call_raw`] in a test.
     pub fn outside(&self) -> &Context {
         &self.outside
     }
 
-    /// A context whose calls come under this `idempotency-key`: a call that is repeated has no second effect, nor have
-    /// the calls that it leads to.
+    /// Creates a context whose calls carry this idempotency key. A retried call takes effect only once, and so do the
+    /// calls that it makes. See [`Host::fail_next`] for an example.
     pub fn idempotent(&self, key: &str) -> Context {
         let caller = Rc::new(self.caller.with_key(key));
         let request_id = self.outside.request_id().to_owned();
         Context::new("outside".to_owned(), request_id, Link::to(&caller))
     }
 
-    /// Looks at a grain's state; `None` when it has never been called, or is on another revision than `G`.
+    /// Passes a grain's state to `look` and returns the result. Returns `None` if the grain has no state, or is on a
+    /// revision other than `G`.
     pub fn state<G: Grain, R>(&self, key: &str, look: impl FnOnce(&G) -> R) -> Option<R> {
         let name = GrainName::new::<G>(key);
         let place = &self.caller.place;
@@ -110,32 +121,62 @@ impl Host {
         seen
     }
 
-    /// Has the next call of this grain fail: by a code (`"mailbox_full"`) it doesn't reach the grain, and [`Fail`] has
-    /// what else can happen.
+    /// Makes the next call to this grain fail. `how` is a [`Fail`], or an error code such as `"mailbox_full"` with
+    /// which the call is refused.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Counter { value: i64 }
+    /// # #[grain]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+    /// # }
+    /// use granary_sdk::testing::{Fail, Host};
+    ///
+    /// let host = Host::new().with::<Counter>();
+    /// host.fail_next::<Counter>("alice", Fail::ReplyLost);
+    ///
+    /// let client = host.idempotent("request-1");
+    /// assert!(client.grain::<Counter>("alice").add(5).unwrap_err().is_in_doubt());
+    /// // The retry gets the cached reply and does not add again.
+    /// assert_eq!(client.grain::<Counter>("alice").add(5), Ok(5));
+    /// ```
     pub fn fail_next<G: Grain>(&self, key: &str, how: impl Into<Fail>) {
         let mut known = self.caller.place.catalog.known();
         known.failures.insert(GrainName::new::<G>(key), how.into());
     }
 
-    /// Lets time pass for [`Context::now`]. It stands still otherwise, and begins at 2026-01-01T00:00:00Z.
+    /// Advances the virtual clock of [`Context::now`], which starts at 2026-01-01T00:00:00Z. `std::time` is not mocked.
     ///
-    /// Messages, schedules and request timeouts that become due run at their exact times, as by [`Host::settle`].
+    /// Messages, schedules and request timeouts that become due run at their exact times, as in [`Host::settle`].
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use granary_sdk::testing::Host;
+    /// let host = Host::new();
+    /// let start = host.outside().now();
+    /// host.advance(Duration::from_secs(60));
+    /// assert_eq!(host.outside().now(), start + Duration::from_secs(60));
+    /// ```
     pub fn advance(&self, time: Duration) {
         self.run_until(self.caller.now() + time);
     }
 
-    /// A number below `limit` that the seed chooses: for a test's own choices, such as what is to fail.
+    /// Returns a number in `0..limit` that is determined by the seed. Use it for the test's own random choices, such as
+    /// which failure to inject.
     ///
     /// # Panics
-    /// When `limit` is 0.
+    /// If `limit` is 0.
     pub fn choose(&self, limit: usize) -> usize {
         assert!(limit > 0, "`choose` requires a limit greater than 0");
         self.caller.place.catalog.schedule.choose(limit)
     }
 
-    /// Makes `G` the current revision of its type and upgrades all grains, as `granary deploy --now` does. Returns the
-    /// keys of those that stay on the revision that they had, as they were, with the reason. They go on serving by its
-    /// methods.
+    /// Makes `G` the current revision of its type and upgrades all grains, as `granary deploy --now` does.
+    ///
+    /// Returns the errors of the grains that failed to upgrade, by key. Those grains are unchanged and keep running on
+    /// their old revision.
     pub fn upgrade<G: Grain>(&self) -> BTreeMap<String, Fault> {
         let place = &self.caller.place;
         let kind = GrainKind::of::<G>();

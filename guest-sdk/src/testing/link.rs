@@ -10,21 +10,42 @@ use crate::{AnyError, CallError, CalleeError, Context, RawCall};
 
 use super::caller::Caller;
 
-/// Takes calls to a host that isn't part of the test. The crate `granary-testkit` has one that speaks HTTP.
+/// Carries calls to a host outside the test process. The `granary-testkit` crate uses one that speaks HTTP.
 pub trait Transport: fmt::Debug {
-    /// Makes a call and waits for its reply, a JSON value.
+    /// Makes a call and returns its result as UTF-8 JSON.
     ///
     /// # Errors
-    /// As the typed client's methods; the callee's own error is untyped.
+    /// [`CallError::Guest`] if the callee returns an application error, and [`CallError::Failed`] for any other
+    /// failure.
     fn call(&self, call: &RawCall) -> Result<Vec<u8>, CallError>;
 
-    /// Makes many calls at the same time, as far as it can, and gives their replies in the order of the calls.
+    /// Makes several calls and returns the replies in the same order. The default implementation makes them
+    /// sequentially.
     fn call_all(&self, calls: &[RawCall]) -> Vec<Result<Vec<u8>, CallError>> {
         calls.iter().map(|call| self.call(call)).collect()
     }
 }
 
-/// A context whose calls go there, so that typed clients do.
+/// Creates a context whose calls go through `transport`, so that typed clients can call an external host.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// use granary_sdk::RawCall;
+/// use granary_sdk::testing::{Transport, connect};
+///
+/// /// Replies to every call with its arguments.
+/// #[derive(Debug)]
+/// struct Echo;
+///
+/// impl Transport for Echo {
+///     fn call(&self, call: &RawCall) -> Result<Vec<u8>, CallError> {
+///         Ok(call.args.clone())
+///     }
+/// }
+///
+/// let reply = connect(Echo).call_raw("counter", "alice", "add", b"[5]");
+/// assert_eq!(reply.unwrap(), b"[5]");
+/// ```
 pub fn connect(transport: impl Transport + 'static) -> Context {
     let link = Link(Way::Elsewhere(Rc::new(transport)));
     Context::new("outside".to_owned(), "test".to_owned(), link)

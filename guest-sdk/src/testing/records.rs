@@ -12,7 +12,15 @@ thread_local! {
     static RECORDS: RefCell<Records> = RefCell::default();
 }
 
-/// Takes the records that this test's grains have logged since the last call. Each test runs on a thread of its own.
+/// Returns and clears the log records that this test's grains have written. Records are kept per thread, so parallel
+/// tests do not see each other's.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// let _host = granary_sdk::testing::Host::new();
+/// log::warn!("low stock");
+/// assert_eq!(granary_sdk::testing::take_logs(), [(log::Level::Warn, "low stock".to_owned())]);
+/// ```
 pub fn take_logs() -> Vec<(Level, String)> {
     std::mem::take(&mut of_this_thread().lock().unwrap_or_else(PoisonError::into_inner))
 }

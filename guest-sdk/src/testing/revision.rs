@@ -5,17 +5,18 @@ use crate::{Fault, Grain};
 
 use super::Host;
 
-/// The state as JSON, as it passes to a revision that reads nothing else: one that was built with an older SDK.
+/// Serializes a state as JSON, as for an upgrade to a revision that does not read the SDK's binary format. It is the
+/// inverse of [`load`].
 ///
 /// # Panics
-/// When JSON can't hold the whole state: a host wouldn't upgrade such a grain.
+/// If the state does not survive a round trip through JSON. A host would not upgrade the grain to such a revision.
 pub fn save<G: Grain>(state: &G) -> String {
     let json = (G::passage().json)(state).unwrap_or_else(|fault| panic!("{}", fault.message));
     String::from_utf8(json).expect("JSON is UTF-8")
 }
 
-/// Makes a grain's state of one that a revision with this state version saved. The state is migrated and checked, as
-/// when a host upgrades the grain to this code.
+/// Loads a JSON state that a revision with this state version saved. Runs the migration and the `#[check]` method, as
+/// an upgrade does.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -30,7 +31,7 @@ pub fn save<G: Grain>(state: &G) -> String {
 /// ```
 ///
 /// # Errors
-/// Why the grain would stay on its old revision.
+/// The reason why the grain would stay on its old revision.
 pub fn load<G: Grain>(version: u32, saved: &str) -> Result<G, Fault> {
     load_bytes(version, saved.as_bytes().to_owned())
 }
@@ -44,11 +45,34 @@ fn load_bytes<G: Grain>(version: u32, saved: Vec<u8>) -> Result<G, Fault> {
         .ok_or_else(|| Fault::state("the saved state is empty: the grain is initialized on its next call".to_owned()))
 }
 
-/// Turns a state of one type into one of the other, as a host upgrades a grain: `Old` saves, `New` loads and
-/// checks. The two stand for two revisions of one type; they may be two modules of a test.
+/// Upgrades a state as a host does: `Old` saves it, and `New` loads and checks it. The two types stand for two
+/// revisions of one grain type. Swap them to test a rollback.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Old {
+///     value: i64,
+/// }
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct New {
+///     #[serde(alias = "value")]
+///     total: i64,
+/// }
+/// # #[grain(name = "counter")]
+/// # impl Old { pub fn touch(&mut self) {} }
+/// # #[grain(name = "counter")]
+/// # impl New { pub fn touch(&mut self) {} }
+///
+/// let new: New = granary_sdk::testing::upgrade(&Old { value: 5 }).unwrap();
+/// assert_eq!(new.total, 5);
+/// // `Old` does not know the name `total`, so a rollback would fail.
+/// assert!(granary_sdk::testing::upgrade::<New, Old>(&new).is_err());
+/// ```
 ///
 /// # Errors
-/// Why the grain would stay on its old revision.
+/// The reason why the grain would stay on its old revision.
 pub fn upgrade<Old: Grain, New: Grain>(old: &Old) -> Result<New, Fault> {
     let saved = match (Old::passage().form)(old) {
         Err(Fault {

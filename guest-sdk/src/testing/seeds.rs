@@ -5,9 +5,10 @@ use std::thread;
 
 use super::{Host, take_logs};
 
-/// Runs a test with a new host for each seed. Calls that are made at the same time overlap in another order each time.
+/// Runs a test once per seed, each time on a new [seeded host](Host::seeded) that interleaves concurrent calls and
+/// messages according to the seed.
 ///
-/// When the test fails, the failure's seed is printed. `GRANARY_SEED=17 cargo test NAME` repeats that run alone.
+/// If the test fails, its seed is printed. `GRANARY_SEED=17 cargo test NAME` then runs only that seed.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -28,7 +29,7 @@ use super::{Host, take_logs};
 /// ```
 ///
 /// # Panics
-/// As the test does, and when `GRANARY_SEED` is no whole number.
+/// If the test panics, or if `GRANARY_SEED` is not an unsigned integer.
 pub fn seeds(seeds: impl IntoIterator<Item = u64>, test: impl Fn(Host)) {
     let one = std::env::var("GRANARY_SEED").ok().map(|seed| {
         let number = seed.parse::<u64>();

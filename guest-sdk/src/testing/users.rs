@@ -15,14 +15,15 @@ use super::name::GrainName;
 use super::turn::{Place, Request, failure};
 
 impl Host {
-    /// A context whose calls come from this end user. They fail with `forbidden` unless `#[users]` admits the user.
+    /// Creates a context whose calls come from this end user. They fail with `forbidden` unless
+    /// [`#[users]`](macro@crate::users), which has an example, admits the user.
     pub fn user(&self, user: User) -> Context {
         let caller = Rc::new(super::caller::Caller::user(self.place().clone(), user));
         let request_id = self.outside().request_id().to_owned();
         Context::new("outside".to_owned(), request_id, Link::to(&caller))
     }
 
-    /// Whether this end user may subscribe to a grain's topic.
+    /// Returns whether this end user may subscribe to a grain's topic.
     pub fn may_subscribe<G: Grain>(&self, user: &User, key: &str, topic: &str) -> bool {
         let action = Action::Subscribe(topic.to_owned());
         let id = self.outside().request_id();

@@ -22,7 +22,10 @@ const START_LIMIT: Duration = Duration::from_secs(60);
 /// Lines of the host's log that a failed test shows.
 const LOG_LINES: usize = 40;
 
-/// A host of the test's own. It ends with the value, and its folder is removed.
+/// A Granary host that runs as a child process. See the [crate documentation](crate) for an example.
+///
+/// Dropping it kills the process and removes its data directory. If the test is panicking, it also prints the end of
+/// the host's log.
 #[derive(Debug)]
 pub struct Host {
     binary: PathBuf,
@@ -33,18 +36,18 @@ pub struct Host {
 }
 
 impl Host {
-    /// Starts a host on an empty folder and a free port.
+    /// Starts a host with an empty data directory and a free port.
     ///
     /// # Panics
-    /// When there is no `granary`, or the host doesn't start.
+    /// If the `granary` binary is not found, or the host does not start.
     pub fn start() -> Self {
         Self::start_from(binary::installed())
     }
 
-    /// Starts a host of another binary than the installed one.
+    /// Like [`Host::start`], but runs the given binary.
     ///
     /// # Panics
-    /// As [`Host::start`].
+    /// As for [`Host::start`].
     pub fn start_from(binary: impl Into<PathBuf>) -> Self {
         let folder = tempfile::Builder::new().prefix("granary-testkit-").tempdir();
         let http = Http::default();
@@ -62,24 +65,24 @@ impl Host {
     /// Builds the crate under test as a module and deploys it.
     ///
     /// # Panics
-    /// When that fails, with the compiler's or the host's words.
+    /// If the build or the deploy fails. The message includes the compiler's or the host's output.
     pub fn deploy(&self) {
         self.deploy_crate(".");
     }
 
-    /// Builds and deploys another crate, whose folder is named from that of the crate under test: `"../player"`.
+    /// Builds and deploys another crate. The path is relative to the crate under test, such as `"../player"`.
     ///
     /// # Panics
-    /// As [`Host::deploy`].
+    /// As for [`Host::deploy`].
     pub fn deploy_crate(&self, folder: impl AsRef<Path>) {
         let own = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| PathBuf::from("."), PathBuf::from);
         self.run_deploy(&own.join(folder), &[]);
     }
 
-    /// Deploys a module that is built already.
+    /// Deploys a `.wasm` file.
     ///
     /// # Panics
-    /// When the host refuses it.
+    /// If the deploy fails.
     pub fn deploy_module(&self, module: impl AsRef<Path>) {
         self.run_deploy(Path::new("."), &[module.as_ref().as_os_str()]);
     }
@@ -96,35 +99,36 @@ impl Host {
         );
     }
 
-    /// The client of a grain, as `Context::grain` hands it out.
+    /// Returns a typed client, like [`Context::grain`], that calls the grain over HTTP.
     pub fn grain<G: Grain>(&self, key: impl Into<String>) -> G::Client<'_> {
         self.outside.grain::<G>(key)
     }
 
-    /// The context that the host's own clients use: for `ctx.all`, `ctx.run` and `ctx.call_raw` in a test.
+    /// Returns the context of an external client, for using [`Context::all`], [`Context::run`] or [`Context::call_raw`]
+    /// in a test.
     pub fn outside(&self) -> &Context {
         &self.outside
     }
 
-    /// A context whose calls come under this `idempotency-key`: a repeated call has no second effect.
+    /// Creates a context whose calls carry this idempotency key, so that a retried call takes effect only once.
     pub fn idempotent(&self, key: &str) -> Context {
         testing::connect(self.http.with_key(key))
     }
 
-    /// The host's URL, for other clients. It's another one after a restart.
+    /// Returns the host's URL, for other clients. A restart picks a new port.
     pub fn url(&self) -> String {
         self.http.url()
     }
 
-    /// What grains have logged on this host since it started, oldest first: the last thousand records.
+    /// Returns the grains' records among the last 1,000 that the host has logged since it started, oldest first.
     ///
     /// # Panics
-    /// When the host doesn't answer.
+    /// If the host does not respond.
     pub fn logs(&self) -> Vec<(Level, String)> {
         self.http.logs()
     }
 
-    /// Kills the host (SIGKILL), as a crash would end it. Calls fail until [`Host::restart`].
+    /// Kills the host with SIGKILL, to simulate a crash. Calls fail until [`Host::restart`].
     pub fn kill(&self) {
         if let Some(mut child) = self.child.take() {
             // A host that has ended by itself can't be killed: that's as good.
@@ -133,10 +137,10 @@ impl Host {
         }
     }
 
-    /// Starts the host again on its folder. One that runs is killed first.
+    /// Restarts the host on the same data directory, killing it first if it is running.
     ///
     /// # Panics
-    /// When the host doesn't start.
+    /// If the host does not start.
     pub fn restart(&self) {
         self.kill();
         let log = File::options().create(true).append(true).open(self.log());

@@ -1,4 +1,5 @@
-//! A real host for a guest crate's own tests: the installed `granary`, on a folder and a port of its own.
+//! Integration tests for grains, on a real host. [`Host`] runs the installed `granary` binary as a child process, with
+//! a temporary data directory and a free port.
 //!
 //! ```no_run
 //! # use granary_sdk::prelude::*;
@@ -16,10 +17,14 @@
 //! assert_eq!(host.grain::<Counter>("alice").add(5), Ok(10));
 //! ```
 //!
-//! Most tests want `granary_sdk::testing`, which takes no time and finds bugs that this host shows once in a thousand
-//! runs. This one shows what only the module on a host has: WebAssembly's memory and stack, limits, durability.
+//! Prefer [`granary_sdk::testing`] for most tests: it is much faster, and explores interleavings and failures
+//! reproducibly. Use this crate for what only the compiled module shows: WebAssembly's memory and stack, the host's
+//! limits, and crash recovery.
 //!
-//! `GRANARY` names the binary; else it's looked for in `PATH`. All methods panic when something fails, as a test does.
+//! The environment variable `GRANARY` names the binary; without it, `granary` must be in `PATH`. Methods panic on
+//! failure, which fails the test.
+
+#![warn(missing_docs)]
 
 mod binary;
 mod host;

@@ -25,7 +25,7 @@ pub struct DeadLetter {
     pub key: String,
     /// The method that was to run.
     pub method: String,
-    /// The arguments, as an object by name.
+    /// The arguments, as a JSON object keyed by parameter name.
     pub args: serde_json::Value,
     /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`.
     pub code: String,

@@ -19,13 +19,31 @@ const ATTEMPTS: usize = 5;
 const ROUNDS: usize = 100_000;
 
 impl Host {
-    /// Runs everything that is due now, and all that it leads to: messages, schedules and callbacks. Until then they stay
-    /// pending, so a test can inspect the state in between. No time passes.
+    /// Runs all messages, schedules and callbacks that are due, including those that they cause. The clock does not
+    /// move.
     ///
-    /// With a seed, messages from different senders or to different recipients overtake each other.
+    /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
+    /// different senders or to different recipients can overtake each other.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Counter { value: i64 }
+    /// # #[grain]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, n: i64) -> i64 { self.value += n; self.value }
+    /// # }
+    /// let host = granary_sdk::testing::Host::new().with::<Counter>();
+    /// let value = || host.state("alice", |counter: &Counter| counter.value);
+    ///
+    /// host.outside().send::<Counter>("alice").add(5).unwrap();
+    /// assert_eq!(value(), None);
+    /// host.settle();
+    /// assert_eq!(value(), Some(5));
+    /// ```
     ///
     /// # Panics
-    /// When the grains never stop sending.
+    /// If the grains never stop sending messages.
     pub fn settle(&self) {
         let place = self.place();
         for _ in 0..ROUNDS {
@@ -38,18 +56,18 @@ impl Host {
         panic!("messages are still pending after {ROUNDS} rounds of delivery: check for grains that send in a loop");
     }
 
-    /// Lets time pass with nothing running, as in an outage or a forward jump of the clock, and then [settles](Self::settle).
-    /// A repeating schedule runs once for all the runs that it missed.
+    /// Advances the clock without running anything in between, as in an outage, and then [settles](Self::settle). A
+    /// repeating schedule runs once for all the runs that it missed.
     pub fn jump(&self, time: Duration) {
         self.place().catalog.known().now += time;
         self.settle();
     }
 
-    /// Acts as the HTTP server: settles, answers each pending request in the order in which they were made, and runs the
-    /// callbacks. Returns the number of requests. Those that the callbacks make wait for the next `respond`.
+    /// Acts as the HTTP server: [settles](Self::settle), passes each pending request to `server` in the order in which
+    /// they were made, and runs the callbacks. See [`#[callback]`](macro@crate::callback) for an example.
     ///
-    /// A request that is still unanswered when its timeout has passed fails with `timeout`. Origins are not checked, and
-    /// secrets appear by name.
+    /// Returns the number of requests. Requests that the callbacks make wait for the next `respond`. A request that has
+    /// no response when its timeout passes fails with `timeout`. Origins are not checked, and secrets appear by name.
     pub fn respond(&self, mut server: impl FnMut(&Request) -> FetchResult) -> usize {
         self.settle();
         let catalog = &self.place().catalog;
@@ -79,14 +97,17 @@ impl Host {
         config.insert((G::NAME.to_owned(), name.to_owned()), value.to_owned());
     }
 
-    /// A grain's schedules in the order of their names.
+    /// Returns a grain's schedules, sorted by name.
     pub fn schedules<G: Grain>(&self, key: &str) -> Vec<Schedule> {
         let known = self.place().catalog.known();
         let owned = known.agenda.owned.get(&GrainName::new::<G>(key));
         owned.map_or_else(Vec::new, Owned::list)
     }
 
-    /// What grains could not process, oldest first: it trapped five times, or no longer fits its method.
+    /// Returns the messages, scheduled runs and callbacks that could not be delivered, oldest first. Each either
+    /// panicked five times or no longer matches its method.
+    ///
+    /// A panic during a delivery does not fail the test, so assert that this is empty.
     pub fn dead_letters(&self) -> Vec<DeadLetter> {
         self.place().catalog.known().agenda.dead_letters.clone()
     }

@@ -68,18 +68,19 @@ impl Published {
 }
 
 impl Host {
-    /// Runs a grain's `#[on_join]` method for a user who has opened a first stream, and [settles](Self::settle).
+    /// Runs a grain's [`#[on_join]`](macro@crate::on_join) method as if this user had connected, and then
+    /// [settles](Self::settle).
     ///
     /// # Panics
-    /// When the type has no such method.
+    /// If the type has no such method.
     pub fn join<G: Grain>(&self, key: &str, user: &str) {
         self.run_hook(&GrainName::new::<G>(key), "join", user);
     }
 
-    /// As [`Host::join`], for `#[on_leave]`.
+    /// Like [`Host::join`], for `#[on_leave]`.
     ///
     /// # Panics
-    /// When the type has no such method.
+    /// If the type has no such method.
     pub fn leave<G: Grain>(&self, key: &str, user: &str) {
         self.run_hook(&GrainName::new::<G>(key), "leave", user);
     }
@@ -103,11 +104,12 @@ impl Host {
         self.settle();
     }
 
-    /// Takes the events that a grain has published to a topic since the last call, as a subscriber would have got them:
-    /// durable and ephemeral ones, in order, and none of a turn that panicked.
+    /// Returns and clears the events that a grain has published to a topic. As for a subscriber, durable and ephemeral
+    /// events appear in order, and those of a turn that panicked do not. See [`#[topic]`](macro@crate::topic) for an
+    /// example.
     ///
     /// # Panics
-    /// When an event is not a `T`.
+    /// If an event cannot be deserialized as `T`.
     pub fn take_events<G: Grain, T: DeserializeOwned>(&self, key: &str, topic: &str) -> Vec<T> {
         let grain = GrainName::new::<G>(key);
         let taken: Vec<Event> = {

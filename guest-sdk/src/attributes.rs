@@ -1,0 +1,254 @@
+//! The reference entries of the attributes that `#[grain]` interprets.
+//!
+//! `#[grain]` removes these attributes from its block, so they never resolve to a macro. Only rustdoc compiles this
+//! module: it gives each attribute a page and doctests, and adds no name that could collide with one in a guest.
+
+/// Opens a method to end users. Without it, a user's call fails with `forbidden`.
+///
+/// | Rule | Admits |
+/// |---|---|
+/// | `#[users]` | Every signed-in user, on every key |
+/// | `#[users(key = "sub")]` | Users whose claim of this name equals the grain's key, or is an array that contains it |
+/// | `#[users(hook = NAME)]` | Users for whom the method `NAME` returns `true` |
+/// | `#[users(key = "org", hook = NAME)]` | Users who meet both conditions |
+///
+/// ```
+/// use granary_sdk::access::User;
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Inbox {
+///     mail: Vec<String>,
+/// }
+///
+/// #[grain]
+/// impl Inbox {
+///     /// Only the owner may read an inbox.
+///     #[read]
+///     #[users(key = "sub")]
+///     pub fn list(&self) -> Vec<String> {
+///         self.mail.clone()
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Inbox>();
+/// let alice = host.user(User::new("alice"));
+/// assert!(alice.grain::<Inbox>("alice").list().is_ok());
+/// assert_eq!(alice.grain::<Inbox>("bob").list().unwrap_err().code(), "forbidden");
+/// ```
+///
+/// A hook is a `#[read]` method of the same grain that returns `bool` or `Result<bool, E>`. To decide per method or
+/// topic, it can take an [`Action`](crate::access::Action). It runs as a separate turn before the call, so another call
+/// can run in between. The [`access`](crate::access) module has an example.
+///
+/// The rules do not apply to services or to other grains, so validate any key that a user supplies before you call that
+/// grain. A write method without `key` or `hook` lets any user create any number of grains.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::users;
+
+/// Restricts a method to grains and schedules.
+///
+/// Clients get 403 `internal_method`, and the OpenAPI document omits the method. Use it for every method that trusts
+/// its arguments because another grain sent them. Any deployed type can call it; check
+/// [`Context::caller`](crate::Context::caller) to be stricter. It cannot be combined with
+/// [`#[users]`](macro@crate::users).
+///
+/// ```
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Account {
+///     balance: u64,
+/// }
+///
+/// #[grain]
+/// impl Account {
+///     /// Credits an amount that another account has already withdrawn.
+///     #[internal]
+///     pub fn receive(&mut self, amount: u64) {
+///         self.balance += amount;
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Account>();
+/// let forged = host.grain::<Account>("bob").receive(100);
+/// assert_eq!(forged.unwrap_err().code(), "internal_method");
+/// ```
+///
+#[doc(inline)]
+pub use granary_sdk_macros::internal;
+
+/// Marks a method that receives the result of an HTTP request made with [`Context::fetch`](crate::Context::fetch).
+///
+/// Its last parameter must be a [`FetchResult`](crate::effects::FetchResult), which the host supplies. The other
+/// arguments are given when the request is made. A callback is [internal](macro@crate::internal), and cannot be a
+/// `#[read]` method or be sent as a message.
+///
+/// ```
+/// use granary_sdk::effects::{EffectError, FetchResult, Request, Response};
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Crawler {
+///     pages: Vec<(String, u16)>,
+/// }
+///
+/// #[grain]
+/// impl Crawler {
+///     pub fn visit(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
+///         ctx.fetch::<Self>(Request::get(&url)).visited(url)?;
+///         Ok(())
+///     }
+///
+///     #[callback]
+///     pub fn visited(&mut self, url: String, result: FetchResult) {
+///         match result {
+///             Ok(response) => self.pages.push((url, response.status)),
+///             Err(error) => log::warn!("no response from {url}: {error}"),
+///         }
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Crawler>();
+/// host.grain::<Crawler>("a").visit("https://site.example/".into()).unwrap();
+/// host.respond(|_request| Ok(Response::new(404, "")));
+/// assert_eq!(host.state("a", |crawler: &Crawler| crawler.pages[0].1), Some(404));
+/// ```
+///
+/// Other calls can change the grain between the request and its callback, so record in the state what is in progress.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::callback;
+
+/// Declares a topic: a named stream of a grain's events, to which clients can subscribe.
+///
+/// Put one attribute per topic on the `impl` block, below `#[grain]`. Methods publish to it with
+/// [`Context::publish`](crate::Context::publish) or [`Context::publish_ephemeral`](crate::Context::publish_ephemeral).
+///
+/// | Argument | Meaning |
+/// |---|---|
+/// | `"messages"` | The topic's name: 1 to 128 bytes of letters, digits, `_`, `-` and `.` |
+/// | `event = Type` | Optional. The type whose schema describes the events |
+/// | `users`, `users(...)` | Optional. Lets end users subscribe, with the rules of [`#[users]`](macro@crate::users) |
+///
+/// ```
+/// use granary_sdk::effects::EffectError;
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Room {
+///     messages: Vec<String>,
+/// }
+///
+/// #[grain]
+/// #[topic("messages", event = String, users)]
+/// impl Room {
+///     pub fn say(&mut self, ctx: &Context, text: String) -> Result<(), EffectError> {
+///         ctx.publish("messages", &text)?;
+///         self.messages.push(text);
+///         Ok(())
+///     }
+///
+///     /// Returns the messages so far, and the cursor from which to subscribe to later ones.
+///     #[read]
+///     pub fn history(&self, ctx: &Context) -> (Vec<String>, String) {
+///         (self.messages.clone(), ctx.cursor("messages"))
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Room>();
+/// host.grain::<Room>("lobby").say("hello".into()).unwrap();
+/// assert_eq!(host.take_events::<Room, String>("lobby", "messages"), ["hello"]);
+/// ```
+///
+/// A topic retains only its latest events, so it is no substitute for state.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::topic;
+
+/// Marks the method that runs when an end user opens their first live read or subscription to the grain.
+///
+/// Its only argument is the user's `sub` claim. The method is [internal](macro@crate::internal) and runs as a message
+/// from the grain to itself. A user's joins and [leaves](macro@crate::on_leave) alternate, and several connections of
+/// one user count as one. A type can have one such method.
+///
+/// ```
+/// use std::collections::BTreeSet;
+///
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Room {
+///     online: BTreeSet<String>,
+/// }
+///
+/// #[grain]
+/// impl Room {
+///     #[on_join]
+///     pub fn joined(&mut self, user: String) {
+///         self.online.insert(user);
+///     }
+///
+///     #[on_leave]
+///     pub fn left(&mut self, user: String) {
+///         self.online.remove(&user);
+///     }
+///
+///     #[read]
+///     #[users]
+///     pub fn online(&self) -> usize {
+///         self.online.len()
+///     }
+/// }
+///
+/// let host = granary_sdk::testing::Host::new().with::<Room>();
+/// host.join::<Room>("lobby", "alice");
+/// assert_eq!(host.grain::<Room>("lobby").online(), Ok(1));
+/// host.leave::<Room>("lobby", "alice");
+/// assert_eq!(host.grain::<Room>("lobby").online(), Ok(0));
+/// ```
+///
+#[doc(inline)]
+pub use granary_sdk_macros::on_join;
+
+/// Marks the method that runs when an end user's last live read or subscription to the grain has ended.
+///
+/// It runs 2 s later, so that reloading a page does not count as leaving. See [`#[on_join]`](macro@crate::on_join) for
+/// the signature and an example.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::on_leave;
+
+/// Marks the function that validates a state loaded from another revision.
+///
+/// It takes only `&self` and returns `Result<(), E>`. If it fails, the grain stays on its old revision. A type can have
+/// one such function, and it is not part of the grain's API.
+///
+/// ```
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Debug, Default, Serialize, Deserialize)]
+/// pub struct Account {
+///     balance: i64,
+/// }
+///
+/// #[grain]
+/// impl Account {
+///     #[check]
+///     fn is_covered(&self) -> Result<(), &'static str> {
+///         if self.balance < 0 { Err("the account is overdrawn") } else { Ok(()) }
+///     }
+///
+///     #[read]
+///     pub fn balance(&self) -> i64 {
+///         self.balance
+///     }
+/// }
+///
+/// let loaded = granary_sdk::testing::load::<Account>(1, r#"{"balance": -5}"#);
+/// assert_eq!(loaded.unwrap_err().message, "the account is overdrawn");
+/// ```
+///
+#[doc(inline)]
+pub use granary_sdk_macros::check;
