@@ -18,11 +18,11 @@ pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
     let (client, calls) = names(&grain.ident);
     let home = home(grain);
     let client_doc = format!(
-        "Calls one `{}` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) makes it.",
+        "Calls one `{}` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) returns it.",
         grain.name
     );
     let calls_doc = format!(
-        "Prepares calls of one `{}` grain; [`Context::prepare`](::granary_sdk::Context::prepare) makes it.",
+        "Prepares calls to one `{}` grain; [`Context::prepare`](::granary_sdk::Context::prepare) returns it.",
         grain.name
     );
     let call_methods = grain
@@ -111,7 +111,7 @@ fn call_method(method: &Method, calls: &TokenStream) -> TokenStream {
         #(#attrs)*
         ///
         /// # Errors
-        /// [`CallError`](::granary_sdk::CallError), when no value came back.
+        /// [`CallError`](::granary_sdk::CallError) if the call fails or the method returns an error.
         #[allow(dead_code, deprecated, reason = "a crate need not call every method of its own grain")]
         pub fn #ident(#receiver, #(#params),*) -> #result {
             #[allow(unused_imports, reason = "only a mistake takes this")]

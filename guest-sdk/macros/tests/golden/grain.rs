@@ -198,13 +198,13 @@ impl ::granary_sdk::Grain for Counter {
     }
 }
 mod __counter_a463ce9b {
-    ///Calls one `counter` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) makes it.
+    ///Calls one `counter` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) returns it.
     #[derive(Debug, Clone)]
     pub struct CounterClient<'c> {
         pub(super) ctx: &'c ::granary_sdk::Context,
         pub(super) calls: CounterCalls,
     }
-    ///Prepares calls of one `counter` grain; [`Context::prepare`](::granary_sdk::Context::prepare) makes it.
+    ///Prepares calls to one `counter` grain; [`Context::prepare`](::granary_sdk::Context::prepare) returns it.
     #[derive(Debug, Clone)]
     pub struct CounterCalls {
         pub(super) to: ::granary_sdk::__private::CallTo,
@@ -217,7 +217,7 @@ impl __counter_a463ce9b::CounterClient<'_> {
     /// Adds `n` and returns the new value.
     ///
     /// # Errors
-    /// [`CallError`](::granary_sdk::CallError), when no value came back.
+    /// [`CallError`](::granary_sdk::CallError) if the call fails or the method returns an error.
     #[allow(
         dead_code,
         deprecated,
@@ -237,7 +237,7 @@ impl __counter_a463ce9b::CounterClient<'_> {
     }
     ///
     /// # Errors
-    /// [`CallError`](::granary_sdk::CallError), when no value came back.
+    /// [`CallError`](::granary_sdk::CallError) if the call fails or the method returns an error.
     #[allow(
         dead_code,
         deprecated,
@@ -255,7 +255,7 @@ impl __counter_a463ce9b::CounterClient<'_> {
     }
     ///
     /// # Errors
-    /// [`CallError`](::granary_sdk::CallError), when no value came back.
+    /// [`CallError`](::granary_sdk::CallError) if the call fails or the method returns an error.
     #[allow(
         dead_code,
         deprecated,

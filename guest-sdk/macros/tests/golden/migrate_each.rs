@@ -110,13 +110,13 @@ impl ::granary_sdk::Grain for Room {
     }
 }
 mod __room_c91c7e60 {
-    ///Calls one `room` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) makes it.
+    ///Calls one `room` grain and waits for its reply; [`Context::grain`](::granary_sdk::Context::grain) returns it.
     #[derive(Debug, Clone)]
     pub struct RoomClient<'c> {
         pub(super) ctx: &'c ::granary_sdk::Context,
         pub(super) calls: RoomCalls,
     }
-    ///Prepares calls of one `room` grain; [`Context::prepare`](::granary_sdk::Context::prepare) makes it.
+    ///Prepares calls to one `room` grain; [`Context::prepare`](::granary_sdk::Context::prepare) returns it.
     #[derive(Debug, Clone)]
     pub struct RoomCalls {
         pub(super) to: ::granary_sdk::__private::CallTo,
@@ -128,7 +128,7 @@ pub use __room_c91c7e60::*;
 impl __room_c91c7e60::RoomClient<'_> {
     ///
     /// # Errors
-    /// [`CallError`](::granary_sdk::CallError), when no value came back.
+    /// [`CallError`](::granary_sdk::CallError) if the call fails or the method returns an error.
     #[allow(
         dead_code,
         deprecated,
