@@ -4,6 +4,7 @@ use granary_tests::collector::Collector;
 use granary_tests::releases::{self, surface};
 use granary_tests::{Host, Request, built, wait};
 
+mod effects;
 mod sources;
 
 #[test]

@@ -145,6 +145,26 @@ impl Postgres {
         self.try_sql(database, statements).ok().to_owned()
     }
 
+    /// Returns a database's schema and rows as SQL.
+    pub fn dump(&self, database: &str) -> String {
+        let mut command = Command::new(binary("pg_dump"));
+        let dump = run(command.env_clear().arg("--no-owner").arg(self.url(database)));
+        // Older versions of psql reject these meta-commands, which only guard against an untrusted server.
+        let is_portable = |line: &&str| !line.starts_with("\\restrict ") && !line.starts_with("\\unrestrict ");
+        dump.ok()
+            .lines()
+            .filter(is_portable)
+            .flat_map(|line| [line, "\n"])
+            .collect()
+    }
+
+    /// Runs a file from [`Postgres::dump`] as the owner of an empty database.
+    pub fn load(&self, database: &str, dump: &Path) {
+        let mut command = Command::new(binary("psql"));
+        command.env_clear().args(["-Xq", "-v", "ON_ERROR_STOP=1", "-f"]);
+        run(command.arg(dump).arg(self.url(database))).ok();
+    }
+
     /// Lets every host append to every grain of a database, to prove that a test notices.
     pub fn remove_fence(&self, database: &str) {
         self.sql(

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::{Host, Reply, Request, built, cli, wait};
 
+pub mod effects;
 mod fixture;
 mod routes;
 pub mod surface;
@@ -28,6 +30,11 @@ pub fn all() -> Vec<Release> {
     names.into_iter().map(|name| Release(name.to_owned())).collect()
 }
 
+/// The releases that have the `effects` fixture: all but the first two, which had no effects.
+pub fn with_effects() -> Vec<Release> {
+    all().split_off(2)
+}
+
 impl Release {
     /// The path of one of the release's fixtures.
     pub fn path(&self, name: &str) -> PathBuf {
@@ -36,6 +43,11 @@ impl Release {
 
     /// Unpacks the archive `stopped`, `killed` or `cluster`.
     pub fn unpack(&self, name: &str) -> Fixture {
+        Fixture::read(self.extract(name))
+    }
+
+    /// Extracts one of the release's archives into a temporary directory.
+    pub fn extract(&self, name: &str) -> TempDir {
         println!("release {}, fixture `{name}`", self.0);
         let directory = tempfile::tempdir().unwrap();
         let archive = self.path(&format!("{name}.tar.xz"));
@@ -46,7 +58,7 @@ impl Release {
                 .current_dir(&directory),
         )
         .ok();
-        Fixture::read(directory)
+        directory
     }
 }
 

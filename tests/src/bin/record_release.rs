@@ -1,6 +1,7 @@
 //! `record_release RELEASE` writes a release's archives and `surface.json` to `tests/releases/RELEASE`.
 //!
-//! `GRANARY_BIN` and `GRANARY_GUESTS` must name that release's build. Existing fixtures are never overwritten.
+//! `GRANARY_BIN` and `GRANARY_GUESTS` must name that release's build, and the guests must include `script.wasm`, its
+//! TypeScript counter. Existing fixtures are never overwritten.
 #![allow(clippy::unwrap_used, reason = "test tooling fails by panicking")]
 
 use std::collections::BTreeMap;
@@ -9,8 +10,9 @@ use std::path::Path;
 use std::process::Command;
 
 use granary_tests::cluster::prepared_member;
-use granary_tests::releases::{self, Release, surface};
-use granary_tests::{Cluster, Host, Request, built, cli, port, wait};
+use granary_tests::postgres::Postgres;
+use granary_tests::releases::{self, Release, effects, surface};
+use granary_tests::{Cluster, Host, Request, built, cli, past, port, wait};
 use serde_json::{Value, json};
 
 const TYPES: [&str; 3] = ["counter", "bank", "probe"];
@@ -27,6 +29,10 @@ fn main() {
     }
     if !cluster.exists() {
         record_cluster(&cluster);
+    }
+    let with_effects = release.path("effects.tar.xz");
+    if !with_effects.exists() {
+        record_effects(&with_effects);
     }
     if !names.exists() {
         write_json(&names, &json!(surface::observe(&surface::Surface::new())));
@@ -60,6 +66,49 @@ fn record_cluster(archive: &Path) {
     cluster.hosts.iter_mut().for_each(Host::kill);
     let hosts: Vec<_> = ["host-0", "host-1", "host-2"].into_iter().zip(&cluster.hosts).collect();
     history.archive(archive, &hosts);
+}
+
+/// One application as a killed host's directory, a backup, an archive, an export and a PostgreSQL dump.
+fn record_effects(archive: &Path) {
+    let staging = tempfile::tempdir().unwrap();
+    let path = |name: &str| staging.path().join(name).to_str().unwrap().to_owned();
+    let fill = |host: &Host| {
+        for kind in effects::TYPES {
+            host.client().deploy(kind, &module(kind)).expect(201);
+        }
+        effects::fill(host);
+    };
+
+    let mut archived = Host::start_with(&["--archive", &path("archive"), "--archive-interval", "200ms"]);
+    fill(&archived);
+    cli::granary(&archived, &["backup", &path("backup")]).ok();
+    cli::granary(
+        &archived,
+        &["export", "checkout-stock", "--output", &path("export.jsonl")],
+    )
+    .ok();
+    past::archived(&archived, "checkout-stock");
+    effects::assert_still_pending(&archived);
+    archived.kill();
+
+    // Only the directory has the TypeScript module: its engine would be most of every other copy's size too.
+    let mut host = Host::start();
+    host.client().deploy("script", &module("script")).expect(201);
+    assert_eq!(effects::add_in_typescript(&host), 41);
+    fill(&host);
+    effects::assert_still_pending(&host);
+    host.kill();
+    std::os::unix::fs::symlink(host.data(), path("data")).unwrap();
+
+    let server = Postgres::start();
+    let database = server.create();
+    let mut on_postgres = Host::start_with(&["--storage", &server.url(&database)]);
+    fill(&on_postgres);
+    effects::assert_still_pending(&on_postgres);
+    on_postgres.kill();
+    std::fs::write(path("database.sql"), server.dump(&database)).unwrap();
+
+    compress(staging.path(), archive);
 }
 
 /// A workload and its expected results. Only the probe's checksum, the revisions and the replies come from the host.
@@ -145,18 +194,21 @@ impl History {
         let facts = json!({ "revisions": self.revisions, "deleted": self.deleted, "repeats": self.repeats });
         write_json(&staging.path().join("facts.json"), &facts);
         write_json(&staging.path().join("expected.json"), &json!(self.expected));
-        let mut tar = Command::new("tar");
-        // The large dictionary lets replicas compress against each other.
-        tar.current_dir(&staging).env("XZ_OPT", "--lzma2=preset=3,dict=64MiB");
-        tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mtime=@0", "--sort=name"]);
-        tar.args(["compiled", "ballast", "audit.log", "admin.sock"].map(|name| format!("--exclude={name}")));
-        tar.arg("-chJf").arg(archive).args(["expected.json", "facts.json"]);
         for (name, host) in hosts {
             std::os::unix::fs::symlink(host.data(), staging.path().join(name)).unwrap();
-            tar.arg(name);
         }
-        cli::run(&mut tar).ok();
+        compress(staging.path(), archive);
     }
+}
+
+/// Archives a directory's contents, following links.
+fn compress(directory: &Path, archive: &Path) {
+    let mut tar = Command::new("tar");
+    // The large dictionary lets replicas compress against each other.
+    tar.current_dir(directory).env("XZ_OPT", "--lzma2=preset=6,dict=64MiB");
+    tar.args(["--owner=0", "--group=0", "--numeric-owner", "--mtime=@0", "--sort=name"]);
+    tar.args(["compiled", "ballast", "audit.log", "admin.sock"].map(|name| format!("--exclude={name}")));
+    cli::run(tar.arg("-chJf").arg(archive).arg(".")).ok();
 }
 
 /// A guest's module with the build machine's directories blanked out of its panic messages. Lengths are preserved.

@@ -2,6 +2,8 @@
 //!
 //! A request's method, path and case are its key in each `surface.json`: add requests, but do not change existing ones.
 
+mod features;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
@@ -65,6 +67,8 @@ pub(super) fn observe() -> Surface {
     cluster.admit(prepared_member(port::own(), &[]));
     cluster.settle();
     observer.administration(&cluster);
+    drop(cluster);
+    observer.features();
     observer.found
 }
 

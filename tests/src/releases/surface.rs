@@ -10,6 +10,17 @@ use crate::{built, cli};
 
 /// Levels of subcommands, as in `granary authority rotate`.
 const MAX_DEPTH: usize = 2;
+/// The top level and the sections of `granary.toml`.
+const SECTIONS: [&str; 8] = [
+    "",
+    "[archive]",
+    "[cluster]",
+    "[http]",
+    "[outgoing]",
+    "[tls]",
+    "[traces]",
+    "[users]",
+];
 
 /// Names, grouped by where they appear: a command, a section of `granary.toml` or a request.
 pub type Surface = BTreeMap<String, BTreeSet<String>>;
@@ -35,7 +46,7 @@ pub fn observe(released: &Surface) -> Surface {
             command(&mut found, place);
         }
     }
-    for section in ["", "[cluster]", "[http]", "[outgoing]", "[traces]"] {
+    for section in SECTIONS {
         let place = format!("granary.toml {section}").trim_end().to_owned();
         let keys = settings(section, released.get(&place).cloned().unwrap_or_default());
         found.insert(place, keys);
