@@ -14,7 +14,7 @@ use self::run::{Mode, Run};
 use self::selection::Build;
 pub(crate) use self::selection::{ANCHOR, Selection, TOGETHER};
 use crate::guests;
-use crate::work::{run_for_output, run_quietly};
+use crate::work::{Failed, run_for_output, run_quietly};
 use crate::workspace::Workspace;
 
 const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
@@ -57,18 +57,31 @@ pub(crate) fn run_with(workspace: &Workspace, options: &Options) -> Result<(), S
     let background = runs.pop_if(|run| run.mode == Mode::Background);
     std::thread::scope(|scope| {
         let background = background.map(|run| scope.spawn(|| run.finish(workspace)));
+        let mut doctests = None;
+        if options.selection.is_everything() {
+            // Built first, or the doctests could hold cargo's lock at their low priority while this build waits for it.
+            runs.iter().try_for_each(|run| run.build(workspace))?;
+            doctests = Some(scope.spawn(|| run_doctests(workspace)));
+        }
         for run in runs {
             report.add_junit(&run.finish(workspace)?);
         }
-        if options.selection.is_everything() {
-            let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
-            report.add_doctests(run_for_output("doctests", cargo.args(TOGETHER)));
+        if let Some(doctests) = doctests {
+            report.add_doctests(doctests.join().expect("a run does not panic"));
         }
         if let Some(background) = background {
             report.add_junit(&background.join().expect("a run does not panic")?);
         }
+        if options.selection.is_everything() {
+            print!("{}", report.times());
+        }
         report.finish()
     })
+}
+
+fn run_doctests(workspace: &Workspace) -> Result<String, Failed> {
+    let mut cargo = workspace.cargo(&["test", "--doc", "--locked", "--no-fail-fast"]);
+    run_for_output("doctests", &mut run::at_low_priority(workspace, cargo.args(TOGETHER)))
 }
 
 /// Builds what the integration tests start: the guests, the host, and the host with injected faults.

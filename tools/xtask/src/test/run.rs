@@ -6,10 +6,11 @@ use std::process::{Command, ExitStatus};
 
 use super::selection::Build;
 use crate::plugin;
+use crate::work::run_quietly;
 use crate::workspace::{Workspace, command};
 
-/// The niceness of a background run. It still gets a tenth of a busy CPU, so it finishes on a saturated machine.
-const NICENESS: &str = "10";
+/// The niceness of a background run. The simulator keeps many threads busy, and together they must weigh less than one host.
+const NICENESS: &str = "15";
 /// nextest's exit code for "the run finished and some tests failed".
 const TESTS_FAILED: i32 = 100;
 
@@ -27,6 +28,8 @@ pub(super) enum Mode {
 pub(super) struct Run {
     pub(super) mode: Mode,
     pub(super) nextest: Command,
+    /// The cargo flags that select its packages and targets.
+    selected: Vec<String>,
 }
 
 impl Mode {
@@ -44,15 +47,23 @@ impl Run {
     pub(super) fn new(workspace: &Workspace, build: &Build, mode: Mode) -> Result<Run, String> {
         let mut nextest = plugin::NEXTEST.command(workspace)?;
         if mode == Mode::Background {
-            let mut nice = command("nice");
-            nice.current_dir(&workspace.root).args(["-n", NICENESS]);
-            nice.arg(nextest.get_program()).args(nextest.get_args());
-            nextest = nice;
+            nextest = at_low_priority(workspace, &nextest);
         }
         nextest
             .args(["run", "--locked", "--no-tests=pass", "--profile", mode.profile()])
             .args(&build.args);
-        Ok(Run { mode, nextest })
+        let selected = build.args.clone();
+        Ok(Run {
+            mode,
+            nextest,
+            selected,
+        })
+    }
+
+    /// Only builds the tests.
+    pub(super) fn build(&self, workspace: &Workspace) -> Result<(), String> {
+        let mut cargo = workspace.cargo(&["test", "--no-run", "--locked"]);
+        run_quietly("test binaries", cargo.args(&self.selected))
     }
 
     /// Builds and runs the tests, and returns the JUnit report. A background run prints its output at its end.
@@ -87,6 +98,14 @@ impl Run {
         };
         format!("{}{suffix}", std::process::id())
     }
+}
+
+/// The same program and arguments, at the priority of a background run.
+pub(super) fn at_low_priority(workspace: &Workspace, normal: &Command) -> Command {
+    let mut nice = command("nice");
+    nice.current_dir(&workspace.root).args(["-n", NICENESS]);
+    nice.arg(normal.get_program()).args(normal.get_args());
+    nice
 }
 
 fn clean_up(scratch: &Path, status: ExitStatus) {
