@@ -1,5 +1,6 @@
-//! Released data directories in a cluster, and rolling upgrades from the previous release. See docs/compatibility.md.
+//! Released data directories in a cluster, and rolling upgrades from a release. See docs/compatibility.md.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::sync::Arc;
 use granary_tests::cluster::prepared_member;
 use granary_tests::releases::{self, keyed_call};
 use granary_tests::seed::{self, Random};
-use granary_tests::{Cluster, Host, built, cli, port, soak, wait};
+use granary_tests::{Cluster, Host, built, cli, courier, port, query, soak, wait};
+use serde_json::json;
 
 use crate::repeaters::{self, Done, Repeaters};
 use crate::targets::Targets;
@@ -106,6 +108,9 @@ fn upgrade_under_load(upgrade: impl FnOnce(&mut Cluster, &Path, &dyn Fn(&Cluster
     let targets = Arc::new(Targets::new(&cluster));
     let repeaters = Repeaters::start(&targets, (4, 6), wait::PATIENCE, &mut random);
     let writers = Writers::start_at(targets.clone(), 1, 6, &mut random);
+    // A cluster of 8bdc53f has no format level, and refuses these features until its last host is upgraded.
+    let has_features = cluster.hosts[0].view()["cluster"]["format_level"].is_u64();
+    let rounds = Cell::new(0);
     let serve = |cluster: &Cluster| {
         targets.take(cluster);
         cluster.settle();
@@ -113,6 +118,10 @@ fn upgrade_under_load(upgrade: impl FnOnce(&mut Cluster, &Path, &dyn Fn(&Cluster
         // The previous release ran this call. Every later mix of binaries must return its cached reply.
         for host in &cluster.hosts {
             assert_eq!(keyed_call(host, "counter/once/add", "[1]", "once").integer(), 1);
+        }
+        if has_features {
+            rounds.set(rounds.get() + 1);
+            check_features(cluster, rounds.get());
         }
     };
     serve(&cluster);
@@ -128,14 +137,47 @@ fn upgrade_under_load(upgrade: impl FnOnce(&mut Cluster, &Path, &dyn Fn(&Cluster
     done
 }
 
-/// Three hosts on `binary`, with the last release's counter: an older host need not accept the current SDK's modules.
+/// Has every host use the features that need other hosts, so that their RPCs cross between releases in both directions.
+///
+/// `round` counts the calls of this function from 1.
+fn check_features(cluster: &Cluster, round: usize) {
+    for (at, host) in cluster.hosts.iter().enumerate() {
+        let message = courier::send(&format!("counter/sent-{at}/add"), json!([1]));
+        releases::send(host, &message.header("idempotency-key", &round.to_string())).expect(202);
+        cli::granary(
+            host,
+            &["config", "set", "counter", &format!("by-{at}"), &round.to_string()],
+        )
+        .ok();
+    }
+    let values = json!({ "by-0": round.to_string(), "by-1": round.to_string(), "by-2": round.to_string() });
+    for host in &cluster.hosts {
+        wait::until_equal("the configuration is replicated", values.clone(), || {
+            host.owner().fetch("/v1/config/counter").value()["values"].take()
+        });
+        let sum = json!({ "value": 3 * round, "count": 3 });
+        wait::until_equal("a query finds every message delivered", vec![sum], || {
+            query::ask(&mut host.client(), "counter/get?reduce=sum&prefix=sent-&deadline=30s").0
+        });
+        assert_eq!(releases::get(host, "/v1/dead-letters")["dead_letters"], json!([]));
+        for at in 0..cluster.hosts.len() {
+            let status = releases::get(host, &format!("/v1/grains/counter/sent-{at}?effects=true&state=true"));
+            assert_eq!(status["state"], json!({ "value": round }));
+            let peer = releases::get(host, &format!("/v1/cluster/hosts/{}", cluster.id(at)));
+            assert_eq!(peer["ready"], true);
+        }
+    }
+}
+
+/// Three hosts on `binary`, with the counter of the oldest release that can be upgraded host by host. An older host need
+/// not accept a newer SDK's modules.
 fn start_on(binary: &Path) -> Cluster {
     let prepare = || {
         let mut host = member().compiling();
         host.set_binary(binary);
         host
     };
-    let counter = releases::all().last().unwrap().unpack("stopped").module("counter");
+    let counter = releases::all()[1].unpack("stopped").module("counter");
     let mut cluster = Cluster::of(prepare);
     cluster.hosts[0].start_again();
     cluster.hosts[0].client().deploy("counter", &counter).expect(201);
