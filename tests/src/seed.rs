@@ -14,7 +14,7 @@ pub fn of_this_run() -> u64 {
         Ok(text) => text
             .parse()
             .unwrap_or_else(|_| panic!("GRANARY_SEED is a whole number, not `{text}`")),
-        Err(_) if soak::is_on() => SystemTime::now()
+        Err(_) if soak::is_requested() => SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |time| time.as_nanos() as u64),
         Err(_) => USUAL,

@@ -33,6 +33,7 @@ usage: cargo xtask COMMAND
 
   demo [--once]   start a host, call a counter, kill -9 the host and verify the state (alias: `cargo demo`)
   test [NAME]...  run all tests, or those whose name contains NAME: -p PACKAGE, --test BINARY, --jobs N
+  test-shipped    run the `faults` and `cluster` tests against the `dist` binary
   guests          build the example and test guests for wasm32-wasip1
   check           run the pre-merge checks: format, tidy, lint, licences, clippy, rustdoc, bindings, counts
   lint            check the Python, shell and JavaScript files; --fix corrects what it can
@@ -40,7 +41,7 @@ usage: cargo xtask COMMAND
   counts          compare core's instruction and allocation counts with the baseline; --renew updates it
   fuzz TARGET     run a fuzz target: --seconds N, --keep adds new inputs to the corpus
   simulate [ARGS] run the cluster simulator: --seeds N, --seed S, --mutation M, --whole
-  soak            run the long tests on an idle machine: --minutes N, --shipped, --upgrade or --faults
+  soak            run the long tests on an idle machine: --list, --only PART, --minutes N, --faults
   openapi         test the OpenAPI document against a live host: --seconds N, --planted
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   browser         test the examples in Chromium while a host is killed: --screenshots DIR
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         ["demo"] => demo::run(false),
         ["demo", "--once"] => demo::run(true),
         ["test", rest @ ..] => test::run(rest),
+        ["test-shipped"] => soak::test_shipped(),
         ["guests"] => guests::run(),
         ["check"] => check::run(),
         ["lint"] => lint::run(false),

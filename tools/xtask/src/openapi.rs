@@ -88,6 +88,8 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     host.stop();
     match (status.success(), is_planted) {
         (true, false) => Ok(()),
+        // Any other exit code means that schemathesis did not get as far as testing.
+        (false, true) if status.code() != Some(1) => Err(format!("schemathesis could not run ({status})")),
         (false, true) => {
             println!("  ✓ the planted fault is found");
             Ok(())

@@ -20,6 +20,7 @@ mod scenario;
 mod testbed;
 mod workloads;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -59,6 +60,9 @@ struct Options {
     /// Run the scenarios in random order, and start none after this many seconds
     #[arg(long, value_name = "N")]
     seconds: Option<u64>,
+    /// Inject each fault once, with the cluster size and the busy loops chosen by the seed
+    #[arg(long)]
+    once: bool,
     /// Directory for the logs of failed scenarios
     #[arg(
         long,
@@ -130,7 +134,7 @@ fn run(namespace: &Namespace, options: &Options) -> bool {
     if options.no_fence {
         is_illegal
     } else {
-        failures.is_empty()
+        ran > 0 && failures.is_empty()
     }
 }
 
@@ -162,9 +166,13 @@ impl Options {
                 }));
             }
         }
-        if self.seconds.is_some() {
+        if self.seconds.is_some() || self.once {
             let mut random = Random::new(seed);
             scenarios.sort_by_cached_key(|_| random.bits());
+        }
+        if self.once {
+            let mut seen = BTreeSet::new();
+            scenarios.retain(|scenario| seen.insert(scenario.fault.name));
         }
         scenarios
     }
@@ -195,6 +203,13 @@ mod tests {
         assert_eq!(
             selected("--only kill,bridge --hosts 5 --busy yes").unwrap(),
             ["bridge-5-busy-1", "kill-5-busy-1"]
+        );
+        let once = selected("--once").unwrap();
+        assert_eq!(4 * once.len(), embedded.len());
+        assert!(
+            ["-3-", "-5-", "-busy"]
+                .iter()
+                .all(|part| once.iter().any(|name| name.contains(part)))
         );
         assert!(selected("--only flood").unwrap_err().contains("low-disk"));
         assert!(selected("--hosts 2").unwrap_err().contains("3..=9"));
