@@ -64,10 +64,8 @@ where
             let detail = "a GET takes its arguments from the query string and must not have a body";
             return Err(HttpError::new(Code::BadArguments, detail));
         }
-        (
-            query::from_query(described, parts.uri.query().unwrap_or_default(), depth_limit)?,
-            None,
-        )
+        let query = parts.uri.query().unwrap_or_default();
+        (query::from_query(described, query, depth_limit)?, None)
     } else {
         if parts.uri.query().is_some_and(|query| !query.is_empty()) {
             let detail = "a POST takes its arguments from the body and must not have a query string";
@@ -91,11 +89,8 @@ where
         freshness,
         span: caller.span,
     };
-    let reply = api
-        .services
-        .calls
-        .invoke_in_order(invocation, parts.extensions.get())
-        .await;
+    let queued = parts.extensions.get();
+    let reply = api.services.calls.invoke_in_order(invocation, queued).await;
     if reply.by.is_some() {
         admitted.ran_elsewhere();
     }
