@@ -1,14 +1,14 @@
 //! A host as its operator runs it: `granary up` on a folder of its own and a free port.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use granary_testkit::launch;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -16,8 +16,6 @@ use crate::client::{Client, Reply, Request};
 use crate::postgres::{self, Postgres};
 use crate::{built, wait};
 
-/// Recovery reads the log: seconds at most, also on a busy machine.
-const START_LIMIT: Duration = Duration::from_secs(60);
 /// Lines of the host's log that a failed test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
@@ -142,8 +140,9 @@ impl Host {
             .iter()
             .map(String::as_str)
             .chain([granary.to_str().unwrap()]);
-        let log = File::options().create(true).append(true).open(self.log_path()).unwrap();
-        let mut child = Command::new(words.next().unwrap())
+        let mut log = File::options().create(true).append(true).open(self.log_path()).unwrap();
+        let mut command = Command::new(words.next().unwrap());
+        command
             .args(words)
             .envs(self.variables.iter().copied())
             .envs(self.sabotage.map(|fault| ("GRANARY_SABOTAGE", fault)))
@@ -157,26 +156,16 @@ impl Host {
             })
             .args(self.flags_with_database())
             .args(if self.is_alone() { &["--alone"][..] } else { &[] })
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log.try_clone().unwrap())
-            .spawn()
-            .unwrap();
-        let address = ready_address(&mut child, log, self.scheme());
+            .stderr(log.try_clone().unwrap());
+        let (child, url) = match launch(&mut command, move |line| drop(writeln!(log, "stdout: {line}"))) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err(format!("{}{error}", self.log())),
+            launched => launched.expect("the host serves or ends"),
+        };
         self.child = Some(child);
-        match address {
-            Some(address) => {
-                self.address = address;
-                Ok(())
-            }
-            None => {
-                let status = self.child.take().map(|mut child| {
-                    child.kill().unwrap();
-                    child.wait().unwrap().to_string()
-                });
-                Err(format!("{}it ended: {}", self.log(), status.unwrap_or_default()))
-            }
-        }
+        let (scheme, address) = url.split_once("://").unwrap();
+        assert_eq!(scheme, self.scheme());
+        self.address = address.parse().unwrap();
+        Ok(())
     }
 
     /// Gives the host the guests' machine code, as if it knew these modules.
@@ -207,7 +196,7 @@ impl Host {
             // The mode is copied, too: a key that others may read is none.
             if let Err(error) = std::fs::copy(from, to) {
                 // A running host may have renamed a temporary file.
-                assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+                assert_eq!(error.kind(), ErrorKind::NotFound, "{error}");
             }
         }
     }
@@ -464,31 +453,4 @@ pub fn signal(pid: u32, name: &str) {
 fn traced(pid: u32) -> Option<u32> {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()?;
     children.split_whitespace().next()?.parse().ok()
-}
-
-/// Waits for the line `granary ready http://ADDR`; `None` when the host ends first.
-fn ready_address(child: &mut Child, mut log: File, scheme: &str) -> Option<SocketAddr> {
-    let scheme = format!("{scheme}://");
-    let stdout = child.stdout.take().unwrap();
-    let (sender, receiver) = mpsc::sync_channel(1);
-    // Reads on until the host is gone: a full pipe would stop it.
-    std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            match line
-                .strip_prefix("granary ready ")
-                .and_then(|url| url.strip_prefix(&scheme))
-            {
-                Some(address) => drop(sender.try_send(address.trim().parse::<SocketAddr>().unwrap())),
-                None => drop(writeln!(log, "stdout: {line}")),
-            }
-        }
-    });
-    match receiver.recv_timeout(START_LIMIT) {
-        Ok(address) => Some(address),
-        Err(RecvTimeoutError::Disconnected) => None,
-        Err(RecvTimeoutError::Timeout) => {
-            let _ = child.kill();
-            panic!("the host neither served nor ended within {START_LIMIT:?}");
-        }
-    }
 }

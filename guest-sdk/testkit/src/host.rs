@@ -3,12 +3,10 @@
 use std::cell::RefCell;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::sync::mpsc;
+use std::process::Child;
 use std::thread;
-use std::time::Duration;
 
 use granary_sdk::log::Level;
 use granary_sdk::{Context, Grain, testing};
@@ -16,9 +14,8 @@ use tempfile::TempDir;
 
 use crate::binary;
 use crate::http::Http;
+use crate::launch::launch;
 
-/// A host starts in a fraction of a second; machines that run tests are busy.
-const START_LIMIT: Duration = Duration::from_secs(60);
 /// Lines of the host's log that a failed test shows.
 const LOG_LINES: usize = 40;
 
@@ -150,16 +147,13 @@ impl Host {
             .arg(self.folder.path().join("data"))
             // No settings file of the crate's.
             .current_dir(self.folder.path())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
             .stderr(log.expect("the temporary folder can be written"));
-        let child = command.spawn();
-        let child = child.unwrap_or_else(|error| binary::did_not_run(&self.binary, &error));
-        let url = ready(self.child.borrow_mut().insert(child));
-        match url {
-            Some(url) => self.http.set_url(url),
-            None => panic!("the host didn't start"),
-        }
+        let (child, url) = launch(&mut command, |_| {}).unwrap_or_else(|error| match error.kind() {
+            ErrorKind::UnexpectedEof | ErrorKind::TimedOut => panic!("the host didn't start: {error}"),
+            _ => binary::did_not_run(&self.binary, &error),
+        });
+        self.child.replace(Some(child));
+        self.http.set_url(url);
     }
 
     fn log(&self) -> PathBuf {
@@ -177,20 +171,4 @@ impl Drop for Host {
             eprintln!("\nThe host's log ends with:\n{end}");
         }
     }
-}
-
-/// Waits until a host says its URL. None when it ends first or says nothing.
-fn ready(child: &mut Child) -> Option<String> {
-    let output = child.stdout.take().map(BufReader::new);
-    let (sender, receiver) = mpsc::sync_channel(1);
-    // Reads on until the host is gone: a full pipe would stop it.
-    thread::spawn(move || {
-        let lines = output.into_iter().flat_map(BufRead::lines).map_while(Result::ok);
-        for line in lines {
-            if let Some(url) = line.strip_prefix("granary ready ") {
-                let _ = sender.try_send(url.trim().to_owned());
-            }
-        }
-    });
-    receiver.recv_timeout(START_LIMIT).ok()
 }

@@ -29,5 +29,8 @@
 mod binary;
 mod host;
 mod http;
+mod launch;
 
 pub use host::Host;
+#[doc(hidden)]
+pub use launch::launch;

@@ -1,6 +1,6 @@
 //! The processes that are measured: a host with deployed guests, or the reference.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -96,7 +96,6 @@ impl Server {
     }
 
     fn start(mut command: Command, folder: TempDir) -> Outcome<Server> {
-        command.stdin(Stdio::null()).stdout(Stdio::piped());
         let (child, address) = spawn(&mut command)?;
         Ok(Server {
             child,
@@ -223,20 +222,9 @@ fn bind(processors: &str) -> Outcome<()> {
     }
 }
 
-/// Starts the process and waits until it says where it serves.
 fn spawn(command: &mut Command) -> Outcome<(Child, SocketAddr)> {
-    let mut child = command.spawn()?;
-    let stdout = child.stdout.take().ok_or("no stdout")?;
-    let mut lines = BufReader::new(stdout).lines();
-    let address = loop {
-        let line = lines.next().ok_or("it ended instead of serving")??;
-        if let Some((_, address)) = line.split_once(" ready http://") {
-            break address.trim().parse()?;
-        }
-    };
-    // Reads on until it is gone: a full pipe would stop it.
-    std::thread::spawn(move || lines.map_while(Result::ok).for_each(drop));
-    Ok((child, address))
+    let (child, url) = granary_testkit::launch(command, |_| {})?;
+    Ok((child, url.trim_start_matches("http://").parse()?))
 }
 
 /// The program of a host.

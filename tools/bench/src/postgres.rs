@@ -127,7 +127,7 @@ pub(crate) fn serve_reference(url: &str) -> Outcome<()> {
                 connections.push((client, statement));
             }
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-            writeln!(std::io::stdout(), "reference ready http://{}", listener.local_addr()?)?;
+            writeln!(std::io::stdout(), "granary ready http://{}", listener.local_addr()?)?;
             let routes = Router::new().route("/v1/grains/counter/{key}/add", post(add));
             let routes = routes.with_state(Arc::new(Pool(Semaphore::new(POOL), connections.into())));
             Ok(axum::serve(listener.tap_io(|stream| drop(stream.set_nodelay(true))), routes).await?)

@@ -29,7 +29,7 @@ pub(crate) fn serve() -> Outcome<()> {
     runtime.block_on(async {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let mut stdout = std::io::stdout();
-        writeln!(stdout, "reference ready http://{}", listener.local_addr()?)?;
+        writeln!(stdout, "granary ready http://{}", listener.local_addr()?)?;
         stdout.flush()?;
         let counters = Arc::new(Counters {
             shards: std::array::from_fn(|_| Mutex::default()),

@@ -1,18 +1,15 @@
 //! A host of xtask's own: started, killed, started again, stopped.
 
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use crate::guests;
+use crate::launch::launch;
 use crate::work::run_quietly;
 use crate::workspace::Workspace;
 
-/// How long a start may take: recovery reads the log, so seconds at most.
-const START_LIMIT: Duration = Duration::from_secs(60);
 /// How long a host may take to finish what it has begun before it's killed.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
@@ -37,29 +34,25 @@ impl Host {
     /// Starts a host and waits until it serves.
     pub(crate) fn start(binary: &Path, data: &Path, listen: &str) -> Result<Host, String> {
         let started = Instant::now();
-        let mut child = Command::new(binary)
+        let mut command = Command::new(binary);
+        command
             .arg("up")
             .arg("--data")
             .arg(data)
             .args(["--listen", listen])
             // The host's own log would drown the demo's output; errors are still shown.
-            .env("GRANARY_LOG", "error")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| format!("{} can't be started: {error}", binary.display()))?;
-        match ready_address(&mut child) {
-            Ok(address) => Ok(Host {
-                child,
-                address,
-                start_time: started.elapsed(),
-            }),
-            Err(error) => {
-                let _ = child.kill();
-                let _ = child.wait();
-                Err(error)
-            }
-        }
+            .env("GRANARY_LOG", "error");
+        let (mut child, url) =
+            launch(&mut command, |_| {}).map_err(|error| format!("cannot start {}: {error}", binary.display()))?;
+        let Ok(address) = url.trim_start_matches("http://").parse() else {
+            let _ = child.kill();
+            return Err(format!("the host's address is not understood: {url}"));
+        };
+        Ok(Host {
+            child,
+            address,
+            start_time: started.elapsed(),
+        })
     }
 
     /// The host's address.
@@ -130,26 +123,6 @@ impl Drop for Host {
     fn drop(&mut self) {
         let _ = self.kill();
     }
-}
-
-/// Waits for the line `granary ready http://ADDR`.
-fn ready_address(child: &mut Child) -> Result<SocketAddr, String> {
-    let stdout = child.stdout.take().ok_or("the host has no stdout")?;
-    let (sender, receiver) = mpsc::sync_channel(1);
-    // Reads on until the host is gone: a full pipe would stop it.
-    std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            if let Some(address) = line.strip_prefix("granary ready http://") {
-                let _ = sender.try_send(address.trim().to_owned());
-            }
-        }
-    });
-    let address = receiver
-        .recv_timeout(START_LIMIT)
-        .map_err(|_| "the host did not say that it's ready".to_owned())?;
-    address
-        .parse()
-        .map_err(|_| format!("the host's address is not understood: {address}"))
 }
 
 /// Builds the guests and the host.

@@ -14,6 +14,10 @@ mod fuzz;
 mod guests;
 mod host;
 mod http;
+// Not a dependency, because xtask must build while the SDK does not.
+#[path = "../../../guest-sdk/testkit/src/launch.rs"]
+#[allow(unreachable_pub, reason = "the test kit exports it")]
+mod launch;
 mod lint;
 mod npm;
 mod openapi;

@@ -41,7 +41,7 @@ pub(crate) fn serve(redis: &str, replicas: &str) -> Outcome<()> {
         let (reader, writer) = redis.into_split();
         let pipeline = tokio::spawn(pipeline(reader, writer, queue, replicas));
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        writeln!(io::stdout(), "reference ready http://{}", listener.local_addr()?)?;
+        writeln!(io::stdout(), "granary ready http://{}", listener.local_addr()?)?;
         let listener = listener.tap_io(|stream| {
             if let Err(error) = stream.set_nodelay(true) {
                 eprintln!("cannot set TCP_NODELAY: {error}");
