@@ -101,8 +101,6 @@ fn upgrades(workspace: &Workspace) -> Result<Vec<Part>, String> {
             "three hosts upgraded one by one under load",
         );
         Part::new(&name, summary, tools::UPGRADE, move |session| {
-            // First, so that the release can reuse this build's dependencies.
-            test::build_binaries(session.workspace)?;
             let binary = previous_release::build(session.workspace, &release)?;
             let variables = [survey::soak_size(), ("GRANARY_PREVIOUS_BIN", binary)];
             session.xtask(
