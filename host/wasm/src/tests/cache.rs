@@ -1,6 +1,7 @@
 //! Compiled modules on the disk: used when they're whole, never trusted when they aren't.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -35,13 +36,26 @@ fn works(folder: &Path) {
 #[test]
 fn what_was_compiled_is_used_again() {
     let folder = tempfile::tempdir().unwrap();
-    works(folder.path());
+    let guest = Guest {
+        extra: r#"(data (i32.const 66100) "{}")"#,
+        ..Guest::default()
+    };
+    guest.compile(&engine_with(folder.path()));
     let files = compiled(folder.path());
     assert_eq!(files.len(), 1);
-    let before = fs::read(&files[0]).unwrap();
-    works(folder.path());
+    // Compiling again yields the same bytes, but replaces the file. Keeping it open prevents reuse of its inode.
+    let original = fs::File::open(&files[0]).unwrap();
+    let is_original = || fs::metadata(&files[0]).unwrap().ino() == original.metadata().unwrap().ino();
+    assert_eq!(add(&mut guest.start(&engine_with(folder.path())), 5), 5);
+    assert!(is_original(), "`compile` compiled the module again");
+
+    // Hosts use `prepare`. Its first call finds only the code, and its second the description too.
+    for _ in 0..2 {
+        let hash = ModuleHash(*blake3::hash(&guest.wasm()).as_bytes());
+        run(engine_with(folder.path()).prepare(hash, guest.wasm())).unwrap();
+        assert!(is_original(), "`prepare` compiled the module again");
+    }
     assert_eq!(compiled(folder.path()), files);
-    assert!(fs::read(&files[0]).unwrap() == before);
 }
 
 #[test]
