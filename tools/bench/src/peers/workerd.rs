@@ -21,6 +21,8 @@ pub(super) fn compare(effort: Effort) -> Outcome<Report> {
     let platform = if cfg!(target_arch = "aarch64") { "arm64" } else { "64" };
     let binary = project.join(format!("node_modules/@cloudflare/workerd-linux-{platform}/bin/workerd"));
     let version = output_of(daemon::command(&binary).arg("--version"))?;
+    // The second line has the version of V8.
+    let version = version.lines().next().unwrap_or_default();
     let [address] = daemon::free_addresses()?;
     let mut command = daemon::command(&binary);
     command.arg("serve").arg(project.join("config.capnp"));
