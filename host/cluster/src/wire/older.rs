@@ -18,17 +18,17 @@ use super::{WireVersion, decode, encode};
 /// Returns a frame as a host that speaks `version` reads it.
 pub(crate) fn to_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
-        WireVersion::V6 => frame,
         WireVersion::V5 => translated(frame, |message| predates_v6(&message).then_some(message)),
         WireVersion::V4 => translated(frame, |message| predates_v6(&message).then_some(OldMessage(message))),
+        _ => frame,
     }
 }
 
 /// Returns the frame of a host that speaks `version` as this release reads it.
 pub(crate) fn from_peer(version: WireVersion, frame: Bytes) -> Bytes {
     match version {
-        WireVersion::V6 | WireVersion::V5 => frame,
         WireVersion::V4 => translated(frame, |OldMessage(message)| Some(message)),
+        _ => frame,
     }
 }
 
