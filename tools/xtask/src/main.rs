@@ -50,7 +50,7 @@ usage: cargo xtask COMMAND
   dashboard       test the dashboard in Chromium: --times N, --screenshots DIR
   browser         test the examples in Chromium while a host is killed: --screenshots DIR
   package         build the release packages into target/package: --out DIR, --binary FILE, --test
-  bench [ARGS]    run the benchmarks: --quick, --only CASE
+  bench [ARGS]    run the benchmarks: --quick, --only CASE, --peers
 ";
 
 fn main() -> ExitCode {

@@ -90,7 +90,7 @@ pub(crate) fn first_touch(effort: Effort) -> Outcome<Found> {
     );
     found.notes.push(format!(
         "first touch apart, 64 connections: p50 {:.2} p99 {:.2} ms for a grain's first call, p50 {:.2} p99 {:.2} ms for later ones; \
-         the host's very first call, connection included, {:.1} ms. Your average looks good; the first connection may spike.",
+         the host's very first call, connection included, {:.1} ms.",
         compared.ours.p50_ms,
         compared.ours.p99_ms,
         again.ours.p50_ms,
