@@ -62,6 +62,7 @@ responses! {
     }
 
     /// Why a grain stays on `revision`.
+    /// Hosts also send this to each other, so its fields and their order are fixed.
     pub struct UpgradeFailure {
         pub key: String,
         pub revision: u32,

@@ -25,6 +25,7 @@ responses! {
         pub silent: Vec<String>,
     }
 
+    /// Hosts also send this to each other, so its fields and their order are fixed.
     pub struct QueryFailure {
         pub key: String,
         pub code: String,

@@ -77,10 +77,10 @@ impl AgreedTable {
     }
 
     /// Sends `request` to all of `hosts` but this one, and returns the responses. A host that misses it polls later.
-    pub async fn push<R: Rpc + Clone>(
+    pub async fn push<R: Rpc>(
         &self,
         hosts: &BTreeSet<HostId>,
-        request: &R,
+        request: R,
         timeout: Duration,
     ) -> Vec<(HostId, R::Response)> {
         let peers = hosts.iter().copied().filter(|host| *host != self.me);

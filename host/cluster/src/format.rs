@@ -31,7 +31,7 @@ const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
 
 /// Both the request and the response.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct FormatStatus {
     /// The agreed level, as far as the sender knows.
     level: FormatLevel,
@@ -120,7 +120,7 @@ impl Format {
     /// Exchanges levels with `hosts`. Returns what this host and those that answered support.
     async fn exchange(&self, hosts: &BTreeSet<HostId>) -> BTreeMap<HostId, FormatLevel> {
         let mut supported = BTreeMap::from([(self.quic.me(), self.supported)]);
-        for (host, status) in self.table.push(hosts, &self.status(), RPC_TIMEOUT).await {
+        for (host, status) in self.table.push(hosts, self.status(), RPC_TIMEOUT).await {
             self.adopt(status.level).await;
             supported.insert(host, status.supported);
         }

@@ -69,7 +69,7 @@ struct TrustOne;
 rpc!(TrustOne => (), Keys(4, 3), since V4);
 
 /// The process `life` of `host` lacks commits that `host` has acknowledged, which were durable up to `durable`.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Rewound {
     host: HostId,
     life: Life,
@@ -270,7 +270,7 @@ impl Keys {
         let warning = Rewound { host, life, durable };
         // A member that doesn't answer can't take the process for the host either.
         self.cluster_task
-            .request_all(others, &warning, PATIENCE)
+            .request_all(others, warning, PATIENCE)
             .join_all()
             .await;
     }
@@ -353,16 +353,23 @@ mod tests {
 
     #[test]
     fn the_key_rpcs_have_their_released_formats() {
-        let schema = rpcs!(
-            WireSchema::default(),
-            GetAuthority,
-            IssueToken,
-            Trust,
-            Adopt,
-            TrustOne,
-            Rewound
-        );
-        let schema = schema.response::<String>(rpc::refusal_tag(crate::Topic::Keys).unwrap());
-        schema.check_rpcs("keys", ["KeyRequest", "KeyResponse"]);
+        let schema = || {
+            let schema = rpcs!(
+                WireSchema::default(),
+                GetAuthority,
+                IssueToken,
+                Trust,
+                Adopt,
+                TrustOne,
+                Rewound
+            );
+            // The refusal.
+            schema.response::<String>(4)
+        };
+        for version in crate::WireVersion::ALL {
+            version
+                .scope(schema)
+                .check_rpcs("keys", version as u8, ["KeyRequest", "KeyResponse"]);
+        }
     }
 }

@@ -97,7 +97,7 @@ impl Handle {
     pub async fn request<R: Rpc>(&self, mut to: HostId, request: &R, timeout: Duration) -> RpcResult<R> {
         for _ in 0..HOPS_MOST {
             let response = self.request_bytes(to, self.encode_for(to, request)?, timeout).await?;
-            match decode_response::<R>(self.wire_version(to).unwrap_or_default(), &response) {
+            match self.decode_from::<R>(to, &response) {
                 Err(RpcError::Redirect(next)) => to = next,
                 result => return result,
             }
@@ -108,22 +108,32 @@ impl Handle {
     /// Sends a request that must not run twice.
     pub async fn request_once<R: Rpc>(&self, to: HostId, request: &R, timeout: Duration) -> RpcResult<R> {
         let response = self.call(to, self.encode_for(to, request)?, timeout).await?;
-        decode_response::<R>(self.wire_version(to).unwrap_or_default(), &response)
+        self.decode_from::<R>(to, &response)
     }
 
     /// Sends an idempotent request to each host concurrently. Dropping the set cancels those that remain.
-    pub fn request_all<R: Rpc + Clone>(
+    pub fn request_all<R: Rpc>(
         &self,
         hosts: impl IntoIterator<Item = HostId>,
-        request: &R,
+        request: R,
         timeout: Duration,
     ) -> JoinSet<(HostId, RpcResult<R>)> {
-        let request = Arc::new(request.clone());
+        let request = Arc::new(request);
         let send = |host| {
             let (cluster, request) = (self.clone(), request.clone());
             async move { (host, cluster.request(host, &*request, timeout).await) }
         };
         hosts.into_iter().map(send).collect()
+    }
+
+    fn decode_from<R: Rpc>(&self, from: HostId, bytes: &[u8]) -> RpcResult<R> {
+        // The connection of a peer that is restarting may have closed since. Then the bytes must tell its version.
+        let open = self.wire_version(from);
+        let versions = WireVersion::ALL.into_iter();
+        let versions = versions.filter(|version| open.is_none_or(|open| open == *version));
+        let mut results = versions.map(|version| decode_response::<R>(version, bytes));
+        let decoded = results.find(|result| !matches!(result, Err(RpcError::Malformed)));
+        decoded.unwrap_or(Err(RpcError::Malformed))
     }
 
     fn encode_for<R: Rpc>(&self, to: HostId, request: &R) -> Result<Bytes, RpcError> {
@@ -139,7 +149,7 @@ impl Handle {
 }
 
 /// The tag of a topic's refusals, if it has any.
-pub(crate) fn refusal_tag(topic: Topic) -> Option<u8> {
+fn refusal_tag(topic: Topic) -> Option<u8> {
     match topic {
         Topic::Services => Some(18),
         Topic::Keys => Some(4),

@@ -144,7 +144,7 @@ impl LocalHost {
 
     /// Sends a request to every other host that has replicas. Fails unless this host and those whose response `accept`
     /// takes cover all slots, because a grain could be missing otherwise.
-    pub(crate) async fn gather_from_replicas<R: Rpc + Clone, T>(
+    pub(crate) async fn gather_from_replicas<R: Rpc, T>(
         &self,
         request: R,
         accept: impl Fn(R::Response) -> Option<T>,
@@ -153,7 +153,7 @@ impl LocalHost {
             return Ok(Vec::new());
         };
         let (holders, mut responded) = (config.holders(), BTreeSet::from([self.id]));
-        let requests = cluster.request_all(&holders - &responded, &request, RPC_TIMEOUT);
+        let requests = cluster.request_all(&holders - &responded, request, RPC_TIMEOUT);
         let mut accepted = Vec::new();
         for (host, result) in requests.join_all().await {
             if let Some(value) = result.ok().and_then(&accept) {

@@ -116,7 +116,7 @@ impl UpgradeService {
         let requests = self
             .host
             .cluster()
-            .map(|cluster| cluster.request_all(peers, &request, timeout));
+            .map(|cluster| cluster.request_all(peers, request.clone(), timeout));
         let status = |(revisions, (kind, revision))| UpgradeStatus {
             kind,
             revision,

@@ -1,8 +1,10 @@
 //! The services' RPCs against the formats that released hosts know.
 
+use granary_api::modules::UpgradeFailure;
+use granary_api::queries::QueryFailure;
 use granary_base::clock::Clock;
 use granary_base::threads::Background;
-use granary_cluster::{Router, Rpc, Topic, WireVersion, encode};
+use granary_cluster::{Router, Rpc, Topic, WireVersion, decode, encode};
 use granary_core::api::Code;
 use granary_core::id::HostId;
 use granary_protocol::balance::Resource;
@@ -22,10 +24,14 @@ async fn check(topic: Topic, (golden, enums): (&str, [&str; 2]), schema: fn() ->
     let services = Services::new(calls, None, (restarter().0, false), None, Background::start().unwrap());
     let mut router = Router::default();
     services.register(&mut router);
-    // The golden files have the fields of this version. Later ones must take no bytes in it.
-    let schema = WireVersion::V6.scope(schema);
-    assert_eq!(schema.request_tags(), router.tags(topic), "list every RPC of {topic:?}");
-    schema.check_rpcs(golden, enums);
+    assert_eq!(
+        schema().request_tags(),
+        router.tags(topic),
+        "list every RPC of {topic:?}"
+    );
+    for version in WireVersion::ALL {
+        version.scope(schema).check_rpcs(golden, version as u8, enums);
+    }
 }
 
 #[tokio::test]
@@ -65,14 +71,19 @@ async fn the_service_rpcs_have_their_released_formats() {
             upgrade::TryShare,
         );
         // The golden file has only one type called `Result`, that of `MigrateGrain`. The next test covers this response.
-        let (request, response) = restart::Restart::TAGS.unwrap();
-        let schema = schema
-            .request::<restart::Restart>(request)
-            .response::<Migrated>(response);
+        let schema =
+            schema.rpc::<restart::Restart, Migrated>(restart::Restart::TAGS.unwrap(), restart::Restart::SINCE as u8);
         // The redirect and the refusal.
         schema.response::<HostId>(3).response::<(Code, String)>(18)
     };
     check(Topic::Services, ("views", ["ViewRequest", "ViewResponse"]), schema).await;
+}
+
+#[test]
+fn the_api_structs_in_responses_leave_out_no_field() {
+    // A schema is traced by deserializing, and so would not show a `skip_serializing_if`.
+    let bytes = encode(&(QueryFailure::default(), UpgradeFailure::default()));
+    assert!(decode::<(QueryFailure, UpgradeFailure)>(&bytes).is_some());
 }
 
 #[test]

@@ -37,7 +37,7 @@ struct PollTable(u64);
 rpc!(PollTable => Option<(u64, Vec<u8>)>, Revisions(0, 0), since V4);
 
 /// Delivers a version of the table. The response says whether its modules are ready.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct PushTable(u64, Vec<u8>);
 rpc!(PushTable => bool, Revisions(1, 1), since V4);
 
@@ -46,12 +46,12 @@ struct GetModule(ModuleHash);
 rpc!(GetModule => Option<Vec<u8>>, Revisions(2, 2), since V4);
 
 /// Asks which revisions of a type the host keeps.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct ListKept(GrainType);
 rpc!(ListKept => Option<BTreeSet<Revision>>, Revisions(3, 3), since V4);
 
 /// Asks for a revision's description, if it is the current one.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Describe(GrainType, Revision);
 rpc!(Describe => Option<Vec<u8>>, Revisions(4, 4), since V6);
 
@@ -133,7 +133,7 @@ impl Consensus for Revisions {
             })?;
             if self.hear(version, bytes.clone()) {
                 let push = PushTable(version, bytes.clone());
-                self.table.push(&self.cluster.members(), &push, PUSH_PATIENCE).await;
+                self.table.push(&self.cluster.members(), push, PUSH_PATIENCE).await;
             }
             agreed(version, &bytes).inspect(|agreed| self.delete_unused_modules(agreed))
         })
@@ -193,7 +193,7 @@ impl Consensus for Revisions {
     fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         let request = Describe(kind.clone(), revision);
         Box::pin(async move {
-            let mut responses = self.cluster.request_all(self.others(), &request, READ_PATIENCE);
+            let mut responses = self.cluster.request_all(self.others(), request, READ_PATIENCE);
             while let Some(response) = responses.join_next().await {
                 if let Ok((_, Ok(Some(document)))) = response {
                     return Some(document);
@@ -212,7 +212,7 @@ impl Consensus for Revisions {
             let mut all = BTreeSet::new();
             for (_, kept) in self
                 .cluster
-                .request_all(self.others(), &request, READ_PATIENCE)
+                .request_all(self.others(), request, READ_PATIENCE)
                 .join_all()
                 .await
             {
@@ -362,7 +362,7 @@ fn table(bytes: &[u8]) -> Option<Table> {
 
 #[cfg(test)]
 mod tests {
-    use granary_cluster::Rpc;
+    use granary_cluster::{Rpc, WireVersion};
     use granary_wire_schema::{WireSchema, rpcs};
 
     use super::*;
@@ -385,14 +385,19 @@ mod tests {
 
     #[test]
     fn the_revision_rpcs_have_their_released_formats() {
-        rpcs!(
-            WireSchema::default(),
-            PollTable,
-            PushTable,
-            GetModule,
-            ListKept,
-            Describe
-        )
-        .check_rpcs("revisions", ["RevisionRequest", "RevisionResponse"]);
+        let schema = || {
+            rpcs!(
+                WireSchema::default(),
+                PollTable,
+                PushTable,
+                GetModule,
+                ListKept,
+                Describe
+            )
+        };
+        for version in WireVersion::ALL {
+            let enums = ["RevisionRequest", "RevisionResponse"];
+            version.scope(schema).check_rpcs("revisions", version as u8, enums);
+        }
     }
 }

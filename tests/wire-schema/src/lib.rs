@@ -6,6 +6,8 @@
 
 mod rpcs;
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_reflection::{ContainerFormat, Format, Registry, Samples, Tracer, TracerConfig};
@@ -18,6 +20,8 @@ pub struct WireSchema {
     types: Vec<fn(WireSchema) -> WireSchema>,
     /// Requests and responses, each with its tag and the types in it.
     messages: [Vec<(u8, Format, Registry)>; 2],
+    /// A line for each RPC: its name, its tags and its first version.
+    rpcs: BTreeSet<String>,
 }
 
 impl Default for WireSchema {
@@ -33,6 +37,7 @@ impl Default for WireSchema {
             tracer: Tracer::new(config),
             samples: Samples::new(),
             types: Vec::new(),
+            rpcs: BTreeSet::new(),
             messages: Default::default(),
         }
     }
@@ -54,17 +59,23 @@ impl WireSchema {
 
     /// Compares the schema with the golden file of this name.
     pub fn check(self, name: &str) {
-        let golden = path(name);
-        let text = text(&self.tracer.registry().expect("a schema of which nothing is missing"));
-        if is_writing() {
-            std::fs::write(&golden, &text).expect("the golden file can be written");
-        }
-        let expected = std::fs::read_to_string(&golden).unwrap_or_default();
-        assert!(
-            text == expected,
-            "the schema differs from {golden}: see tests/wire-schema/src/lib.rs"
+        compare(
+            name,
+            &text(&self.tracer.registry().expect("a schema of which nothing is missing")),
         );
     }
+}
+
+fn compare(name: &str, text: &str) {
+    let golden = path(name);
+    if is_writing() {
+        std::fs::write(&golden, text).expect("the golden file can be written");
+    }
+    let expected = std::fs::read_to_string(&golden).unwrap_or_default();
+    assert!(
+        text == expected,
+        "the schema differs from {golden}: see tests/wire-schema/src/lib.rs"
+    );
 }
 
 fn path(name: &str) -> String {

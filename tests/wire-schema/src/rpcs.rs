@@ -1,36 +1,45 @@
 //! Compares a topic's RPCs with a golden file, which lists the requests and the responses as two enums.
 //!
 //! Postcard encodes neither type names nor nesting, so both sides are flattened to their sequence of values. Field names
-//! are compared wherever both sides have one, which catches two fields of one type that have changed places.
+//! are compared wherever both sides have one, which catches two fields of one type that have changed places. A second file,
+//! `NAME-rpcs.txt`, says which RPC has which tags, because several have the same shape.
 
 use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde_reflection::{ContainerFormat, Format, Named, Registry, VariantFormat};
 
-use super::{WireSchema, is_writing, path, text};
+use super::{WireSchema, compare, is_writing, path, text};
 
 /// Adds RPCs to a [`WireSchema`]. The trait `Rpc` must be in scope.
 #[macro_export]
 macro_rules! rpcs {
     ($schema:expr, $($rpc:ty),+ $(,)?) => {
         $schema$(
-            .request::<$rpc>(<$rpc as Rpc>::TAGS.unwrap().0)
-            .response::<<$rpc as Rpc>::Response>(<$rpc as Rpc>::TAGS.unwrap().1)
+            .rpc::<$rpc, <$rpc as Rpc>::Response>(<$rpc as Rpc>::TAGS.unwrap(), <$rpc as Rpc>::SINCE as u8)
         )+
     };
 }
 
-/// A primitive, or the start or end of a collection or variant, with the innermost field that it belongs to.
-type Token = (Option<String>, String);
+/// A primitive, or the start or end of a collection or variant, with the fields that it is in, innermost first.
+type Token = (Vec<String>, String);
+
+/// The last wire version of the golden files without a number. Each later one has its own.
+const UNNUMBERED: u8 = 6;
 
 impl WireSchema {
-    /// Adds a request with its tag.
-    pub fn request<T: DeserializeOwned>(self, tag: u8) -> WireSchema {
-        self.message::<T>(0, tag)
+    /// Adds an RPC with its tags and its first wire version.
+    pub fn rpc<Request: DeserializeOwned, Response: DeserializeOwned>(
+        mut self,
+        (request, response): (u8, u8),
+        since: u8,
+    ) -> WireSchema {
+        let name = std::any::type_name::<Request>().rsplit("::").next().unwrap_or_default();
+        self.rpcs.insert(format!("{name} {request} {response} V{since}\n"));
+        self.message::<Request>(0, request).response::<Response>(response)
     }
 
-    /// Adds a response with its tag.
+    /// Adds a response that any RPC may have.
     pub fn response<T: DeserializeOwned>(self, tag: u8) -> WireSchema {
         self.message::<T>(1, tag)
     }
@@ -43,8 +52,14 @@ impl WireSchema {
     }
 
     /// Checks that the requests and responses are exactly the variants of the two `enums` in the golden file.
-    pub fn check_rpcs(self, name: &str, enums: [&str; 2]) {
-        let path = path(name);
+    /// `version` is the wire version in whose scope they were added.
+    pub fn check_rpcs(self, name: &str, version: u8, enums: [&str; 2]) {
+        compare(&format!("{name}-rpcs"), &String::from_iter(self.rpcs));
+        let path = if version > UNNUMBERED {
+            path(&format!("{name}-{version}"))
+        } else {
+            path(name)
+        };
         let mut golden = parse(&std::fs::read_to_string(&path).unwrap_or_default());
         for (messages, name) in self.messages.iter().zip(enums) {
             for (tag, format, current) in messages {
@@ -136,7 +151,7 @@ fn type_names(holder: &impl serde_reflection::FormatHolder) -> Vec<String> {
 }
 
 fn are_same(a: &[Token], b: &[Token]) -> bool {
-    let is_same = |(a, b): (&Token, &Token)| a.1 == b.1 && (a.0 == b.0 || a.0.is_none() || b.0.is_none());
+    let is_same = |(a, b): (&Token, &Token)| a.1 == b.1 && a.0.iter().zip(&b.0).all(|(a, b)| a == b);
     a.len() == b.len() && a.iter().zip(b).all(is_same)
 }
 
@@ -164,7 +179,7 @@ fn flatten(format: &Format, registry: &Registry) -> Vec<Token> {
                 enclose("enum", variants.iter().flat_map(variant).collect())
             }
         },
-        primitive => vec![(None, format!("{primitive:?}"))],
+        primitive => vec![(Vec::new(), format!("{primitive:?}"))],
     }
 }
 
@@ -180,14 +195,19 @@ fn flatten_variant(variant: &VariantFormat, registry: &Registry) -> Vec<Token> {
 fn flatten_fields(fields: &[Named<Format>], registry: &Registry) -> Vec<Token> {
     let mut tokens = Vec::new();
     for field in fields {
-        let named = |(name, token): Token| (name.or_else(|| Some(field.name.clone())), token);
+        let named = |(names, token): Token| ([names, vec![field.name.clone()]].concat(), token);
         tokens.extend(flatten(&field.value, registry).into_iter().map(named));
     }
     tokens
 }
 
 fn enclose(kind: &str, inner: Vec<Token>) -> Vec<Token> {
-    [vec![(None, format!("{kind}("))], inner, vec![(None, ")".to_owned())]].concat()
+    [
+        vec![(Vec::new(), format!("{kind}("))],
+        inner,
+        vec![(Vec::new(), ")".to_owned())],
+    ]
+    .concat()
 }
 
 #[cfg(test)]
@@ -200,6 +220,8 @@ Name {"STRUCT":[{"kind":"STR"},{"key":"STR"}]}
 Narrower {"STRUCT":[{"kind":"STR"},{"key":"STR"},{"n":"U8"}]}
 Nested {"STRUCT":[{"grain":{"TYPENAME":"Name"}},{"n":"U64"},{"nothing":"UNIT"}]}
 Optional {"STRUCT":[{"kind":"STR"},{"key":"STR"},{"n":{"OPTION":"U64"}}]}
+Pair {"STRUCT":[{"from":{"TYPENAME":"Name"}},{"to":{"TYPENAME":"Name"}}]}
+Reversed {"STRUCT":[{"to":{"TYPENAME":"Name"}},{"from":{"TYPENAME":"Name"}}]}
 Swapped {"STRUCT":[{"key":"STR"},{"kind":"STR"},{"n":"U64"}]}
 Unnamed {"TUPLESTRUCT":["STR","STR","U64"]}
 "#;
@@ -214,5 +236,6 @@ Unnamed {"TUPLESTRUCT":["STR","STR","U64"]}
             .filter(|name| are_same(&tokens(name), &tokens("Flat")))
             .collect();
         assert_eq!(same, ["Flat", "Nested", "Unnamed"]);
+        assert!(!are_same(&tokens("Pair"), &tokens("Reversed")));
     }
 }

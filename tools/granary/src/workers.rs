@@ -1,5 +1,7 @@
 //! Sends many requests concurrently, for commands that go through all grains of a type.
 
+use granary_core::backoff;
+
 use std::collections::VecDeque;
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
@@ -52,14 +54,14 @@ pub(crate) fn in_order<I: Send, O: Send>(
 pub(crate) struct Backoff {
     /// Counted from the first failure, because an attempt may itself take long.
     until: Option<Instant>,
-    pause: Duration,
+    delays: backoff::Backoff,
 }
 
 impl Backoff {
     pub(crate) fn new() -> Backoff {
         Backoff {
             until: None,
-            pause: FIRST_PAUSE,
+            delays: backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
         }
     }
 
@@ -68,8 +70,7 @@ impl Backoff {
         if Instant::now() >= *self.until.get_or_insert_with(|| Instant::now() + RETRY_TIME) {
             return false;
         }
-        std::thread::sleep(self.pause);
-        self.pause = LONGEST_PAUSE.min(2 * self.pause);
+        std::thread::sleep(self.delays.advance());
         true
     }
 }

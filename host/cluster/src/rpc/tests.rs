@@ -91,6 +91,8 @@ async fn a_later_field_travels_only_in_its_wire_version() {
     let old = double(WireVersion::V5, 300).await.unwrap();
     assert_eq!(decode(&old), Some(OldResponse::Doubled(600)));
     assert_eq!(decode_response::<Double>(WireVersion::V5, &old), Ok((600, Since(None))));
+    let (closed, _inbox) = crate::channel_to_task();
+    assert_eq!(closed.decode_from::<Double>(PEER, &old), Ok((600, Since(None))));
     let new = double(WireVersion::V6, 300).await.unwrap();
     let expected = (600, Since(Some("new".to_owned())));
     assert_eq!(decode_response::<Double>(WireVersion::V6, &new), Ok(expected));
@@ -114,6 +116,7 @@ async fn redirects_and_refusals_keep_their_released_tags() {
     let refusal = respond(version, vec![4, 0]).await.unwrap();
     assert_eq!(refusal, b"\x04\x02no"[..]);
     assert_eq!(decode_response::<Fail>(version, &refusal), Err(RpcError::refused("no")));
+    assert_eq!(refusal_tag(Topic::Tapes), Some(8));
 }
 
 #[tokio::test]

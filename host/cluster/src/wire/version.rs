@@ -22,7 +22,7 @@ pub enum WireVersion {
 
 impl WireVersion {
     /// All versions that this release speaks, the newest first.
-    const ALL: [WireVersion; 3] = [WireVersion::V6, WireVersion::V5, WireVersion::V4];
+    pub const ALL: [WireVersion; 3] = [WireVersion::V6, WireVersion::V5, WireVersion::V4];
 
     fn protocol(self) -> &'static [u8] {
         match self {

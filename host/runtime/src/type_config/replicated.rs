@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_secs(1);
 const FIRST_POLL: Duration = Duration::from_millis(50);
 
 /// Both the request and the response: the sender's version, and its table if the receiver may lack it.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct ConfigMessage {
     version: u64,
     table: Option<ConfigTable>,
@@ -125,7 +125,7 @@ impl TypeConfigs {
         let message = self.message_for(None);
         for (_, response) in cluster
             .agreed
-            .push(&cluster.handle.others(), &message, RPC_TIMEOUT)
+            .push(&cluster.handle.others(), message, RPC_TIMEOUT)
             .await
         {
             self.hear(response.table).await;

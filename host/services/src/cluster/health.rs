@@ -19,7 +19,7 @@ const COMPILING_AFTER: Duration = Duration::from_secs(1);
 /// How long a peer has to take a report. The next one follows soon.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct ReportHealth {
     host: HostId,
     health: Health,

@@ -24,7 +24,7 @@ pub struct KeyPage {
 }
 
 /// Asks for the keys of the grains of which a host has a replica, and whether there are more.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct ListKeys {
     kind: GrainType,
     prefix: String,

@@ -37,7 +37,7 @@ pub struct DeadLetterPage {
 }
 
 /// Asks which grains have dead letters, from this one on. Sent only at format level 2.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct ListDeadLetterGrains(Option<GrainName>);
 rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24), since V6);
 

@@ -23,7 +23,7 @@ use super::dry_run_report::{DryRun, DryRunOptions};
 const SAMPLE_POOL: usize = 10_000;
 
 /// Asks a host to try its share.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct TryShare {
     kind: GrainType,
     module: Vec<u8>,
@@ -61,7 +61,7 @@ impl UpgradeService {
             };
             // A peer compiles first, and finishes the grain that it has started on.
             let timeout = parts.engine.config().compiler.deadline + options.timeout + parts.upgrade_timeout;
-            cluster.request_all(others, &request, timeout)
+            cluster.request_all(others, request, timeout)
         });
         let mut report = self.try_share(&revisions, &target, &share, options).await?;
         if !share.covers_all_slots() {
