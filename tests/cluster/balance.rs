@@ -20,10 +20,13 @@ fn a_host_whose_memory_is_nearly_full_gives_grains_to_the_others() {
     let (full, path) = (&cluster.hosts[0], |grain: usize, method: &str| {
         format!("probe/b{grain}/{method}")
     });
+    let mut client = full.client();
     for grain in 0..GRAINS {
-        let mut client = full.client();
         client.call(&path(grain, "add"), &format!("[{grain}]")).expect(200);
         cluster.migrate(0, &format!("probe/b{grain}"), 0);
+    }
+    // Only now, because a full host evicts and migrates grains by itself, which would race with the commands above.
+    for grain in 0..GRAINS {
         client.call(&path(grain, "fill"), &format!("[{EACH}, 1]")).expect(200);
     }
     let is_over = AtomicBool::new(false);
