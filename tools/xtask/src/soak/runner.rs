@@ -26,6 +26,8 @@ pub(super) struct Runner<'a> {
     /// The children's `PATH`.
     path: OsString,
     logs: PathBuf,
+    /// Shows the commands' output as it comes.
+    show: fn(&str),
 }
 
 /// One part in progress.
@@ -44,6 +46,7 @@ impl<'a> Runner<'a> {
             xtask: std::env::current_exe().map_err(|error| format!("cannot find xtask's binary: {error}"))?,
             path,
             logs,
+            show: |text| print!("{text}"),
         })
     }
 
@@ -99,7 +102,11 @@ impl Session<'_> {
         let line = format!("{assignments}{}", line.trim_end());
         println!("$ {line}");
         child.current_dir(&self.workspace.root).envs(variables.iter().cloned());
-        match run_logged(child.env("PATH", &self.runner.path), &self.outcome.log) {
+        match run_logged(
+            child.env("PATH", &self.runner.path),
+            &self.outcome.log,
+            self.runner.show,
+        ) {
             Ok((status, output)) => {
                 let skips = output.lines().filter(|line| line.starts_with("skipped: "));
                 self.outcome.skips.extend(skips.map(str::to_owned));
@@ -115,7 +122,7 @@ impl Session<'_> {
 /// Appends a command's output to `log`, shows it as it comes, and returns it.
 ///
 /// A file is used instead of a pipe, whose end would never come if the command left a host running.
-fn run_logged(command: &mut Command, log: &Path) -> io::Result<(ExitStatus, String)> {
+fn run_logged(command: &mut Command, log: &Path, show: fn(&str)) -> io::Result<(ExitStatus, String)> {
     let (writer, mut reader) = (File::options().append(true).open(log)?, File::open(log)?);
     reader.seek(io::SeekFrom::End(0))?;
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
@@ -124,7 +131,7 @@ fn run_logged(command: &mut Command, log: &Path) -> io::Result<(ExitStatus, Stri
         // Checked before reading, so that the last read sees all of the output.
         let (status, shown) = (child.try_wait()?, output.len());
         reader.read_to_end(&mut output)?;
-        print!("{}", String::from_utf8_lossy(&output[shown..]));
+        show(&String::from_utf8_lossy(&output[shown..]));
         io::stdout().flush()?;
         match status {
             Some(status) => return Ok((status, String::from_utf8_lossy(&output).into_owned())),
@@ -151,7 +158,10 @@ mod tests {
             session.run(shell, &[("A", "1".to_owned())], "script");
             Ok(())
         });
-        Runner::new(&workspace, OsString::new()).unwrap().run(&part)
+        let mut runner = Runner::new(&workspace, OsString::new()).unwrap();
+        // A line `skipped:` in this test's own output would count as a skipped test.
+        runner.show = |_| {};
+        runner.run(&part)
     }
 
     #[test]
