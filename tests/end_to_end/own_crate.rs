@@ -134,50 +134,56 @@ fn a_new_crate_is_served_and_each_save_of_it() {
     assert!(dev.child.wait().unwrap().success());
 }
 
-#[test]
-fn each_template_deploys() {
+/// Starts a host, and deploys a new project of a template, which must have these types.
+fn deployed_template(template: &str, packages: &[&str]) -> Host {
     let host = Host::start();
     let sdk = built::repository().join("guest-sdk");
     let environment: [(&str, &Path); 1] = [("CARGO_TARGET_DIR", &target())];
-    for (template, packages) in [
-        ("bank", &["shop"][..]),
-        ("checkout", &["shop-stock", "shop-order"]),
-        ("presence", &["shop-player", "shop-session"]),
-    ] {
-        let folder = TempDir::new().unwrap();
-        let words = ["shop", "--template", template, "--sdk", sdk.to_str().unwrap()];
-        let shop = new(folder.path(), &words);
-        if soak::is_on() {
-            // The templates' tests are the examples', which `cargo xtask test` runs. This compiles the SDK once more.
-            let mut cargo = Command::new("cargo");
-            cargo.args(["test", "--workspace"]).current_dir(&shop).envs(environment);
-            run(&mut cargo).ok();
-        }
-        let deployed = granary_in(&shop, &host, &["deploy"], &environment);
-        let types = deployed
-            .ok()
-            .lines()
-            .filter_map(|line| line.split_once(" revision 1 deployed"));
-        assert_eq!(types.map(|(kind, _)| kind).collect::<Vec<_>>(), packages);
+    let folder = TempDir::new().unwrap();
+    let words = ["shop", "--template", template, "--sdk", sdk.to_str().unwrap()];
+    let shop = new(folder.path(), &words);
+    if soak::is_on() {
+        // The templates' tests are the examples', which `cargo xtask test` runs. This compiles the SDK once more.
+        let mut cargo = Command::new("cargo");
+        cargo.args(["test", "--workspace"]).current_dir(&shop).envs(environment);
+        run(&mut cargo).ok();
     }
-    let shop = host.scratch();
-    assert_eq!(
-        granary_in(shop, &host, &["call", "shop/alice", "deposit", "amount=5"], &[]).ok(),
-        "5"
-    );
-    let call = |words: &[&str]| {
-        granary_in(shop, &host, &[&["call"], words].concat(), &[])
-            .ok()
-            .to_owned()
-    };
-    call(&["shop-order/o1", "place", "product=book", "quantity=1"]);
+    let deployed = granary_in(&shop, &host, &["deploy"], &environment);
+    let types = deployed
+        .ok()
+        .lines()
+        .filter_map(|line| line.split_once(" revision 1 deployed"));
+    assert_eq!(types.map(|(kind, _)| kind).collect::<Vec<_>>(), packages);
+    host
+}
+
+fn call(host: &Host, words: &[&str]) -> String {
+    let called = granary_in(host.scratch(), host, &[&["call"], words].concat(), &[]);
+    called.ok().to_owned()
+}
+
+#[test]
+fn the_bank_template_deploys() {
+    let host = deployed_template("bank", &["shop"]);
+    assert_eq!(call(&host, &["shop/alice", "deposit", "amount=5"]), "5");
+}
+
+#[test]
+fn the_checkout_template_deploys() {
+    let host = deployed_template("checkout", &["shop-stock", "shop-order"]);
+    call(&host, &["shop-order/o1", "place", "product=book", "quantity=1"]);
     wait::until_equal("the stock has answered", r#""OutOfStock""#.to_owned(), || {
-        call(&["shop-order/o1", "status"])
+        call(&host, &["shop-order/o1", "status"])
     });
-    let heartbeat = ["call", "shop-session/valhalla", "heartbeat", "player=alice", "score=7"];
-    assert_eq!(granary_in(shop, &host, &heartbeat, &[]).ok(), "1");
+}
+
+#[test]
+fn the_presence_template_deploys() {
+    let host = deployed_template("presence", &["shop-player", "shop-session"]);
+    let heartbeat = ["shop-session/valhalla", "heartbeat", "player=alice", "score=7"];
+    assert_eq!(call(&host, &heartbeat), "1");
     assert_eq!(
-        granary_in(shop, &host, &["call", "shop-player/alice", "presence"], &[]).ok(),
+        call(&host, &["shop-player/alice", "presence"]),
         r#"{"session":"valhalla","score":7}"#
     );
 }
