@@ -17,9 +17,7 @@ fn host(number: u8) -> HostId {
 }
 
 fn grain(number: u32) -> GrainId {
-    let mut bytes = [0; 16];
-    bytes[12..].copy_from_slice(&number.to_be_bytes());
-    GrainId(bytes)
+    GrainId(u128::from(number).to_be_bytes())
 }
 
 fn seen(number: u8, was: Option<MemberStatus>, status: MemberStatus) -> MemberChange {
