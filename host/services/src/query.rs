@@ -1,6 +1,6 @@
 //! Queries: one read of all grains of a type, on all hosts, folded into a result that says how complete it is.
 //!
-//! The protocol's [`query`](granary_protocol::query) decides who lists and who reads; this file carries that out. A query goes on
+//! [`granary_protocol::query`] decides who lists and who reads; this file carries that out. A query goes on
 //! only while somebody waits for its next part, and ends when it's dropped.
 //!
 //! **Not here:** how one grain is read (`batch`, `call`), and what becomes of its value (`folder`).

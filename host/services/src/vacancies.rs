@@ -1,7 +1,7 @@
 //! Ends vacancies: what is left of deleted grains, once nobody needs the replies any more that they keep.
 //!
-//! **Not here:** when a vacancy is due ([`AbsentTables`](granary_core::reply_table::absent::AbsentTables)), and whether
-//! it's still due when the request arrives (the machine).
+//! **Not here:** when a vacancy is due ([`AbsentTables`]), and whether it's still due when the request arrives (the
+//! machine).
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;

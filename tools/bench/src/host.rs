@@ -1,6 +1,6 @@
 //! The processes that are measured: a host with deployed guests, or the reference.
 
-use std::io::{BufRead, Read, Write};
+use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
