@@ -29,7 +29,7 @@ use super::transport::quic::{Authority, Identity, Quic};
 use crate::{Handler, Router, Rpc, RpcError, RpcResult, rpc};
 
 /// How long a host may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks whether this host lacks the authority that it should have.
 /// Short, because until a second voter has it, the authority is lost with a single disk.
 const LOOK: Duration = Duration::from_millis(200);
@@ -270,13 +270,13 @@ impl Keys {
         let warning = Rewound { host, life, durable };
         // A member that doesn't answer can't take the process for the host either.
         self.cluster_task
-            .request_all(others, warning, PATIENCE)
+            .request_all(others, warning, RPC_TIMEOUT)
             .join_all()
             .await;
     }
 
     async fn request<R: Rpc>(&self, host: HostId, request: &R) -> RpcResult<R> {
-        self.cluster_task.request(host, request, PATIENCE).await
+        self.cluster_task.request(host, request, RPC_TIMEOUT).await
     }
 }
 

@@ -21,11 +21,11 @@ use serde::{Deserialize, Serialize};
 /// How long an agreement may take.
 const AGREE_PATIENCE: Duration = Duration::from_secs(10);
 /// How long it may take to read the agreed table.
-const READ_PATIENCE: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a deploy waits until another host is ready with a new revision; a late host catches up.
-const PUSH_PATIENCE: Duration = Duration::from_secs(10);
+const PUSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a host may take to send a module.
-const FETCH_PATIENCE: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often another host is asked for missed tables.
 const CATCH_UP: Duration = Duration::from_secs(1);
 /// How many of a type's newest revisions a shared store always keeps, as a data directory does.
@@ -133,7 +133,7 @@ impl Consensus for Revisions {
             })?;
             if self.hear(version, bytes.clone()) {
                 let push = PushTable(version, bytes.clone());
-                self.table.push(&self.cluster.members(), push, PUSH_PATIENCE).await;
+                self.table.push(&self.cluster.members(), push, PUSH_TIMEOUT).await;
             }
             agreed(version, &bytes).inspect(|agreed| self.delete_unused_modules(agreed))
         })
@@ -142,7 +142,7 @@ impl Consensus for Revisions {
     fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>> {
         Box::pin(async move {
             // The others find out for themselves: one of them may be asking this host at this moment.
-            let read = self.edit_within(READ_PATIENCE, Arc::new(|_| None)).await;
+            let read = self.edit_within(READ_TIMEOUT, Arc::new(|_| None)).await;
             let (version, bytes) = read.ok_or_else(|| {
                 self.cluster.no_quorum(
                     "no quorum to determine whether this type is deployed; try again when more hosts are reachable",
@@ -182,7 +182,7 @@ impl Consensus for Revisions {
                     .ok()?;
             }
             for host in self.others() {
-                if let Ok(Some(bytes)) = self.cluster.request(host, &GetModule(module), FETCH_PATIENCE).await {
+                if let Ok(Some(bytes)) = self.cluster.request(host, &GetModule(module), FETCH_TIMEOUT).await {
                     return Some(bytes);
                 }
             }
@@ -193,7 +193,7 @@ impl Consensus for Revisions {
     fn describe(&self, kind: &GrainType, revision: Revision) -> ConsensusFuture<'_, Option<Vec<u8>>> {
         let request = Describe(kind.clone(), revision);
         Box::pin(async move {
-            let mut responses = self.cluster.request_all(self.others(), request, READ_PATIENCE);
+            let mut responses = self.cluster.request_all(self.others(), request, READ_TIMEOUT);
             while let Some(response) = responses.join_next().await {
                 if let Ok((_, Ok(Some(document)))) = response {
                     return Some(document);
@@ -212,7 +212,7 @@ impl Consensus for Revisions {
             let mut all = BTreeSet::new();
             for (_, kept) in self
                 .cluster
-                .request_all(self.others(), request, READ_PATIENCE)
+                .request_all(self.others(), request, READ_TIMEOUT)
                 .join_all()
                 .await
             {
@@ -270,7 +270,7 @@ impl Follower {
             self.follow().await;
             tokio::time::sleep(CATCH_UP).await;
             let (members, poll) = (self.revisions.cluster.members(), PollTable(self.revisions.newest().0));
-            if let Some(Some((version, table))) = self.revisions.table.poll(&members, &poll, FETCH_PATIENCE).await {
+            if let Some(Some((version, table))) = self.revisions.table.poll(&members, &poll, FETCH_TIMEOUT).await {
                 self.revisions.hear(version, table);
             }
         }

@@ -32,7 +32,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 /// Pause between a probe that has found a circle and the one that makes sure.
 const AGAIN: Duration = Duration::from_millis(20);
 /// How long another host may take to answer.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const RPC_TIMEOUT: Duration = Duration::from_millis(500);
 /// How many hosts a probe may pass.
 pub(super) const HOPS_MOST: u8 = 16;
 
@@ -178,7 +178,7 @@ impl Calls {
         if probe_deadlock().await {
             self.note_deadlock(Some(caller), callee, RequestId([0; 16]));
             let _ = cluster
-                .request_bytes(to, GrainRequest::cancel(number), ANSWER_PATIENCE)
+                .request_bytes(to, GrainRequest::cancel(number), RPC_TIMEOUT)
                 .await;
         }
     }
@@ -195,7 +195,7 @@ impl Calls {
 
     async fn probe_at(&self, cluster: &Handle, host: HostId, origin: GrainId, at: GrainId, hops: u8) -> bool {
         let answer = cluster
-            .request_bytes(host, GrainRequest::probe_deadlock(origin, at, hops), ANSWER_PATIENCE)
+            .request_bytes(host, GrainRequest::probe_deadlock(origin, at, hops), RPC_TIMEOUT)
             .await;
         answer.ok().and_then(|answer| decode::<bool>(&answer)).unwrap_or(false)
     }
@@ -259,7 +259,7 @@ impl Calls {
             .copied();
         if let Some((_, to, number)) = passed {
             let _ = cluster
-                .request_bytes(to, GrainRequest::cancel(number), ANSWER_PATIENCE)
+                .request_bytes(to, GrainRequest::cancel(number), RPC_TIMEOUT)
                 .await;
         }
     }

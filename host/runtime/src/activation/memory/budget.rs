@@ -250,14 +250,14 @@ impl Budget {
         fits(&self.measured, self.limits.bytes) || fits(&self.memories, self.limits.bytes / GRAINS_SHARE)
     }
 
-    /// Whether grains can come into memory within `patience`. Not while the budget is exhausted.
-    pub async fn is_relieved_within(&self, patience: Duration) -> bool {
+    /// Whether grains can come into memory within `timeout`. Not while the budget is exhausted.
+    pub async fn is_relieved_within(&self, timeout: Duration) -> bool {
         let relieved = async {
             while self.is_exhausted.load(Ordering::Relaxed) {
                 tokio::time::sleep(RELIEF_LOOK).await;
             }
         };
-        tokio::time::timeout(patience, relieved).await.is_ok()
+        tokio::time::timeout(timeout, relieved).await.is_ok()
     }
 
     /// Whether a running turn on a memory of `len` bytes has to end, since nothing else gives memory back.
