@@ -1,5 +1,6 @@
 //! `cargo xtask guests`: this repository's guests as wasm modules, in the `release` profile.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::work::run_quietly;
@@ -22,15 +23,16 @@ pub(crate) fn build(workspace: &Workspace) -> Result<(), String> {
     let guests = workspace.guests();
     let calls_another = |guest: &&Package| guests.iter().any(|other| guest.dependencies.contains(&other.name));
     let (callers, others): (Vec<&Package>, Vec<&Package>) = guests.iter().copied().partition(calls_another);
-    build_together(workspace, &others)?;
-    // cargo unites the features of all that it builds at a time: a caller would get its callee's export besides its
-    // own.
+    build_together(workspace, &others, &workspace.target)?;
+    // Cargo unifies the features of the packages in one build, so a caller would export its callee too. It also keeps only
+    // one variant of a cdylib per build directory, so in a shared one each build would invalidate the other.
+    let directory = workspace.target.join("guest-callers");
     callers
         .iter()
-        .try_for_each(|caller| build_together(workspace, &[caller]))
+        .try_for_each(|caller| build_together(workspace, &[caller], &directory))
 }
 
-fn build_together(workspace: &Workspace, guests: &[&Package]) -> Result<(), String> {
+fn build_together(workspace: &Workspace, guests: &[&Package], build_directory: &Path) -> Result<(), String> {
     let mut args = vec![
         "build",
         "--release",
@@ -46,7 +48,7 @@ fn build_together(workspace: &Workspace, guests: &[&Package]) -> Result<(), Stri
     let names: Vec<&str> = guests.iter().map(|guest| guest.name.as_str()).collect();
     run_quietly(
         &format!("guests for {GUEST_TARGET}: {}", names.join(", ")),
-        &mut workspace.cargo(&args),
+        workspace.cargo(&args).env("CARGO_BUILD_BUILD_DIR", build_directory),
     )
 }
 
