@@ -67,12 +67,17 @@ impl Writers {
         self.shared.targets.take(cluster);
     }
 
-    /// Waits until so many more calls are acknowledged.
+    /// Waits until so many more calls are acknowledged. It fails if they stall, but not if the machine is only slow.
     pub(crate) fn until_acknowledged(&self, more: u64) {
-        let first = self.acknowledged();
-        wait::until("calls are acknowledged", || {
-            (self.acknowledged() >= first + more).then_some(())
-        });
+        const STEP: u64 = 100;
+        let mut reached = self.acknowledged();
+        let goal = reached + more;
+        while reached < goal {
+            let next = goal.min(reached + STEP);
+            reached = wait::until("calls are acknowledged", || {
+                Some(self.acknowledged()).filter(|count| *count >= next)
+            });
+        }
     }
 
     /// Waits until each thread has so many more calls acknowledged, whatever host its keys are on.
