@@ -7,6 +7,18 @@ use serde_json::value::RawValue;
 
 use crate::grains::GrainAddress;
 
+reports! {
+    pub struct DeadLetterPage<D = DeadLetter> {
+        pub dead_letters: Vec<D>,
+        pub next: Option<String>,
+    }
+
+    /// How many dead letters were retried or dropped.
+    pub struct Resolved {
+        pub count: u64,
+    }
+}
+
 responses! {
     /// The lists may be shorter than their counts.
     pub struct Effects {
@@ -53,15 +65,5 @@ responses! {
         pub sender: Option<GrainAddress>,
         pub r#type: String,
         pub args: Option<Box<RawValue>>,
-    }
-
-    pub struct DeadLetterPage<D = DeadLetter> {
-        pub dead_letters: Vec<D>,
-        pub next: Option<String>,
-    }
-
-    /// How many dead letters were retried or dropped.
-    pub struct Resolved {
-        pub count: u64,
     }
 }

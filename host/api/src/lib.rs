@@ -1,6 +1,6 @@
 //! The JSON bodies of the HTTP API, shared by the routes and the command line. `docs/reference/http.md` specifies them.
 //!
-//! The command line also talks to hosts of other releases. So a response may lack any field or have unknown ones, and
+//! The command line also talks to hosts of other releases. So a response may lack fields or have unknown ones, and
 //! words such as states and codes are strings, not enums. A field that older hosts omit is an `Option` wherever its
 //! default value would mislead. A page is generic over its items, so that a client can keep unknown fields.
 //!
@@ -11,6 +11,15 @@ macro_rules! responses {
     ($($item:item)*) => {$(
         #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
         #[serde(default)]
+        $item
+    )*};
+}
+
+/// Declares responses from which a command concludes that it has succeeded. Their fields are required unless marked
+/// otherwise, so that another server's `{}` does not read as "nothing failed".
+macro_rules! reports {
+    ($($item:item)*) => {$(
+        #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
         $item
     )*};
 }
@@ -41,4 +50,20 @@ pub fn encode(body: &impl serde::Serialize) -> String {
     let mut text = serde_json::to_string(body).expect("strings, numbers and valid JSON can be serialized");
     text.shrink_to_fit();
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_str};
+
+    use super::*;
+
+    #[test]
+    fn an_empty_object_is_no_report_of_success() {
+        assert!(from_str::<states::ImportReport>("{}").is_err());
+        assert!(from_str::<modules::DryRunReport>("{}").is_err());
+        assert!(from_str::<modules::ModuleDetails<Vec<Value>, Vec<Value>>>("{}").is_err());
+        assert!(from_str::<effects::DeadLetterPage>("{}").is_err());
+        assert!(from_str::<effects::Resolved>("{}").is_err());
+    }
 }

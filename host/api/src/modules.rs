@@ -1,5 +1,33 @@
 //! `/v1/modules`: deployed types, their upgrades, and dry runs of a deploy.
 
+reports! {
+    /// `GET /v1/modules/{type}`. The parameters are the lists in the guest's description.
+    pub struct ModuleDetails<Methods: Default, Topics> {
+        #[serde(flatten)]
+        pub module: Module<Methods>,
+        #[serde(default)]
+        pub doc: String,
+        #[serde(default)]
+        pub version: u32,
+        #[serde(default)]
+        pub topics: Topics,
+        /// Oldest first.
+        pub revisions: Vec<Revision>,
+    }
+
+    pub struct DryRunReport {
+        pub r#type: String,
+        pub checked: u64,
+        pub complete: bool,
+        /// Why some grains were not checked.
+        pub skipped: Vec<String>,
+        pub failed: u64,
+        pub failures: Vec<UpgradeFailure>,
+        /// Null if the module's SDK does not report dropped fields.
+        pub drops: Option<Vec<DroppedField>>,
+    }
+}
+
 responses! {
     pub struct ModuleList {
         pub modules: Vec<Module>,
@@ -23,17 +51,6 @@ responses! {
         pub name: String,
         pub kind: String,
         pub params: Vec<String>,
-    }
-
-    /// `GET /v1/modules/{type}`. The parameters are the lists in the guest's description.
-    pub struct ModuleDetails<Methods: Default, Topics> {
-        #[serde(flatten)]
-        pub module: Module<Methods>,
-        pub doc: String,
-        pub version: u32,
-        pub topics: Topics,
-        /// Oldest first.
-        pub revisions: Vec<Revision>,
     }
 
     pub struct Revision {
@@ -68,18 +85,6 @@ responses! {
         pub revision: u32,
         pub code: String,
         pub reason: String,
-    }
-
-    pub struct DryRunReport {
-        pub r#type: String,
-        pub checked: u64,
-        pub complete: bool,
-        /// Why some grains were not checked.
-        pub skipped: Vec<String>,
-        pub failed: u64,
-        pub failures: Vec<UpgradeFailure>,
-        /// Null if the module's SDK does not report dropped fields.
-        pub drops: Option<Vec<DroppedField>>,
     }
 
     pub struct DroppedField {

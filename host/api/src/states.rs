@@ -1,12 +1,14 @@
 //! Whole states and their past: imports, `/v1/history` and `/v1/restore`.
 
-responses! {
+reports! {
     pub struct ImportReport {
         pub imported: u64,
         pub skipped: u64,
         pub failures: Vec<ImportFailure>,
     }
+}
 
+responses! {
     pub struct ImportFailure {
         /// Counted from 1 within the request.
         pub line: u64,
