@@ -279,7 +279,8 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Failure>
 
 /// A problem document in words for a person.
 fn problem(status: StatusCode, text: &str) -> String {
-    let Ok(problem) = parse::<Problem<'_>>(text) else {
+    // A proxy may answer with JSON of its own.
+    let Some(problem) = parse::<Problem<'_>>(text).ok().filter(|it| !it.code.is_empty()) else {
         return format!("the host returned {status}: {text}");
     };
     let error: Value = problem
@@ -319,6 +320,12 @@ mod tests {
     fn who_lacks_a_token_learns_where_it_goes() {
         let said = problem(StatusCode::UNAUTHORIZED, r#"{"code": "unauthenticated"}"#);
         assert!(said.contains("GRANARY_TOKEN"), "{said}");
+    }
+
+    #[test]
+    fn another_servers_error_is_shown_as_it_came() {
+        let said = problem(StatusCode::BAD_GATEWAY, r#"{"message": "no upstream"}"#);
+        assert!(said.contains("502") && said.contains("no upstream"), "{said}");
     }
 
     #[test]
