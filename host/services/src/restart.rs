@@ -101,7 +101,7 @@ impl RestartService {
             }),
             Ok(Err(why)) => Err(refused(why)),
             Err(RpcError::Transport(CallError::NotSent(why))) => {
-                let detail = format!("host {host} refused to restart: {why}");
+                let detail = format!("cannot reach host {host} to restart it: {why}");
                 Err(CallFailure::before(Code::NoQuorum, detail))
             }
             Err(RpcError::Transport(CallError::Unknown(why))) => {
