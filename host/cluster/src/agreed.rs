@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::commands::Edited;
 use super::handle::Handle;
-use super::rpc::Rpc;
+use super::rpc::{Rpc, RpcError, RpcResult};
 
 /// Upper limit of the random pause between tries when others edit, too; doubles each time. Hosts that paused alike
 /// would take the table from each other for as long as they try.
@@ -87,7 +87,7 @@ impl AgreedTable {
         let responses = self.cluster.request_all(peers, request, timeout).join_all().await;
         responses
             .into_iter()
-            .filter_map(|(host, response)| Some((host, response.ok()?)))
+            .filter_map(|(host, response)| Some((host, logged::<R>(host, response)?)))
             .collect()
     }
 
@@ -95,8 +95,15 @@ impl AgreedTable {
     pub async fn poll<R: Rpc>(&self, hosts: &BTreeSet<HostId>, request: &R, timeout: Duration) -> Option<R::Response> {
         let peers: Vec<_> = hosts.iter().filter(|host| **host != self.me).collect();
         let peer = peers[self.polls.fetch_add(1, Ordering::Relaxed).checked_rem(peers.len())?];
-        self.cluster.request(*peer, request, timeout).await.ok()
+        logged::<R>(*peer, self.cluster.request(*peer, request, timeout).await)
     }
+}
+
+/// A failure needs no handling, because the next poll makes up for it.
+fn logged<R: Rpc>(host: HostId, response: RpcResult<R>) -> Option<R::Response> {
+    let rpc = std::any::type_name::<R>();
+    let log = |error: &RpcError| tracing::debug!(%host, rpc, ?error, "cannot exchange a replicated table");
+    response.inspect_err(log).ok()
 }
 
 /// The ID under which the table of this name is stored.
