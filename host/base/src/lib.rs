@@ -1,4 +1,4 @@
-//! Process-level utilities shared by the host crates: clocks, threads, metrics, traces, and the log and audit writers.
+//! Process-level utilities shared by the host crates: clocks, threads, permits, metrics, traces, and the log and audit writers.
 //!
 //! Every other host crate is rebuilt when this one changes, so only code that several of them need belongs here.
 
@@ -7,6 +7,7 @@ pub mod cgroup;
 pub mod child;
 pub mod clock;
 pub mod duration;
+pub mod fair_permits;
 pub mod outlet;
 pub mod spans;
 pub mod telemetry;
