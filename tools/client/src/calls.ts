@@ -2,7 +2,8 @@
 
 import type { Connection, Message, Operation } from './connection.js';
 import { disconnected, GranaryError, type Problem } from './error.js';
-import { after, backoffMs, type Timer } from './timers.js';
+import { CallQueue, type QueuedCall } from './queue.js';
+import { after, type Timer } from './timers.js';
 
 export interface CallOptions {
   /** The time for all attempts together, by default 60 s. Keep it below the type's idempotency window. */
@@ -22,29 +23,35 @@ export interface Target {
 
 const DEFAULT_TIMEOUT_MS = 60_000;
 /** The host closes the connection at a message above 1 MiB, which would interrupt all other requests too. */
-const MAX_REQUEST_BYTES = 1024 * 1024 - 32;
+const MAX_REQUEST_BYTES = 1024 * 1024 - 64;
 
-export class Call implements Operation {
+export class Call implements Operation, QueuedCall {
   readonly result: Promise<unknown>;
+  readonly retries: boolean;
   readonly #connection: Connection;
   readonly #request: string;
   readonly #key: string | undefined;
-  readonly #retries: boolean;
+  readonly #queue: CallQueue;
   readonly #deadline: Timer;
   #resolve!: (value: unknown) => void;
   #reject!: (error: GranaryError) => void;
   /** The ID of the attempt in flight. */
   #id: number | undefined;
-  #backoff: Timer | undefined;
-  #failures = 0;
-  #lastProblem: Problem | undefined;
   /** An earlier attempt may have committed. */
   #inDoubt = false;
 
-  constructor(connection: Connection, target: Target, method: string, args: unknown, options: CallOptions) {
+  /** A call joins its grain's queue, unless it is given another. */
+  constructor(
+    connection: Connection,
+    target: Target,
+    method: string,
+    args: unknown,
+    options: CallOptions,
+    queue?: CallQueue,
+  ) {
     this.#connection = connection;
-    this.#retries = options.retry ?? true;
-    this.#key = options.idempotencyKey ?? (this.#retries ? randomKey() : undefined);
+    this.retries = options.retry ?? true;
+    this.#key = options.idempotencyKey ?? (this.retries ? randomKey() : undefined);
     // Serialized once: a retry must have the same arguments even if the caller has changed the object since.
     this.#request = encode({ op: 'call', ...target, method, args, idempotency_key: this.#key, read: options.read });
     this.result = new Promise((resolve, reject) => {
@@ -53,7 +60,7 @@ export class Call implements Operation {
     });
     const timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#deadline = after(timeoutMs, () => {
-      const last = connection.problem ?? this.#lastProblem;
+      const last = connection.problem ?? this.#queue.problem;
       const cause = last ? `; last error: ${last.detail ?? last.code}` : '';
       this.fail({
         code: 'deadline',
@@ -61,49 +68,54 @@ export class Call implements Operation {
         retryable: true,
       });
     });
+    this.#queue = queue ?? CallQueue.of(connection, target.type, target.key);
+    this.#queue.add(this);
     connection.add(this);
   }
 
   start(): void {
-    this.#id = this.#connection.send(this, this.#request);
+    this.#queue.advance();
+  }
+
+  send(previousId: number | undefined): number {
+    const isChained = previousId !== undefined && this.#connection.hostFeatures.includes('after');
+    const request = isChained ? `{"after":${previousId},${this.#request.slice(1)}` : this.#request;
+    this.#id = this.#connection.send(this, request);
+    return this.#id;
   }
 
   receive(message: Message): void {
     if (message.op === 'result') {
-      this.#finish();
+      this.#finish(true);
       this.#resolve(message.value);
     } else if (message.op === 'error') {
       const problem = message.error;
       this.#id = undefined;
-      this.#lastProblem = problem;
       this.#inDoubt ||= problem.committed === 'unknown';
-      if (this.#retries && this.#connection.canRetry(problem)) {
-        this.#backoff = after(backoffMs(this.#failures++), () => this.start());
-      } else {
-        this.fail(problem);
-      }
+      if (this.retries && this.#connection.canRetry(problem)) this.#queue.retry(this, problem);
+      else this.fail(problem, true);
     }
   }
 
   interrupt(): void {
-    clearTimeout(this.#backoff);
+    this.#queue.interrupt();
     if (this.#id === undefined) return;
     this.#id = undefined;
     this.#inDoubt = true;
-    if (!this.#retries) this.fail(disconnected('the connection ended before the reply'));
+    if (!this.retries) this.fail(disconnected('the connection ended before the reply'));
   }
 
-  fail(problem: Problem): void {
+  fail(problem: Problem, wasAnswered = false): void {
     // A refusal of the last attempt says nothing about the earlier ones.
     const isUnknown = (this.#inDoubt || this.#id !== undefined) && problem.committed !== 'yes';
-    this.#finish();
+    this.#finish(wasAnswered);
     this.#reject(new GranaryError(isUnknown ? { ...problem, committed: 'unknown' } : problem, this.#key));
   }
 
-  #finish(): void {
+  #finish(wasAnswered: boolean): void {
     clearTimeout(this.#deadline);
-    clearTimeout(this.#backoff);
     this.#connection.remove(this, this.#id);
+    this.#queue.remove(this, wasAnswered);
   }
 }
 

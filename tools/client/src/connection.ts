@@ -36,6 +36,7 @@ export interface Message {
   cursor?: string;
   missed?: number;
   expires_in_ms?: number;
+  features?: string[];
   error: Problem;
 }
 
@@ -64,6 +65,8 @@ export class Connection {
   status: Status = 'connecting';
   /** Why the connection is not open. */
   problem: Problem | undefined;
+  /** The additions to the protocol that the current host knows. */
+  hostFeatures: readonly string[] = [];
   readonly #options: ConnectionOptions;
   readonly #urls: string[];
   readonly #WebSocket: SocketConstructor;
@@ -134,6 +137,13 @@ export class Connection {
     return typeof this.#options.token === 'function';
   }
 
+  /** Whether the host has rejected the token, or the lack of one. */
+  #isRefusal({ code, detail }: Problem): boolean {
+    // Hosts of release b32cbec report an `auth` that arrives too late as a missing token.
+    const wasLate = this.#options.token !== undefined && detail?.startsWith('this host requires a token');
+    return !wasLate && (code === 'unauthenticated' || code === 'forbidden');
+  }
+
   /** The first message. Without a token, a ping shows whether the host accepts the connection. */
   async #greeting(): Promise<string> {
     const source = this.#options.token;
@@ -174,10 +184,10 @@ export class Connection {
     if (this.status === 'open') this.#expectMessage(SILENCE_TIMEOUT_MS);
     const { op, id } = message;
     if (op === 'close' || (id === AUTH_ID && op === 'error')) {
-      const isRefusal = ['unauthenticated', 'forbidden'].includes(message.error.code);
-      if (isRefusal && !this.#renews()) this.close(message.error);
+      if (this.#isRefusal(message.error) && !this.#renews()) this.close(message.error);
       else this.#reconnect(message.error);
     } else if (id === AUTH_ID && op === 'ok') {
+      this.hostFeatures = message.features ?? [];
       this.#authenticated(message.expires_in_ms);
     } else if (id !== undefined) {
       const operation = this.#sent.get(id);

@@ -3,6 +3,7 @@
 import { Call, type CallOptions, type Target } from './calls.js';
 import type { Connection } from './connection.js';
 import { GranaryError } from './error.js';
+import { CallQueue } from './queue.js';
 import {
   report,
   type Stream,
@@ -131,7 +132,10 @@ export class Grain<T extends GrainType> {
     // A call and not a live read, whose values are limited in size while the host is short of memory.
     const read = (): void => {
       let wanted = true;
-      const call = new Call(this.#connection, this.#target, method, undefined, { timeoutMs: Infinity, read: 'fresh' });
+      // It may be retried forever, so the grain's other calls must not wait behind it.
+      const queue = new CallQueue(this.#connection);
+      const options = { timeoutMs: Infinity, read: 'fresh' } as const;
+      const call = new Call(this.#connection, this.#target, method, undefined, options, queue);
       current = {
         close: () => {
           wanted = false;

@@ -97,6 +97,59 @@ test('a retryable error is retried, and a later refusal does not hide that it ma
   await assert.rejects(call, { code: 'forbidden', committed: 'unknown', idempotencyKey: 'k' });
 });
 
+/** Answers the calls from `socket.sent[from]` on as a host does, and returns the next `from`. */
+function serve(socket, from, admits, ran, refused = new Set()) {
+  for (; from < socket.sent.length; from++) {
+    const { id, after, args } = socket.sent[from];
+    const runs = !refused.has(after) && admits();
+    if (runs) ran.push(args.n);
+    else refused.add(id);
+    socket.emit('message', { id, ...(runs ? { op: 'result' } : { op: 'error', ...problem('quota', 'no', true) }) });
+  }
+  return from;
+}
+
+for (const [name, features, admits] of [
+  ['a host that refuses every seventh', ['after'], (count) => count % 7 !== 0],
+  ['an older host that refuses a run of them', undefined, (count) => count <= 200 || count > 305],
+]) {
+  test(`calls keep their order on ${name}`, async () => {
+    const { client } = connect();
+    const numbers = Array.from({ length: 300 }, (_, n) => n);
+    const calls = numbers.map((n) => client.grain('chat', 'lobby').call('edit', { n }));
+    const socket = await accept({ features });
+    assert.equal(socket.sent.length, 301, 'they are pipelined');
+    const ran = [];
+    let count = 0;
+    for (let from = 1, waited = 0; ran.length < 300 && waited < 50_000; waited += 100) {
+      from = serve(socket, from, () => admits(++count), ran);
+      await pass(100);
+    }
+    assert.deepEqual(ran, numbers);
+    await Promise.all(calls);
+    assert.ok(socket.sent.length < 1300, `${socket.sent.length} attempts`);
+    assert.equal(
+      socket.sent.some((call) => 'after' in call),
+      features !== undefined,
+    );
+  });
+}
+
+test('a refused call holds back only its own grain, and only until it is given up', async () => {
+  const { client, room } = connect();
+  const socket = await accept({ features: ['after'] });
+  const first = assert.rejects(room.call('first', {}, { timeoutMs: 20 }), /last error: mailbox_full/);
+  socket.reply('error', problem('mailbox_full', 'no', true));
+  room.call('second');
+  client.grain('chat', 'other').call('elsewhere');
+  const methods = () => socket.sent.slice(1).map(({ method }) => method);
+  assert.deepEqual(methods(), ['first', 'elsewhere']);
+  await pass(20);
+  await first;
+  await pass(80);
+  assert.deepEqual([methods(), socket.sent.at(-1).after], [['first', 'elsewhere', 'second'], undefined]);
+});
+
 test('a call that times out says whether it was sent, and is not sent later', async () => {
   const { room } = connect();
   const unsent = assert.rejects(room.call('say', {}, { timeoutMs: 500 }), { code: 'deadline', committed: 'no' });
@@ -217,6 +270,21 @@ test('a refused fixed token closes the client', async () => {
   await assert.rejects(room.call('say'), { code: 'unauthenticated' });
   await pass(60_000);
   assert.deepEqual([client.status, sockets.length], ['closed', 1]);
+});
+
+test('a fixed token that arrived too late is sent again', async () => {
+  const older = { code: 'unauthenticated', detail: 'this host requires a token: send it at once' };
+  for (const error of [problem('slow_client', 'no', true).error, older]) {
+    const { client } = connect({ token: 'valid' });
+    await settle();
+    sockets.at(-1).emit('message', { op: 'close', error });
+    assert.deepEqual([(await accept()).sent[0].token, client.status], ['valid', 'open']);
+    client.close();
+  }
+  const { client } = connect();
+  await settle();
+  sockets.at(-1).emit('message', { op: 'close', error: older });
+  assert.equal(client.status, 'closed', 'without a token, it is a refusal');
 });
 
 test('reconnections back off with jitter up to 5 s, and end with the client', async (context) => {

@@ -1,0 +1,114 @@
+// The calls to one grain, which keep their order across reconnections and retries.
+//
+// Calls are pipelined, and each names the one before it in `after`. If the host refuses one with a retryable error, it
+// therefore refuses all that are already on their way behind it, and the queue sends them again from the first.
+
+import type { Connection } from './connection.js';
+import type { Problem } from './error.js';
+import { after, backoffMs, type Timer } from './timers.js';
+
+export interface QueuedCall {
+  /** Whether the call is sent again after a retryable error. */
+  readonly retries: boolean;
+  /** Sends an attempt and returns its ID. */
+  send(previousId: number | undefined): number;
+}
+
+const queues = new WeakMap<Connection, Map<string, CallQueue>>();
+
+export class CallQueue {
+  /** The error that has made the calls wait. */
+  problem: Problem | undefined;
+  readonly #connection: Connection;
+  readonly #onEmpty: (() => void) | undefined;
+  /** In the order of their creation. */
+  readonly #calls = new Set<QueuedCall>();
+  readonly #inFlight = new Set<QueuedCall>();
+  #unsent = new Set<QueuedCall>();
+  #previousId: number | undefined;
+  /** A call has to be sent again, so nothing is sent until the attempts in flight have ended. */
+  #isRewinding = false;
+  /** The most calls in flight. It restarts at one after an error, or a long queue would be refused over and over. */
+  #window = Infinity;
+  #backoff: Timer | undefined;
+  #failures = 0;
+
+  constructor(connection: Connection, onEmpty?: () => void) {
+    this.#connection = connection;
+    this.#onEmpty = onEmpty;
+  }
+
+  /** A grain's queue, which exists for as long as it has calls. */
+  static of(connection: Connection, type: string, key: string): CallQueue {
+    const byGrain = queues.get(connection) ?? new Map<string, CallQueue>();
+    queues.set(connection, byGrain);
+    const name = `${type}/${key}`;
+    const queue = byGrain.get(name) ?? new CallQueue(connection, () => byGrain.delete(name));
+    byGrain.set(name, queue);
+    return queue;
+  }
+
+  add(call: QueuedCall): void {
+    this.#calls.add(call);
+    this.#unsent.add(call);
+  }
+
+  /** Sends the calls whose turn it is. */
+  advance(): void {
+    if (this.#connection.status !== 'open' || this.#backoff !== undefined) return;
+    if (this.#inFlight.size === 0) {
+      this.#previousId = undefined;
+      if (this.#isRewinding) this.#unsent = new Set(this.#calls);
+      this.#isRewinding = false;
+    }
+    for (const call of this.#unsent) {
+      if (this.#isRewinding || this.#inFlight.size >= this.#window) return;
+      this.#unsent.delete(call);
+      this.#inFlight.add(call);
+      // A call without retries would fail for good because of another's error.
+      if (call.retries) this.#previousId = call.send(this.#previousId);
+      else call.send(undefined);
+    }
+  }
+
+  /** A call's attempt has ended with a retryable error. */
+  retry(call: QueuedCall, problem: Problem): void {
+    this.#inFlight.delete(call);
+    if (!this.#isRewinding) {
+      this.problem = problem;
+      this.#isRewinding = true;
+      this.#window = 1;
+      this.#backoff = after(backoffMs(this.#failures++), () => {
+        this.#backoff = undefined;
+        this.advance();
+      });
+    }
+    this.advance();
+  }
+
+  /** The socket is gone. */
+  interrupt(): void {
+    clearTimeout(this.#backoff);
+    this.#backoff = undefined;
+    this.#inFlight.clear();
+    this.#isRewinding = true;
+  }
+
+  /** `wasAnswered` tells a call that has its outcome from one that was given up. */
+  remove(call: QueuedCall, wasAnswered: boolean): void {
+    if (!this.#calls.delete(call)) return;
+    this.#unsent.delete(call);
+    this.#inFlight.delete(call);
+    if (wasAnswered && !this.#isRewinding) {
+      this.problem = undefined;
+      this.#failures = 0;
+      this.#window++;
+    }
+    if (this.#calls.size > 0) {
+      this.advance();
+    } else {
+      clearTimeout(this.#backoff);
+      this.#onEmpty?.();
+    }
+  }
+}
