@@ -23,6 +23,9 @@ void *granary_buffer(void *old, size_t old_length, size_t align, size_t length);
 // Frees the host's buffers that are newer than `kept`.
 void granary_release(struct Buffer *kept);
 
+// A value as UTF-8 text in such a buffer, with U+FFFD for a lone surrogate. `at` is null if the conversion threw.
+Bytes granary_text(JSContext *ctx, JSValueConst value);
+
 // The object with the functions that src/runtime/host.ts declares.
 JSValue granary_host_object(JSContext *ctx);
 

@@ -3,7 +3,7 @@
 //     node build.mjs          prints the engine's path
 //     node build.mjs DIR      also copies it and its licences to DIR, for a release package
 //
-// This file has no dependencies, so that packaging and CI can run it in a checkout.
+// This file needs no packages, so that packaging and CI can run it in a checkout.
 
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -11,6 +11,7 @@ import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { PATCHES, patch } from './patches.mjs';
 
 /** The crate that carries QuickJS-ng's sources. Its build script is not run. */
 const CRATE = {
@@ -19,7 +20,17 @@ const CRATE = {
   sha256: 'a0204d8d85764c3e52c58764a91cfcd962d4f3eeb7cba6f37f570e86d4c3a940',
 };
 const ZIG_VERSION = '0.17.1';
-const OWN_SOURCES = ['internals.c', 'regexp.c', 'heap.c', 'exports.c', 'imports.c'];
+const OWN_SOURCES = [
+  'internals.c',
+  'regexp.c',
+  'heap.c',
+  'collector.c',
+  'utf8.c',
+  'json.c',
+  'decoder.c',
+  'exports.c',
+  'imports.c',
+];
 const QUICKJS_SOURCES = ['dtoa.c', 'libunicode.c'];
 const TARGET = ['-target', 'wasm32-wasi', '-O2', '-g0', '-mbulk-memory'];
 const COMPILE = [
@@ -44,7 +55,7 @@ const cache = path.resolve(process.env.GRANARY_ENGINE_CACHE || path.join(caches,
  */
 export function findEngine(packaged) {
   const sources = fs.readdirSync(here).filter((name) => /\.[ch]$/.test(name));
-  const name = `quickjs-${digest(sources.sort(), LINK)}.wasm`;
+  const name = `quickjs-${digest(sources.sort(), [LINK, PATCHES])}.wasm`;
   const found = [...packaged, cache].map((directory) => path.join(directory, name)).find(fs.existsSync);
   return found ?? build(path.join(cache, name));
 }
@@ -66,15 +77,19 @@ function build(engine) {
   return inScratch((scratch) => {
     const quickjs = fetchQuickjs(scratch);
     const zig = findZig(scratch);
+    const patched = patch(fs.readFileSync(path.join(quickjs, 'quickjs.c'), 'utf8'));
+    fs.writeFileSync(path.join(scratch, 'quickjs-patched.c'), patched);
+    const includes = ['-I', quickjs, '-I', scratch];
     const objects = [...QUICKJS_SOURCES, ...OWN_SOURCES].map((source) => {
       const isOwn = OWN_SOURCES.includes(source);
       const file = path.join(isOwn ? here : quickjs, source);
       const headers = [...fs.readFileSync(file, 'utf8').matchAll(/#include "(\w+\.h)"/g)].map((match) => `${match[1]}`);
       const inputs = isOwn ? [source, ...headers.filter((header) => fs.existsSync(path.join(here, header)))] : [];
-      const object = path.join(cache, `${path.parse(source).name}-${digest(inputs, source)}.o`);
+      const hash = digest(inputs, source === 'internals.c' ? PATCHES : source);
+      const object = path.join(cache, `${path.parse(source).name}-${hash}.o`);
       if (!fs.existsSync(object)) {
         const output = path.join(scratch, path.basename(object));
-        step(`compiling ${source}`, [...zig, 'cc', ...COMPILE, '-I', quickjs, '-c', file, '-o', output]);
+        step(`compiling ${source}`, [...zig, 'cc', ...COMPILE, ...includes, '-c', file, '-o', output]);
         fs.renameSync(output, object);
       }
       return object;

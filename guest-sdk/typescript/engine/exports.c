@@ -4,8 +4,11 @@
 #include <string.h>
 
 #include "abi.h"
+#include "collector.h"
 #include "heap.h"
+#include "hooks.h"
 #include "internals.h"
+#include "utf8.h"
 
 #define EXPORT(name) __attribute__((export_name(name)))
 #define HANDLER(name, ...)                                                                                             \
@@ -14,10 +17,6 @@
 
 // Of the stack in linear memory. This much must run out before the host's native stack of 1 MiB does.
 #define STACK_BYTES (448 << 10)
-// Cyclic garbage that a small grain may hold between turns.
-#define GARBAGE_BYTES (4 << 10)
-// The growth at which QuickJS collects within a turn.
-#define TURN_GARBAGE_BYTES (256 << 10)
 
 struct Buffer {
     struct Buffer *next;
@@ -31,8 +30,6 @@ static JSContext *ctx;
 // The functions of handler.ts, in the order of its array.
 enum { DESCRIBE, CALL, SAVE, LOAD, CHECK, REJECTED, FUNCTIONS };
 static JSValue functions[FUNCTIONS];
-// Allocated bytes: in the base image, and above which a turn ends with a collection.
-static size_t frozen_bytes, collect_at;
 
 // `result<list<u8>, fault>`
 static struct Result {
@@ -54,7 +51,7 @@ static struct Result {
 
 // The extra byte terminates the text, as QuickJS's parsers need.
 EXPORT("cabi_realloc") void *granary_buffer(void *old, size_t old_length, size_t align, size_t length) {
-    struct Buffer *buffer = calloc(1, sizeof *buffer + length + 1);
+    struct Buffer *buffer = GRANARY_COLLECTING(calloc(1, sizeof *buffer + length + 1));
     buffer->next = granary_turn.buffers;
     granary_turn.buffers = buffer;
     return buffer->bytes;
@@ -66,12 +63,36 @@ void granary_release(struct Buffer *kept) {
     }
 }
 
+Bytes granary_text(JSContext *ctx, JSValueConst value) {
+    JSValue flat = JS_ToString(ctx, value);
+    if (JS_IsException(flat)) return (Bytes){0};
+    Units units = granary_units(flat);
+    size_t length = granary_utf8_length(units);
+    uint8_t *bytes = granary_buffer(NULL, 0, 1, length);
+    if (length == units.length && !units.is_wide) memcpy(bytes, units.at, length);
+    else granary_encode_utf8(units, bytes, length);
+    JS_FreeValue(ctx, flat);
+    return (Bytes){(char *)bytes, length};
+}
+
 // Consumes `value`.
 static Bytes to_bytes(JSValue value) {
-    Bytes bytes = {0};
-    if (!JS_IsUndefined(value)) bytes.at = JS_ToCStringLen(ctx, &bytes.length, value);
+    Bytes bytes = JS_IsUndefined(value) ? (Bytes){0} : granary_text(ctx, value);
     JS_FreeValue(ctx, value);
     return bytes;
+}
+
+// Consumes `json`, in which lone surrogates are escaped. Unlike `to_bytes` this does not copy ASCII, so a large state
+// is in memory only once.
+static Bytes to_json(JSValue json) {
+    Bytes bytes = {0};
+    if (!JS_IsUndefined(json)) bytes.at = JS_ToCStringLen(ctx, &bytes.length, json);
+    JS_FreeValue(ctx, json);
+    return bytes;
+}
+
+static JSValue from_json(const char *json, size_t length) {
+    return granary_decode_utf8(ctx, (const uint8_t *)json, length, false);
 }
 
 // The handler catches what scripts throw, so an exception here is one of the top-level code or of the SDK.
@@ -90,7 +111,7 @@ static struct Result *run(int function, int count, JSValue *args) {
     JSValue returned = checked(JS_Call(ctx, functions[function], JS_UNDEFINED, count, args));
     for (int i = 0; i < count; i++) JS_FreeValue(ctx, args[i]);
     if (!JS_IsObject(returned)) {
-        result.value = to_bytes(returned);
+        result.value = to_json(returned);
         return &result;
     }
     uint32_t kind, status;
@@ -109,33 +130,12 @@ static struct Result *run(int function, int count, JSValue *args) {
     return &result;
 }
 
-// Reference counting frees everything but cycles. Those are collected once the heap has grown by half, which is the
-// size of the grain's own objects here, so that its cost is amortized and a small grain stays small.
-static void collect_garbage(void) {
-    size_t allocated = granary_allocated(rt);
-    bool is_due = allocated > collect_at;
-    if (is_due) {
-        JS_RunGC(rt);
-        allocated = granary_allocated(rt);
-    }
-    size_t own = allocated > frozen_bytes ? allocated - frozen_bytes : 0;
-    size_t next = allocated + own / 2 + GARBAGE_BYTES;
-    if (is_due || next < collect_at) collect_at = next;
-    JS_SetGCThreshold(rt, collect_at + TURN_GARBAGE_BYTES);
-}
-
 static void end_turn(void) {
-    if (result.is_fault) {
-        JS_FreeCString(ctx, result.message.at);
-        JS_FreeCString(ctx, result.error.at);
-        JS_FreeCString(ctx, result.code.at);
-    } else {
-        JS_FreeCString(ctx, result.value.at);
-    }
+    if (!result.is_fault) JS_FreeCString(ctx, result.value.at);
     result = (struct Result){0};
     granary_release(NULL);
     granary_turn = (struct Turn){0};
-    collect_garbage();
+    granary_collect_if_due();
 }
 
 static void begin_turn(Bytes key, Bytes request_id) {
@@ -148,7 +148,7 @@ HANDLER(describe, void) { return &run(DESCRIBE, 0, NULL)->value; }
 HANDLER(call, char *key, size_t key_length, char *id, size_t id_length, char *method, size_t method_length, char *args,
     size_t args_length) {
     begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
-    JSValue values[] = {JS_NewStringLen(ctx, method, method_length), JS_NewStringLen(ctx, args, args_length)};
+    JSValue values[] = {JS_NewStringLen(ctx, method, method_length), from_json(args, args_length)};
     return run(CALL, 2, values);
 }
 
@@ -156,7 +156,7 @@ HANDLER(save, void) { return run(SAVE, 0, NULL); }
 
 HANDLER(load, char *key, size_t key_length, char *id, size_t id_length, uint32_t version, char *state, size_t length) {
     begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
-    return run(LOAD, 2, (JSValue[]){JS_NewUint32(ctx, version), JS_NewStringLen(ctx, state, length)});
+    return run(LOAD, 2, (JSValue[]){JS_NewUint32(ctx, version), from_json(state, length)});
 }
 
 HANDLER(check, char *key, size_t key_length, char *id, size_t id_length) {
@@ -207,7 +207,7 @@ void granary_initialize(const uint8_t *bytecode, size_t bytecode_length, const c
     JSValue handler = JS_GetPropertyStr(ctx, host, "handler");
     for (int i = 0; i < FUNCTIONS; i++) functions[i] = checked(JS_GetPropertyUint32(ctx, handler, i));
     granary_freeze(ctx);
-    frozen_bytes = granary_allocated(rt);
+    granary_start_collector(rt);
     end_turn();
     granary_seal_heap();
 }

@@ -8,13 +8,19 @@
 //     -4   in a free chunk, the size again
 //
 // No two free chunks touch, and none touches `top`.
+//
+// The memory's limit is unknown until the host refuses to grow it. An allocation at which QuickJS can collect garbage
+// (hooks.h) then does so and tries again. For all others, a reserve is kept above `top`: once that cannot be refilled,
+// the next allocation that can collect does.
 
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "collector.h"
 #include "heap.h"
+#include "hooks.h"
 
 enum { IN_USE = 1, PREVIOUS_FREE = 2, FLAGS = 7 };
 enum { HEADER = 4, SMALLEST = 16, WASM_PAGE = 65536 };
@@ -22,6 +28,8 @@ enum { HEADER = 4, SMALLEST = 16, WASM_PAGE = 65536 };
 enum { EXACT_SIZES = 512, BINS = 160 };
 // Up to this length a loop is faster than `memory.fill`, which calls the host.
 enum { SHORT = 256 };
+// The reserve is this many bytes, and this fraction of the grain's own heap.
+enum { RESERVE_BYTES = 8 << 10, RESERVE_DIVISOR = 32 };
 
 typedef struct Chunk {
     uint32_t head;
@@ -30,8 +38,12 @@ typedef struct Chunk {
 
 extern char __heap_base;
 
+bool granary_may_collect;
+
 static struct {
-    char *top;
+    // Where the heap ends, and where it ended in the base image.
+    char *top, *sealed_top;
+    bool lacks_reserve;
     uint32_t occupied[BINS / 32];
     Chunk *bins[BINS];
 } heap;
@@ -103,13 +115,40 @@ static Chunk *find(uint32_t size) {
     return NULL;
 }
 
+static uint64_t room(void) { return (uint64_t)__builtin_wasm_memory_size(0) * WASM_PAGE - (uintptr_t)heap.top; }
+
+static bool make_room(uint64_t bytes) {
+    return bytes <= room() || __builtin_wasm_memory_grow(0, (bytes - room() + WASM_PAGE - 1) / WASM_PAGE) != SIZE_MAX;
+}
+
+static void refill_reserve(void) {
+    uint32_t reserve = RESERVE_BYTES + (heap.top > heap.sealed_top ? heap.top - heap.sealed_top : 0) / RESERVE_DIVISOR;
+    if (!heap.sealed_top || room() >= reserve || heap.lacks_reserve) return;
+    // After a collection, three quarters of the room may be used before the next. So a heap that fills up with live
+    // objects is collected a few times, and not at every allocation.
+    if (granary_uncollected() < 3 * room() + RESERVE_BYTES / 2 || make_room(reserve)) return;
+    heap.lacks_reserve = true;
+    while ((reserve /= 2) >= WASM_PAGE / 2) make_room(room() + reserve);
+}
+
+static bool raise_top(uint32_t bytes) {
+    if (!make_room(bytes)) return false;
+    heap.top += bytes;
+    refill_reserve();
+    return true;
+}
+
+// Returns whether this allocation may collect, which it may only once. Finalizers allocate too.
+static bool collect(void) {
+    if (!granary_may_collect) return false;
+    granary_may_collect = heap.lacks_reserve = false;
+    return granary_collect();
+}
+
 // Traps when memory runs out, so that the host undoes the turn and reports its limit. A script could catch an exception
 // and commit a half-made change.
-static void raise_top(uint32_t bytes) {
-    uint64_t end = (uint64_t)(uintptr_t)heap.top + bytes, pages = (end + WASM_PAGE - 1) / WASM_PAGE;
-    size_t present = __builtin_wasm_memory_size(0);
-    if (pages > present && __builtin_wasm_memory_grow(0, pages - present) == SIZE_MAX) __builtin_trap();
-    heap.top += bytes;
+static void collect_or_trap(void) {
+    if (!collect()) __builtin_trap();
 }
 
 static uint32_t chunk_size(size_t length) {
@@ -121,13 +160,23 @@ __attribute__((constructor)) static void start(void) {
     heap.top = (char *)(((uintptr_t)&__heap_base + 7) & ~7) + HEADER;
 }
 
-void *malloc(size_t length) {
-    uint32_t size = chunk_size(length);
+static void *allocate(uint32_t size) {
     Chunk *chunk = find(size);
     if (chunk) return use(chunk, size, take(chunk));
     chunk = (Chunk *)heap.top;
-    raise_top(size);
-    return use(chunk, size, size);
+    if (raise_top(size)) return use(chunk, size, size);
+    // `find` looks at only the first chunk of the bin whose chunks may be too small.
+    for (chunk = heap.bins[bin_of(size)]; chunk; chunk = chunk->next) {
+        if (size_of(chunk) >= size) return use(chunk, size, take(chunk));
+    }
+    return NULL;
+}
+
+void *malloc(size_t length) {
+    if (heap.lacks_reserve) collect();
+    void *block;
+    while (!(block = allocate(chunk_size(length)))) collect_or_trap();
+    return block;
 }
 
 void *calloc(size_t count, size_t size) {
@@ -152,10 +201,9 @@ void free(void *block) {
     insert(chunk, size);
 }
 
-void *realloc(void *block, size_t length) {
-    if (!block) return malloc(length);
+static void *resize(void *block, uint32_t wanted) {
     Chunk *chunk = chunk_of(block);
-    uint32_t size = size_of(chunk), wanted = chunk_size(length);
+    uint32_t size = size_of(chunk);
     Chunk *after = chunk_at(chunk, size);
     if (wanted <= size) {
         if (size - wanted < SMALLEST) return block;
@@ -166,18 +214,29 @@ void *realloc(void *block, size_t length) {
         return block;
     }
     if ((char *)after == heap.top) {
-        raise_top(wanted - size);
-        return use(chunk, wanted, wanted);
+        if (raise_top(wanted - size)) return use(chunk, wanted, wanted);
+    } else if (!(after->head & IN_USE) && size + size_of(after) >= wanted) {
+        return use(chunk, wanted, size + take(after));
     }
-    if (!(after->head & IN_USE) && size + size_of(after) >= wanted) return use(chunk, wanted, size + take(after));
-    void *moved = memcpy(malloc(length), block, size - HEADER);
+    void *moved = allocate(wanted);
+    if (!moved) return NULL;
+    memcpy(moved, block, size - HEADER);
     free(block);
     return moved;
+}
+
+void *realloc(void *block, size_t length) {
+    if (!block) return malloc(length);
+    if (heap.lacks_reserve) collect();
+    void *resized;
+    while (!(resized = resize(block, chunk_size(length)))) collect_or_trap();
+    return resized;
 }
 
 size_t malloc_usable_size(void *block) { return block ? size_of(chunk_of(block)) - HEADER : 0; }
 
 void granary_seal_heap(void) {
+    heap.sealed_top = heap.top;
     for (uint32_t bin = 0; bin < BINS; bin++) {
         for (Chunk *chunk; (chunk = heap.bins[bin]);) chunk->head = take(chunk) | IN_USE;
     }

@@ -5,7 +5,11 @@
 #include <wasi/api.h>
 
 #include "abi.h"
+#include "decoder.h"
+#include "hooks.h"
 #include "internals.h"
+#include "json.h"
+#include "utf8.h"
 
 #define IMPORT(module, name) __attribute__((import_module("granary:grain/" module "@0.1.0"), import_name(name)))
 #define NATIVE(name) static JSValue name(JSContext *ctx, JSValueConst self, int argc, JSValueConst *argv)
@@ -83,18 +87,11 @@ void granary_abort(const char *message, size_t length) {
     __builtin_trap();
 }
 
-// A string as UTF-8, in a buffer that lives until the native function returns. A lone surrogate, which the host would
-// refuse, becomes U+FFFD.
+// The buffer lives until the native function returns.
 static Bytes text(JSContext *ctx, JSValueConst value) {
-    size_t length;
-    const char *encoded = JS_ToCStringLen(ctx, &length, value);
-    if (!encoded) __builtin_trap();
-    uint8_t *copy = memcpy(granary_buffer(NULL, 0, 1, length), encoded, length);
-    JS_FreeCString(ctx, encoded);
-    for (size_t i = 0; i + 2 < length; i++) {
-        if (copy[i] == 0xED && copy[i + 1] >= 0xA0) memcpy(copy + i, "\xEF\xBF\xBD", 3);
-    }
-    return (Bytes){(char *)copy, length};
+    Bytes encoded = granary_text(ctx, value);
+    if (!encoded.at) __builtin_trap();
+    return encoded;
 }
 
 static Bytes bytes(JSContext *ctx, JSValueConst array) {
@@ -109,7 +106,9 @@ static int64_t integer(JSContext *ctx, JSValueConst value) {
     return number;
 }
 
-static JSValue string(JSContext *ctx, Bytes bytes) { return JS_NewStringLen(ctx, bytes.at ?: "", bytes.length); }
+static JSValue string(JSContext *ctx, Bytes bytes) {
+    return granary_decode_utf8(ctx, (const uint8_t *)bytes.at, bytes.length, false);
+}
 
 static JSValue failure(JSContext *ctx, Bytes code, Bytes message, JSValue error) {
     return JS_NewArrayFrom(ctx, 3, (JSValue[]){string(ctx, code), string(ctx, message), error});
@@ -263,12 +262,30 @@ NATIVE(math_random) {
     return JS_NewFloat64(ctx, ((bits ^ bits >> 31) >> 11) * 0x1p-53);
 }
 
-NATIVE(encode_utf8) {
-    Bytes encoded = text(ctx, argv[0]);
-    return JS_NewUint8ArrayCopy(ctx, (const uint8_t *)encoded.at, encoded.length);
+static void *reallocate(JSRuntime *rt, void *opaque, void *block, size_t size) {
+    return GRANARY_COLLECTING(js_realloc_rt(rt, block, size));
 }
 
-NATIVE(decode_utf8) { return string(ctx, bytes(ctx, argv[0])); }
+NATIVE(encode_utf8) {
+    JSValue flat = JS_ToString(ctx, argv[0]);
+    if (JS_IsException(flat)) return flat;
+    size_t length = granary_utf8_length(granary_units(flat));
+    uint8_t *encoded = reallocate(JS_GetRuntime(ctx), NULL, NULL, length + 1);
+    granary_encode_utf8(granary_units(flat), encoded, length);
+    JS_FreeValue(ctx, flat);
+    return JS_NewUint8Array(ctx, encoded, length, reallocate, NULL, false);
+}
+
+NATIVE(decode_utf8) {
+    Bytes encoded = bytes(ctx, argv[0]);
+    return granary_decode_utf8(ctx, (const uint8_t *)encoded.at, encoded.length, JS_ToBool(ctx, argv[1]));
+}
+
+NATIVE(parse_exactly) { return granary_parse_exactly(ctx, argv[0]); }
+
+NATIVE(plan) { return JS_NewUint32(ctx, (uintptr_t)granary_plan(ctx, argv[0], argv[1], argv[2], argv[3])); }
+
+NATIVE(decode) { return granary_decode(ctx, (Plan *)(uintptr_t)integer(ctx, argv[0]), argv[1], argv[2]); }
 
 NATIVE(run_jobs) {
     JSContext *of_job;
@@ -323,7 +340,10 @@ static const struct {
     {"fillRandom", 1, fill_random},
     {"random", 0, math_random},
     {"encodeUtf8", 1, encode_utf8},
-    {"decodeUtf8", 1, decode_utf8},
+    {"decodeUtf8", 2, decode_utf8},
+    {"parseExactly", 1, parse_exactly},
+    {"plan", 4, plan},
+    {"decode", 3, decode},
     {"runJobs", 0, run_jobs},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},

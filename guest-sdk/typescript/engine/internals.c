@@ -1,11 +1,12 @@
-// QuickJS itself, unchanged, and the functions of internals.h. Compiling this file takes about a minute.
+// QuickJS with the changes of patches.mjs, and the functions of internals.h. Compiling this file takes about a minute.
 
 // Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
 // grain's allocations together. The macro has no other effect.
 #define __SANITIZE_ADDRESS__ 1
+#include "hooks.h"
 #include "padding.h"
 #define __builtin_frame_address(level) GRANARY_PADDING()
-#include "quickjs.c"
+#include "quickjs-patched.c"
 
 #include "internals.h"
 
@@ -62,6 +63,27 @@ void granary_freeze(JSContext *ctx) {
 }
 
 size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }
+
+bool granary_is_freeing(JSRuntime *rt) { return rt->gc_phase != JS_GC_PHASE_NONE; }
+
+JSValue granary_new_string(JSContext *ctx, Units *units) {
+    if (units->length > JS_STRING_LEN_MAX) return JS_ThrowRangeError(ctx, "invalid string length");
+    if (units->length == 0) return js_empty_string(ctx->rt);
+    JSString *string = js_alloc_string(ctx, units->length, units->is_wide);
+    if (!string) return JS_EXCEPTION;
+    units->at = strv(string);
+    if (!units->is_wide) str8(string)[units->length] = 0;
+    return JS_MKPTR(JS_TAG_STRING, string);
+}
+
+Units granary_units(JSValueConst flat) {
+    JSString *string = JS_VALUE_GET_STRING(flat);
+    return (Units){strv(string), string->len, string->is_wide_char};
+}
+
+JSValue granary_parse_bigint(JSContext *ctx, const char *digits) {
+    return js_atof(ctx, digits, NULL, 10, ATOD_INT_ONLY | ATOD_TYPE_BIG_INT);
+}
 
 JSValue granary_field_initializer(JSValueConst constructor) {
     if (JS_GetClassID(constructor) != JS_CLASS_BYTECODE_FUNCTION) return JS_UNDEFINED;

@@ -9,6 +9,25 @@ void granary_freeze(JSContext *ctx);
 // The bytes that the runtime has allocated.
 size_t granary_allocated(JSRuntime *rt);
 
+// Whether objects are being freed, which a collection must not interrupt.
+bool granary_is_freeing(JSRuntime *rt);
+
+// A string's UTF-16 code units, of two bytes each if it is wide, and otherwise of one.
+typedef struct {
+    void *at;
+    size_t length;
+    bool is_wide;
+} Units;
+
+// Allocates a string of this length and width, and sets `at` for the caller to fill it.
+JSValue granary_new_string(JSContext *ctx, Units *units);
+
+// The units of a result of `JS_ToString`.
+Units granary_units(JSValueConst flat);
+
+// Reads a decimal integer with an optional sign, up to the first other character.
+JSValue granary_parse_bigint(JSContext *ctx, const char *digits);
+
 // The function that initializes the fields which a class declares, or `undefined`.
 JSValue granary_field_initializer(JSValueConst constructor);
 

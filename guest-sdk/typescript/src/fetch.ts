@@ -74,5 +74,7 @@ export function encodeRequest(url: string, options: FetchOptions): [head: string
     at_most_once: options.atMostOnce,
     stream_to: options.streamTo?.name,
   };
-  return [JSON.stringify(head), body instanceof Uint8Array ? body : new TextEncoder().encode(body ?? '')];
+  // HTTP carries UTF-8, which has no lone surrogates.
+  const json = JSON.stringify(head, (_, value) => (typeof value === 'string' ? value.toWellFormed() : value));
+  return [json, body instanceof Uint8Array ? body : new TextEncoder().encode(body ?? '')];
 }

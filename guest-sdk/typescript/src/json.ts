@@ -1,19 +1,4 @@
-// JSON with exact integers, and with the values that schemas describe: dates, bytes, maps and sets.
-
-const MAY_HAVE_LONG_INTEGER = /(?:^|[[:,])\s*-?\d{16,}\s*(?:$|[,\]}])/;
-const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-
-/** Like `JSON.parse`, but an integer that a number cannot hold exactly becomes a bigint. */
-export function parseExactly(text: string): unknown {
-  if (!MAY_HAVE_LONG_INTEGER.test(text)) return JSON.parse(text);
-  // A key that the text does not contain marks the integers.
-  let marker = '$integer';
-  while (text.includes(marker)) marker += '$';
-  const marked = text.replace(STRING_OR_NUMBER, (token) =>
-    /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `{"${marker}":"${token}"}` : token,
-  );
-  return JSON.parse(marked, (_, value) => (typeof value?.[marker] === 'string' ? BigInt(value[marker]) : value));
-}
+// Writes JSON with exact integers, and with the values that schemas describe: dates, bytes, maps and sets.
 
 /** Like `JSON.stringify`, but also for bigints, bytes, maps and sets. `undefined` becomes `null`. */
 export function stringify(value: unknown): string {

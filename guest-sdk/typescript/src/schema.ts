@@ -62,8 +62,18 @@ export function hasBigint(schema: Schema): boolean {
 }
 
 export function decoder(root: Schema): Decoder {
+  return compiler(root)(root);
+}
+
+/** Makes the decoders of a schema and of its parts, each once. */
+export function compiler(root: Schema): Compile {
   const defined = new Map<string, Decoder>();
+  const compiled = new Map<Schema, Decoder>();
   const compile = (schema: Schema): Decoder => {
+    if (!compiled.has(schema)) compiled.set(schema, create(schema));
+    return compiled.get(schema) as Decoder;
+  };
+  const create = (schema: Schema): Decoder => {
     const { $ref, anyOf } = schema;
     if ($ref) return (json) => defined.get($ref)?.(json);
     if (anyOf) return union(anyOf, compile);
@@ -72,10 +82,10 @@ export function decoder(root: Schema): Decoder {
     return scalar(schema);
   };
   for (const [name, schema] of Object.entries(root.$defs ?? {})) defined.set(`#/$defs/${name}`, compile(schema));
-  return compile(root);
+  return compile;
 }
 
-type Compile = (schema: Schema) => Decoder;
+export type Compile = (schema: Schema) => Decoder;
 
 function expected(schema: Schema): string {
   if (schema.enum) return schema.enum.map((value) => JSON.stringify(value)).join(' or ');
@@ -142,9 +152,13 @@ function member(decode: Decoder, json: unknown, key: string | number): unknown {
   try {
     return decode(json);
   } catch (error) {
-    if (error instanceof Mismatch) error.path = (typeof key === 'number' ? `[${key}]` : `.${key}`) + error.path;
-    throw error;
+    throw within(error, key);
   }
+}
+
+export function within(error: unknown, key: string | number): unknown {
+  if (error instanceof Mismatch) error.path = (typeof key === 'number' ? `[${key}]` : `.${key}`) + error.path;
+  return error;
 }
 
 function union(alternatives: Schema[], compile: Compile): Decoder {

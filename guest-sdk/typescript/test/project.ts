@@ -1,4 +1,4 @@
-// Builds scripts as `granary build` does, each in a temporary project without a tsconfig.json.
+// Builds scripts as `granary build` does, each in a temporary project.
 
 import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
@@ -6,19 +6,28 @@ import os from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
+/** For a Lehmer generator, whose state is below 2^31 - 1 and not zero. */
+export const SEED = Number(BigInt(process.env.GRANARY_SEED ?? 1) % 2147483646n) + 1;
+
 const SDK = fileURLToPath(new URL('..', import.meta.url));
 const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'granary-sdk-')));
 process.on('exit', () => fs.rmSync(root, { recursive: true }));
 
 /** Returns the directory of the modules, or throws what the build printed. The first file is the script. */
 export function build(files: Record<string, string | Buffer>): string {
+  return buildWithOutput(files).modules;
+}
+
+export function buildWithOutput(files: Record<string, string | Buffer>): { modules: string; output: string } {
   const cwd = fs.mkdtempSync(path.join(root, 'project-'));
   fs.symlinkSync(path.join(SDK, 'node_modules'), path.join(cwd, 'node_modules'));
+  fs.mkdirSync(path.join(cwd, '.granary'));
+  fs.symlinkSync(SDK, path.join(cwd, '.granary/sdk'));
   for (const [name, content] of Object.entries(files)) fs.writeFileSync(path.join(cwd, name), content);
   const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8' });
   if (status !== 0) throw new Error(stderr);
-  return path.join(cwd, '.granary/modules');
+  return { modules: path.join(cwd, '.granary/modules'), output: stderr };
 }
 
 export function source(file: string): string {

@@ -1,7 +1,6 @@
 // Calls to other grains. They wait until the script has nothing else to do, and then leave together.
 
 import { CallError } from '../errors.ts';
-import { parseExactly } from '../json.ts';
 import type { Decoder } from '../schema.ts';
 import { host } from './host.ts';
 
@@ -42,7 +41,7 @@ export function drain(): void {
         resolve(decodeResult(`${call[0]}/${call[2]}`, reply));
         continue;
       }
-      const error = new CallError(reply[0], reply[1], reply[2] === undefined ? undefined : parseExactly(reply[2]));
+      const error = new CallError(reply[0], reply[1], reply[2] === undefined ? undefined : host.parseExactly(reply[2]));
       Object.defineProperty(error, 'stack', { get: () => origin.stack, configurable: true });
       reject(error);
     }
@@ -50,12 +49,12 @@ export function drain(): void {
 }
 
 function decodeResult(method: string, reply: string): unknown {
-  const json = parseExactly(reply);
+  const json = host.parseExactly(reply);
   const decode = resultDecoders.get(method);
   try {
     return decode ? decode(json) : json;
   } catch {
     // The callee has committed, so this must not look like a failure. It may be running another revision.
-    return json;
+    return host.parseExactly(reply);
   }
 }

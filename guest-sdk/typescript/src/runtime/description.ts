@@ -3,9 +3,11 @@
 import type { Class } from '../classes.ts';
 import { grainOptions, methodOptions, typeName } from '../decorators.ts';
 import { FetchResult } from '../fetch.ts';
-import { parseExactly, stringify } from '../json.ts';
-import { type Decoder, decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
+import { stringify } from '../json.ts';
+import { type Decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
 import { Topic } from '../topic.ts';
+import { nativeDecoder } from './decoders.ts';
+import { host } from './host.ts';
 
 /** A method with everything that a call needs, prepared once. */
 export interface Method {
@@ -19,7 +21,7 @@ export interface Method {
 export function prepareMethods(type: Class, { methods }: Signatures): Map<string, Method> {
   const prepared = methods.map(({ name, params, result }): [string, Method] => {
     const decoders = params.map(({ schema, required }): Decoder => {
-      const decode = decoder(schema);
+      const decode = nativeDecoder(schema);
       return required ? decode : (json) => (json === undefined ? json : decode(json));
     });
     if (methodOptions.get(type.prototype[name])?.isCallback) {
@@ -27,7 +29,7 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
         throw new TypeError(`the callback \`${name}\` needs a parameter for the result`);
       decoders.push((json) => new FetchResult(json as object));
     }
-    const parse = params.some(({ schema }) => hasBigint(schema)) ? parseExactly : JSON.parse;
+    const parse = params.some(({ schema }) => hasBigint(schema)) ? host.parseExactly : JSON.parse;
     const names = params.map((param) => param.name);
     return [name, { name, params: names, decoders, parse, stringify: isPlain(result) ? JSON.stringify : stringify }];
   });

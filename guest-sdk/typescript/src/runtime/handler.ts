@@ -4,9 +4,10 @@ import { type Class, nameClasses } from '../classes.ts';
 import { type GrainOptions, grainOptions, running, typeName } from '../decorators.ts';
 import { CallError, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
-import { decoder, Mismatch, type Signatures } from '../schema.ts';
+import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { drain, resultDecoders } from './calls.ts';
+import { nativeDecoder } from './decoders.ts';
 import { describe, type Method, prepareMethods } from './description.ts';
 import { host } from './host.ts';
 import { loadState, Refusal } from './load.ts';
@@ -54,7 +55,7 @@ export function start(exported: Record<string, Class>): void {
   grains.forEach((signatures, index) => {
     const found = exported[signatures.exported] as Class;
     for (const { name, result } of signatures.methods) {
-      resultDecoders.set(`${typeName(found)}/${name}`, decoder(result));
+      resultDecoders.set(`${typeName(found)}/${name}`, nativeDecoder(result));
     }
     if (index !== selected) return;
     type = found as typeof type;

@@ -1,8 +1,31 @@
 // The engine's native functions, from engine/imports.c. Text must be passed as strings, and bytes as `Uint8Array`.
 
 import type { Class } from '../classes.ts';
+import type { Decoder } from '../schema.ts';
 
 export type Failure = [code: string, message: string, error?: string];
+
+/** The address of a plan in engine/decoder.c. */
+export type Plan = number & { readonly isPlan: true };
+
+export type PlanKind =
+  | ('call' | 'any' | 'string' | 'boolean' | 'number' | 'date')
+  // The value is the result for `null` and `undefined`.
+  | 'nothing'
+  // The values are the least and the greatest number.
+  | ('integer' | 'bigint')
+  // The values are the literals.
+  | 'literal'
+  // The last part is for all remaining items. The values are the least and the greatest length.
+  | 'array'
+  // One part for each property. The values are their keys, and then whether each is required.
+  | 'object'
+  // One part for all properties.
+  | 'record'
+  // One part for each JSON type.
+  | 'by_type'
+  // The values are a key, and then its literal for each part.
+  | 'by_tag';
 
 interface Host {
   /** Takes the type, key, method and arguments of each call, in one array. */
@@ -35,8 +58,13 @@ interface Host {
   fillRandom(bytes: Uint8Array): void;
   random(): number;
   encodeUtf8(text: string): Uint8Array<ArrayBuffer>;
-  /** The bytes must be valid. */
-  decodeUtf8(bytes: Uint8Array): string;
+  /** Invalid sequences become U+FFFD, or with `fatal` make the result `undefined`. */
+  decodeUtf8(bytes: Uint8Array, fatal: boolean): string | undefined;
+  /** Like `JSON.parse`, but an integer that a number cannot hold exactly becomes a bigint. */
+  parseExactly(text: string): unknown;
+  /** A step of decoding, which leaves the values that it does not recognize to `fallback`. */
+  plan(kind: PlanKind, fallback: Decoder, parts: Plan[], values: unknown[]): Plan;
+  decode(plan: Plan, json: unknown, within: (error: unknown, key: string | number) => unknown): unknown;
   /** Runs promise reactions until there are none. */
   runJobs(): void;
   /** The built-in class of an object, such as `Map`, whatever its prototype. */

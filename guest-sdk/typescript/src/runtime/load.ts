@@ -2,7 +2,7 @@
 
 import { type Class, classByName, className, fieldsByPrototype, serializable, Uncarried } from '../classes.ts';
 import type { GrainOptions } from '../decorators.ts';
-import { fromBase64, parseExactly } from '../json.ts';
+import { fromBase64 } from '../json.ts';
 import { define, findPath, privateFields, TYPED_ARRAY } from './fields.ts';
 import { host } from './host.ts';
 import type { Node } from './save.ts';
@@ -27,7 +27,7 @@ export function loadState(
   options: GrainOptions<object> & { from: number; fields: string[] },
 ): string[] {
   const { migrate, from, version = 1, drops = [] } = options;
-  const document = parseExactly(json) as Node;
+  const document = host.parseExactly(json) as Node;
   if (typeof document !== 'object' || Array.isArray(document)) throw new Refusal('the state is not a JSON object');
   const reader = new Reader(document, instance, new Set(), new Set());
   const paths = drops.map((path) => ({ path, steps: path.split('.') }));

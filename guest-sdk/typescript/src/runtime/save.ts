@@ -40,7 +40,7 @@ function primitive(value: unknown): unknown {
       return Object.is(value, -0) ? { $number: '-0' } : isTagged ? { $number: `${value}` } : value;
     }
     case 'string':
-      // Hosts refuse JSON with a lone surrogate.
+      // Many JSON readers refuse a lone surrogate.
       return value.isWellFormed() ? value : { $string: JSON.stringify(value) };
     case 'bigint':
       return { $bigint: `${value}` };
@@ -153,9 +153,9 @@ class Writer {
     const hidden: string[] = [];
     for (const key of keys) {
       const property = Object.getOwnPropertyDescriptor(object, key) ?? {};
-      const text = String(key).toWellFormed();
+      const text = String(key);
       const name = text.startsWith('$') ? `$${text}` : text;
-      if (key !== text) node[name] = unsupported('a property whose key is a symbol or not valid Unicode');
+      if (key !== text) node[name] = unsupported('a property whose key is a symbol');
       else if ('value' in property) this.write(node, name, property.value, depth);
       else node[name] = unsupported('a getter or setter');
       if (!property.enumerable) hidden.push(text);

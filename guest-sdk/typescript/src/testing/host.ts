@@ -6,9 +6,10 @@ import type { Class } from '../classes.ts';
 import { type Caller, type Client, forwarding, requireString, type User } from '../context.ts';
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
-import { parseExactly, stringify, toBase64 } from '../json.ts';
+import { stringify, toBase64 } from '../json.ts';
 import { decoder, type Schema } from '../schema.ts';
 import type { Fault } from './instance.ts';
+import { parseExactly } from './json.ts';
 import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
 
 type GrainType<T = object> = Class<T> | string;

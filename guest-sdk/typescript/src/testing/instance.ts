@@ -2,6 +2,8 @@
 
 const HANDLER = 'granary:grain/handler@0.1.0#';
 const BAD_DESCRIPTOR = 8;
+/** Refuses invalid text, as a host does. */
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export interface Environment {
   now(): number;
@@ -116,7 +118,7 @@ export class Instance {
   }
 
   text(at: number, length: number): string {
-    return Buffer.from(this.bytes.subarray(at, at + length)).toString();
+    return UTF8.decode(this.bytes.subarray(at, at + length));
   }
 
   describe(): Description {
@@ -129,7 +131,7 @@ export class Instance {
   handle(name: 'call' | 'save' | 'load' | 'check', ...args: (string | number)[]): string | Fault {
     const at = this.run(HANDLER + name, ...args.flatMap((arg) => (typeof arg === 'string' ? this.put(arg) : arg)));
     const { bytes, view } = this;
-    const text = (offset: number) => Buffer.from(this.list(at + offset)).toString();
+    const text = (offset: number) => UTF8.decode(this.list(at + offset));
     const fault = () => ({
       kind: view.getUint8(at + 4),
       message: text(8),

@@ -2,7 +2,6 @@
 
 import { host } from '../runtime/host.ts';
 
-const REPLACEMENT = '\ufffd';
 const NOTHING = new Uint8Array();
 
 export class TextEncoder {
@@ -20,7 +19,7 @@ export class TextEncoder {
     let written = Math.min(bytes.length, target.length);
     while (((bytes[written] ?? 0) & 0xc0) === 0x80) written--;
     target.set(bytes.subarray(0, written));
-    return { read: host.decodeUtf8(bytes.subarray(0, written)).length, written };
+    return { read: host.decodeUtf8(bytes.subarray(0, written), false)?.length ?? 0, written };
   }
 }
 
@@ -43,45 +42,32 @@ export class TextDecoder {
     let bytes = ArrayBuffer.isView(input)
       ? new Uint8Array(input.buffer, input.byteOffset, input.byteLength)
       : new Uint8Array(input);
-    if (this.#held.length > 0) bytes = Uint8Array.from([...this.#held, ...bytes]);
-    this.#held = NOTHING;
+    if (this.#held.length > 0) {
+      const joined = new Uint8Array(this.#held.length + bytes.length);
+      joined.set(this.#held);
+      joined.set(bytes, this.#held.length);
+      bytes = joined;
+    }
     const hadBegun = this.#hasBegun;
     this.#hasBegun &&= stream;
-    // Without a replacement character the engine found nothing wrong, except that it lets surrogates pass.
-    let text = host.decodeUtf8(bytes);
-    if (text.includes(REPLACEMENT) || bytes.includes(0xed)) text = this.#decodeChecked(bytes, stream);
+    this.#held = NOTHING;
+    const end = stream ? startOfIncomplete(bytes) : bytes.length;
+    const text = host.decodeUtf8(bytes.subarray(0, end), this.fatal);
+    if (text === undefined) throw new TypeError('the data is not valid UTF-8');
+    if (end < bytes.length) this.#held = bytes.slice(end);
     this.#hasBegun ||= stream && text !== '';
     return !hadBegun && !this.ignoreBOM && text.startsWith('\ufeff') ? text.slice(1) : text;
   }
-
-  /** Replaces each maximal invalid subpart, as the Encoding Standard requires. */
-  #decodeChecked(bytes: Uint8Array, stream: boolean): string {
-    let text = '';
-    let validFrom = 0;
-    for (let at = 0; at < bytes.length; ) {
-      const [length, needed] = sequenceAt(bytes, at);
-      at += length;
-      if (length === needed) continue;
-      text += host.decodeUtf8(bytes.subarray(validFrom, at - length));
-      validFrom = at;
-      if (stream && at === bytes.length && needed > 0) this.#held = bytes.slice(at - length);
-      else if (this.fatal) throw new TypeError('the data is not valid UTF-8');
-      else text += REPLACEMENT;
-    }
-    return text + host.decodeUtf8(bytes.subarray(validFrom));
-  }
 }
 
-/** How many bytes at a position belong to one sequence, and how many it needs; zero if none can start there. */
-function sequenceAt(bytes: Uint8Array, at: number): [length: number, needed: number] {
+/** Where a final sequence starts that further bytes could complete, or else the length. */
+function startOfIncomplete(bytes: Uint8Array): number {
+  let at = bytes.length - 1;
+  while (at > bytes.length - 3 && ((bytes[at] ?? 0) & 0xc0) === 0x80) at--;
   const first = bytes[at] ?? 0;
-  const needed = first < 0x80 ? 1 : first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
-  let low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
-  let high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
-  let length = 1;
-  for (; length < needed; length++, low = 0x80, high = 0xbf) {
-    const next = bytes[at + length] ?? 0;
-    if (next < low || next > high) break;
-  }
-  return [length, needed];
+  const needed = first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
+  const low = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
+  const high = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
+  const second = bytes[at + 1] ?? low;
+  return at + needed > bytes.length && second >= low && second <= high ? at : bytes.length;
 }

@@ -1,0 +1,21 @@
+// What the patched QuickJS calls. patches.mjs has the places.
+#pragma once
+
+#include "quickjs.h"
+
+// Set while an allocation runs at which a garbage collection is safe. heap.c reads it.
+extern bool granary_may_collect;
+
+#define GRANARY_COLLECTING(allocation)                                                                                 \
+    ({                                                                                                                 \
+        granary_may_collect = true;                                                                                    \
+        void *granary_block = (allocation);                                                                            \
+        granary_may_collect = false;                                                                                   \
+        granary_block;                                                                                                 \
+    })
+
+// The value of a JSON number, whose syntax QuickJS has checked.
+JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t *end);
+
+// Reads a JSON string that has no escapes, from after its opening quote. For any other it returns `undefined`.
+JSValue granary_json_string(JSContext *ctx, const uint8_t **position);

@@ -1,0 +1,7 @@
+// JSON with exact integers.
+#pragma once
+
+#include "quickjs.h"
+
+// Like `JSON.parse`, but an integer that a number cannot hold exactly becomes a bigint.
+JSValue granary_parse_exactly(JSContext *ctx, JSValueConst text);
