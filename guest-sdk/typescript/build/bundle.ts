@@ -1,7 +1,7 @@
 // Bundles a script with its packages and the SDK's runtime.
 
 import fs from 'node:fs';
-import { isBuiltin } from 'node:module';
+import { createRequire, isBuiltin } from 'node:module';
 import path from 'node:path';
 import esbuild, { type Plugin } from 'esbuild';
 import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
@@ -10,6 +10,7 @@ import { TSCONFIG } from './tsconfig.ts';
 
 const CLASS =
   /^\s*(?:@\S+\s+)*(?:export\s+)?(?:default\s+)?(?:abstract\s+)?class\s+(?!extends\b)([\p{ID_Start}$_][\p{ID_Continue}$]*)/gmu;
+const URL_PACKAGE = 'core-js-pure';
 const ALTERNATIVES: Record<string, string> = {
   buffer: 'use `Uint8Array`, or install the npm package `buffer`',
   crypto: 'use the global `crypto` for random values, and a pure JavaScript package for hashes',
@@ -33,14 +34,17 @@ export interface Bundle {
 export async function bundle(typescript: API, script: string, sdk: string): Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
-  let { text, map } = await run(typescript, script, runtime, ['web/globals.ts']);
-  const mentionsUrl = (file: string, index: number) =>
-    !isRuntime(file) &&
-    /\bnew (\w+\.)?URL(SearchParams)?\b|\bURL\.\w|instanceof URL/.test(map.sourcesContent[index] ?? '');
-  if (map.sources.some(mentionsUrl))
-    ({ text, map } = await run(typescript, script, runtime, ['web/globals.ts', 'web/url.ts']));
+  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)]);
   const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
   return { text, sources, positions: positionTable(map.mappings, sources) };
+}
+
+/** A project that has removed the package still builds, without the two classes. */
+function urlPrelude(runtime: string): string[] {
+  const directories = createRequire(path.join(runtime, 'web/url.ts')).resolve.paths(URL_PACKAGE) ?? [];
+  if (directories.some((directory) => fs.existsSync(path.join(directory, URL_PACKAGE)))) return ['web/url.ts'];
+  console.error(`warning: \`URL\` and \`URLSearchParams\` are missing: run \`npm install --save-dev ${URL_PACKAGE}\``);
+  return [];
 }
 
 async function run(

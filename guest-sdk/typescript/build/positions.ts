@@ -2,7 +2,6 @@
 
 export interface SourceMap {
   sources: string[];
-  sourcesContent: (string | null)[];
   mappings: string;
 }
 

@@ -14,6 +14,7 @@ import {
 import type { Setup } from '../src/runtime/handler.ts';
 import type { Schema, Signatures } from '../src/schema.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
+import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
@@ -31,9 +32,13 @@ export function readSignatures(api: API, script: string): Pick<Setup, 'grains' |
     ...program.getSyntacticDiagnostics(own),
     ...program.getSemanticDiagnostics(own),
   ].filter(({ category }) => category === DiagnosticCategory.Error);
-  if (errors.length > 0) throw new Error(`${script} does not type-check:\n${formatDiagnostics(errors, api).trimEnd()}`);
+  if (errors.length > 0) {
+    const lines = [formatDiagnostics(errors, api).trimEnd(), ...hintsFor(errors)];
+    throw new Error(`${script} does not type-check:\n${lines.join('\n')}`);
+  }
 
   const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
+  reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
   const thrown = new ThrownErrors(checker, files);
   const module = checker.getSymbolOfSourceFile(path.resolve(script));
@@ -49,6 +54,16 @@ export function readSignatures(api: API, script: string): Pick<Setup, 'grains' |
   }
   const grains = [...found].map(([symbol, exported]) => ({ exported, ...readClass(checker, thrown, symbol) }));
   return { grains, classFields: readClassFields(checker, files) };
+}
+
+/** A project that has not selected the grain's types may use such a global in code that never runs, and still builds. */
+function reportAbsentGlobals(uses: string[], types: readonly string[] = []): void {
+  if (uses.length === 0) return;
+  if (types.includes('grain')) throw new Error(uses.join('\n'));
+  for (const use of uses) console.error(`warning: ${use}`);
+  console.error(
+    'note: to make these errors, copy `lib`, `types` and `typeRoots` from the tsconfig.json of a new project',
+  );
 }
 
 function isOwnFile(file: string): boolean {

@@ -1,16 +1,9 @@
 // Stack traces with the positions of the source files. They are translated when read, since most never are.
 
+import { alternativeTo } from '../web/alternatives.ts';
 import { host } from './host.ts';
 
 const FRAME = /^ {4}at (.*?) ?\(?bundle\.js:(\d+):(\d+)\)?$/;
-/** Hints for globals that scripts for Node.js or browsers expect. */
-const ALTERNATIVES: Record<string, string> = {
-  process: 'use `ctx.config` for settings',
-  Buffer: 'use `Uint8Array`, `TextEncoder` and `TextDecoder`',
-  WebSocket: 'clients subscribe to a `topic`',
-  localStorage: "a grain's fields are durable",
-  Intl: 'the engine has no locale data',
-};
 
 let sources: string[] = [];
 
@@ -60,7 +53,8 @@ export function translateStacks(files: string[]): void {
 /** An error with its frames and causes, on one line. */
 export function describeError(error: Error, causes = 3): string {
   const missing = error instanceof ReferenceError && /^'?(\w+)'? is not defined/.exec(error.message)?.[1];
-  const hint = missing && Object.hasOwn(ALTERNATIVES, missing) ? ` in a grain: ${ALTERNATIVES[missing]}` : '';
+  const alternative = missing && alternativeTo(missing);
+  const hint = alternative ? ` in a grain: ${alternative}` : '';
   const lines = translate(String(error.stack ?? '')).split('\n');
   const frames = new Set(lines.filter((line) => line.startsWith('    at ')).map((line) => line.slice(7)));
   const trace = frames.size > 0 ? `, at ${[...frames].join(' < ')}` : '';

@@ -1,12 +1,22 @@
-// `structuredClone`, without its `transfer` option.
+// `structuredClone`.
 
 import { define, TYPED_ARRAY } from '../runtime/fields.ts';
 import { host } from '../runtime/host.ts';
 
 const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
 
-export function structuredClone<T>(value: T): T {
-  return clone(value, new Map()) as T;
+export function structuredClone<T>(value: T, options?: { transfer?: Iterable<ArrayBuffer> } | null): T {
+  const transferred = [...(options?.transfer ?? [])];
+  for (const buffer of transferred) {
+    if (Object(buffer) !== buffer) throw new TypeError('`transfer` must contain only objects');
+    if (host.kindOf(buffer) !== 'ArrayBuffer') refuse(`a ${host.kindOf(buffer)} in \`transfer\``);
+    if (buffer.detached) refuse('a detached ArrayBuffer');
+  }
+  if (new Set(transferred).size < transferred.length) refuse('an ArrayBuffer that is twice in `transfer`');
+  // Views need their new buffer at once, and a failure must detach nothing. So the bytes are copied first.
+  const copy = clone(value, new Map()) as T;
+  for (const buffer of transferred) buffer.transfer(0);
+  return copy;
 }
 
 function refuse(what: string): never {
@@ -42,10 +52,17 @@ function create(value: object, kind: string, copies: Map<object, object>): objec
   if (kind === 'Set') return new Set();
   if (kind === 'Date') return new Date(value as Date);
   if (kind === 'RegExp') return new RegExp(value as RegExp);
-  if (kind === 'ArrayBuffer') return (value as ArrayBuffer).slice(0);
+  if (kind === 'ArrayBuffer') return copyBuffer(value as ArrayBuffer);
   if (value instanceof Error) return new (ERRORS.find(({ name }) => name === value.name) ?? Error)(value.message);
   if (/^(Boolean|Number|String|BigInt)$/.test(kind)) return Object(value.valueOf());
   if (!TYPED_ARRAY.test(kind)) refuse(`a ${kind}`);
   const { buffer, byteOffset, byteLength, length = byteLength } = value as Uint8Array;
   return new (Reflect.get(globalThis, kind))(clone(buffer, copies), byteOffset, length);
+}
+
+function copyBuffer(buffer: ArrayBuffer): ArrayBuffer {
+  if (buffer.detached) refuse('a detached ArrayBuffer');
+  const copy = new ArrayBuffer(buffer.byteLength, buffer.resizable ? { maxByteLength: buffer.maxByteLength } : {});
+  new Uint8Array(copy).set(new Uint8Array(buffer));
+  return copy;
 }

@@ -5,6 +5,8 @@ import { describeError } from '../runtime/stack.ts';
 
 const DEPTH = 4;
 const ITEMS = 100;
+/** Counters and timers live in the grain's memory, which labels with an ID in them must not fill. */
+const LABELS = 1000;
 
 /** A value on one line, for people. */
 export function inspect(value: unknown, parents: object[] = []): string {
@@ -54,6 +56,20 @@ function writer(level: number): (...values: unknown[]) => void {
 
 const [trace, debug, info, warn, error] = [writer(0), writer(1), writer(2), writer(3), writer(4)];
 const ignore = () => {};
+const counts = new Map<string, number>();
+const timers = new Map<string, number>();
+
+/** Forgets the oldest label if there are too many. */
+function remember(table: Map<string, number>, label: string, value: number): void {
+  table.set(label, value);
+  if (table.size > LABELS) table.delete(table.keys().next().value as string);
+}
+
+function timeLog(label: unknown = 'default', ...values: unknown[]): void {
+  const start = timers.get(`${label}`);
+  if (start === undefined) warn(`Timer '${label}' does not exist`);
+  else info('%s', `${label}: ${Date.now() - start}ms`, ...values);
+}
 
 export const console = {
   trace,
@@ -63,12 +79,30 @@ export const console = {
   error,
   log: info,
   dir: info,
+  dirxml: info,
+  clear: ignore,
   table: info,
   group: info,
   groupCollapsed: info,
   groupEnd: ignore,
-  time: ignore,
-  timeEnd: ignore,
+  count(label: unknown = 'default'): void {
+    const count = (counts.get(`${label}`) ?? 0) + 1;
+    remember(counts, `${label}`, count);
+    info(`${label}: ${count}`);
+  },
+  countReset(label: unknown = 'default'): void {
+    if (counts.has(`${label}`)) counts.set(`${label}`, 0);
+    else warn(`Count for '${label}' does not exist`);
+  },
+  time(label: unknown = 'default'): void {
+    if (timers.has(`${label}`)) warn(`Timer '${label}' already exists`);
+    else remember(timers, `${label}`, Date.now());
+  },
+  timeLog,
+  timeEnd(label: unknown = 'default'): void {
+    timeLog(label);
+    timers.delete(`${label}`);
+  },
   assert(condition: unknown, ...values: unknown[]): void {
     if (!condition) error('Assertion failed:', ...values);
   },

@@ -3,15 +3,16 @@
 import { formatUuid } from '../context.ts';
 import { prepare } from '../runtime/handler.ts';
 import { host } from '../runtime/host.ts';
+import { explainAbsence } from './alternatives.ts';
 import { structuredClone } from './clone.ts';
 import { console } from './console.ts';
 import { TextDecoder, TextEncoder } from './encoding.ts';
 
 const RANDOM_BYTES_LIMIT = 65536;
 
-function unavailable(name: string, alternative: string): () => never {
+function unavailable(name: string): () => never {
   return () => {
-    throw new Error(`\`${name}\` is not available in a grain: ${alternative}`);
+    throw new Error(explainAbsence(name));
   };
 }
 
@@ -45,11 +46,11 @@ const globals = {
   TextEncoder,
   // The engine's own uses the monotonic clock, which differs between the hosts that a grain lives on.
   performance: { timeOrigin: 0, now: () => Date.now() },
-  setTimeout: unavailable('setTimeout', 'use `ctx.schedule(Type, name, { after })`, which survives restarts'),
-  setInterval: unavailable('setInterval', 'use `ctx.schedule(Type, name, { every })`, which survives restarts'),
+  setTimeout: unavailable('setTimeout'),
+  setInterval: unavailable('setInterval'),
   clearTimeout() {},
   clearInterval() {},
-  fetch: unavailable('fetch', 'use `ctx.fetch(Type, url)` with a `@callback` method'),
+  fetch: unavailable('fetch'),
 };
 
 for (const [name, value] of Object.entries(globals)) {

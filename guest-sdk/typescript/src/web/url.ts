@@ -1,4 +1,4 @@
-// `URL` and `URLSearchParams`. They are large, so the build adds them only to a script that mentions them.
+// `URL` and `URLSearchParams`. They are in the base image, which all grains share, so they cost nothing until used.
 
 // @ts-expect-error: the package has no types
 import PureUrl from 'core-js-pure/actual/url/index.js';

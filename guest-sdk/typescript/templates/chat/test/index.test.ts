@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
-import { Chat } from './index.ts';
+import { Chat } from '../src/index.ts';
 
 test("a message is published and kept under its sender's name", async () => {
   const host = new TestHost();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
-import { Counter } from './index.ts';
+import { Counter } from '../src/index.ts';
 
 test('each key counts for itself', async () => {
   const host = new TestHost();

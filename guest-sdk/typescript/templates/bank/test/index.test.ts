@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
-import { Account } from './index.ts';
+import { Account } from '../src/index.ts';
 
 test('a transfer moves money, and cannot overdraw', async () => {
   const host = new TestHost();

@@ -1,0 +1,23 @@
+// What to use instead of the globals that scripts for Node.js or browsers expect, for errors of the build and of turns.
+
+const ALTERNATIVES: Record<string, string> = {
+  setTimeout: 'use `ctx.schedule(Type, name, { after })`, which survives restarts',
+  setInterval: 'use `ctx.schedule(Type, name, { every })`, which survives restarts',
+  fetch: 'use `ctx.fetch(Type, url)` with a `@callback` method',
+  Headers: 'pass `headers` to `ctx.fetch` as a plain object',
+  process: 'use `ctx.config` for settings',
+  Buffer: 'use `Uint8Array`, `TextEncoder` and `TextDecoder`',
+  WebSocket: 'clients subscribe to a `topic`',
+  localStorage: "a grain's fields are durable",
+  Intl: 'the engine has no locale data',
+  'crypto.subtle': 'use a pure JavaScript package for hashes and signatures',
+};
+
+export function alternativeTo(name: string): string | undefined {
+  return Object.hasOwn(ALTERNATIVES, name) ? ALTERNATIVES[name] : undefined;
+}
+
+export function explainAbsence(name: string): string {
+  const alternative = alternativeTo(name);
+  return `\`${name}\` is not available in a grain${alternative ? `: ${alternative}` : ''}`;
+}
