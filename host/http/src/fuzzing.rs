@@ -12,7 +12,7 @@ use super::access::allowed::{HostPattern, OriginPattern};
 use super::arguments;
 use super::arguments::path;
 use super::arguments::path::Target;
-use super::arguments::{depth, query};
+use super::arguments::query;
 use super::config::HttpConfig;
 use super::routes::conditions;
 pub use super::streams::protocol::socket_message;
@@ -124,7 +124,7 @@ fn plain() -> Method {
 fn check(method: &Method, args: &[u8], limit: usize) {
     let values: Vec<&RawValue> = serde_json::from_slice(args).expect("arguments are a JSON array");
     assert_eq!(values.len(), method.params.len(), "each parameter has its value");
-    assert!(depth::of(args) <= limit, "depth is bounded");
+    assert!(granary_runtime::json_depth::of(args) <= limit, "depth is bounded");
     let description = serde_json::json!({ "name": "t", "durability": "committed", "methods": [method] });
     if let Ok(contract) = Contract::read(description.to_string().as_bytes()) {
         let exact = |args: &[u8]| contract.exact_fingerprint(&method.name, args);

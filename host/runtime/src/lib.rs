@@ -8,6 +8,7 @@
 
 pub mod activation;
 pub mod calls;
+pub mod json_depth;
 pub mod modules;
 pub mod restart;
 #[doc(hidden)]

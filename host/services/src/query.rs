@@ -19,6 +19,7 @@ mod page;
 mod path;
 mod reduction;
 mod shape;
+mod text;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,6 @@
 //! What a JSON value means, however it is spelled: the basis of comparing and grouping.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use serde_json::Value;
@@ -11,6 +10,7 @@ use time::{OffsetDateTime, UtcOffset};
 
 use super::decimal::Decimal;
 use super::shape::Shape;
+use super::text;
 
 /// A value's meaning. The derived order is that of groups in a result.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ impl Meaning {
             "null" => Meaning::Null,
             "true" => Meaning::Bool(true),
             "false" => Meaning::Bool(false),
-            json if json.starts_with('"') => Meaning::of_text(serde_json::from_str(json).unwrap_or_default(), shape),
+            json if json.starts_with('"') => Meaning::of_text(text::string(json).unwrap_or_default(), shape),
             json if json.starts_with(['[', '{']) => Meaning::Json(canonical(json, shape)),
             json => Decimal::read(json).map_or_else(|| Meaning::Json(json.to_owned()), Meaning::Number),
         }
@@ -63,12 +63,12 @@ pub(super) fn canonical(json: &str, shape: &Shape<'_>) -> String {
     let json = json.trim();
     let quoted = |text: String| Value::from(text).to_string();
     if json.starts_with('{') {
-        let members: BTreeMap<String, &RawValue> = serde_json::from_str(json).unwrap_or_default();
+        let members = text::members(json).into_iter().flatten();
         let member = |(name, value): (String, &RawValue)| {
             let value = canonical(value.get(), &shape.child(&name));
             format!("{}:{value}", quoted(name))
         };
-        return format!("{{{}}}", members.into_iter().map(member).collect::<Vec<_>>().join(","));
+        return format!("{{{}}}", members.map(member).collect::<Vec<_>>().join(","));
     }
     if json.starts_with('[') {
         let items: Vec<&RawValue> = serde_json::from_str(json).unwrap_or_default();

@@ -2,7 +2,6 @@
 //!
 //! Values aren't taken apart further than the path leads: what is found is a part of the guest's own text.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -10,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::shape::Shape;
+use super::text;
 
 /// The longest path: more levels than any answer has.
 const STEPS_MOST: usize = 100;
@@ -59,9 +59,7 @@ impl Path {
     pub(super) fn find<'a>(&self, json: &'a str) -> Option<&'a str> {
         self.0.iter().try_fold(json, |json, step| {
             let part: Option<&'a RawValue> = match json.trim_start().as_bytes().first()? {
-                b'{' => serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
-                    .ok()?
-                    .remove(step),
+                b'{' => text::members(json)?.find_map(|(name, value)| (name == *step).then_some(value)),
                 b'[' => {
                     let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
                     items.get(step.parse::<usize>().ok()?).copied()

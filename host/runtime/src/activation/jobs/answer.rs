@@ -6,13 +6,13 @@
 //!
 //! **Not here:** whether the answer fits the method's schema: that's between a guest and its callers.
 
-use std::fmt;
-
 use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::reply_table::Outcome;
 use granary_wasm::{Answer, Fault, FaultKind, TurnFailure};
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
+
+use crate::json_depth;
 
 /// The end of a turn that its guest has answered, or the failure of that turn.
 pub(super) fn turn_end(answer: Result<Answer, TurnFailure>) -> Result<TurnEnd, TurnFailure> {
@@ -93,76 +93,27 @@ fn checked(answer: Answer) -> Result<Answer, TurnFailure> {
             "the guest propagated a call failure with the unknown error code {shown:?}"
         )));
     }
-    if let Some(json) = json
-        && let Err(error) = serde_json::from_slice::<Sound>(json)
-    {
-        return Err(unsound(what, &error));
+    if let Some(json) = json {
+        check_json(what, json)?;
     }
     Ok(answer)
 }
 
-/// The failure of a turn whose value can't be read. A value that nests too deep is JSON all the same.
-fn unsound(what: &str, error: &serde_json::Error) -> TurnFailure {
-    if error.to_string().starts_with("recursion limit exceeded") {
-        TurnFailure::TooLarge(format!("the {what} nests deeper than {LEVELS} levels: flatten it"))
-    } else {
-        TurnFailure::Abi(format!("the {what} is not valid JSON: {error}"))
+/// Checks only the grammar, as for arguments. Decoding the values would refuse what JSON allows and a guest may have
+/// been sent, such as the escape of a lone surrogate or an integer of any length.
+fn check_json(what: &str, json: &[u8]) -> Result<(), TurnFailure> {
+    if json.len() > LEVELS && json_depth::of(json) > LEVELS {
+        let why = format!("the {what} nests deeper than {LEVELS} levels: flatten it");
+        return Err(TurnFailure::TooLarge(why));
+    }
+    match serde_json::from_slice::<&RawValue>(json) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(TurnFailure::Abi(format!("the {what} is not valid JSON: {error}"))),
     }
 }
 
 /// The most levels of nesting that the reader of JSON can stand.
 const LEVELS: usize = 127;
-
-/// Any JSON, kept nowhere. Its reader stops at [`LEVELS`].
-struct Sound;
-
-impl<'de> Deserialize<'de> for Sound {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Sound, D::Error> {
-        deserializer.deserialize_any(Sound)
-    }
-}
-
-impl<'de> Visitor<'de> for Sound {
-    type Value = Sound;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_bool<E>(self, _: bool) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_i64<E>(self, _: i64) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_u64<E>(self, _: u64) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_f64<E>(self, _: f64) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_str<E>(self, _: &str) -> Result<Sound, E> {
-        Ok(Sound)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Sound, A::Error> {
-        while items.next_element::<Sound>()?.is_some() {}
-        Ok(Sound)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Sound, A::Error> {
-        while fields.next_entry::<Sound, Sound>()?.is_some() {}
-        Ok(Sound)
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -182,11 +133,14 @@ mod tests {
             "[]",
             "[1, {\"a\": [true, \"x\"]}]",
             "18446744073709551616",
+            &"9".repeat(400),
+            r#"{"\udc00": ["Well done\ud83c", "\udc00\ud800"]}"#,
         ] {
             assert!(accepts(json.as_bytes()), "{json}");
         }
-        let others: [&[u8]; 7] = [b"", b"hello", b"\"\xff\xfe\"", b"[1", b"1 2", b"{1: 2}", b"\"\\ud800\""];
-        for other in others {
+        let others: [&[u8]; 6] = [b"", b"hello", b"[1", b"1 2", b"{1: 2}", b"01"];
+        let strings: [&[u8]; 4] = [b"\"\xff\xfe\"", b"\"\xed\xa0\x80\"", b"\"\\ud8\"", b"\"\n\""];
+        for other in others.into_iter().chain(strings) {
             assert!(!accepts(other), "{}", String::from_utf8_lossy(other));
         }
     }
