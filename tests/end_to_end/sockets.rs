@@ -1,8 +1,10 @@
 //! The WebSocket protocol on one host.
 
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 
+use granary_tests::openssl::{Keys, user_flags};
 use granary_tests::streams::Socket;
 use granary_tests::{Host, Request, host, wait};
 use serde_json::{Value, json};
@@ -120,4 +122,114 @@ fn foreign_origins_bad_frames_and_revoked_tokens_are_refused() {
     host::signal(host.pid(), "HUP");
     assert_eq!(socket.closed(), ("moved".to_owned(), 1012));
     wait::until("the old token is refused", || open(&[bearer]).err());
+}
+
+#[test]
+fn handshakes_and_text_are_checked_as_rfc_6455_requires() {
+    let host = Host::start();
+    let response_head = |version: &str, keys: &[&str]| {
+        let mut stream = TcpStream::connect(host.address()).unwrap();
+        let keys: String = keys
+            .iter()
+            .flat_map(|key| ["sec-websocket-key: ", key, "\r\n"])
+            .collect();
+        let upgrade = format!("connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: {version}");
+        let request = format!("GET /v1/socket HTTP/1.1\r\nhost: localhost\r\n{upgrade}\r\n{keys}\r\n");
+        stream.write_all(request.as_bytes()).unwrap();
+        let lines = BufReader::new(stream).lines().map(Result::unwrap);
+        lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>()
+    };
+    // Both are examples of the RFC.
+    let (key, with_spare_bits) = ("dGhlIHNhbXBsZSBub25jZQ==", "AQIDBAUGBwgJCgsMDQ4PEC==");
+    assert!(response_head("13", &[key]).contains(&"sec-websocket-accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=".to_owned()));
+    assert!(response_head("13", &[with_spare_bits])[0].contains(" 101 "));
+    let head = response_head("8", &[key]);
+    assert!(
+        head[0].contains(" 400 ") && head.contains(&"sec-websocket-version: 13".to_owned()),
+        "{head:?}"
+    );
+    for keys in [
+        &[][..],
+        &[""],
+        &["c2hvcnQ="],
+        &["!!!!!!!!!!!!!!!!!!!!!!=="],
+        &[key, key],
+    ] {
+        assert!(response_head("13", keys)[0].contains(" 400 "), "{keys:?}");
+    }
+    // In a text frame, across two fragments, and in the reason of a close frame. The masks are zero.
+    for frames in [
+        &b"\x81\x81\0\0\0\0\xff"[..],
+        b"\x01\x81\0\0\0\0\xe2\x80\x81\0\0\0\0a",
+        b"\x88\x83\0\0\0\0\x03\xe8\xff",
+    ] {
+        let mut socket = Socket::open(&host);
+        socket.0.get_mut().write_all(frames).unwrap();
+        assert_eq!(socket.closed(), ("bad_arguments".to_owned(), 1007), "{frames:?}");
+    }
+}
+
+#[test]
+fn a_token_that_does_not_arrive_in_time_is_a_retryable_error() {
+    let tokens = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(tokens.path(), "app 0123456789abcdef call:counter\n").unwrap();
+    let host = Host::start_with(&[
+        "--token-file",
+        tokens.path().to_str().unwrap(),
+        "--http-header-timeout",
+        "2s",
+    ]);
+    assert_eq!(Socket::open(&host).closed(), ("slow_client".to_owned(), 1013));
+}
+
+#[test]
+fn a_call_does_not_overtake_the_refused_one_that_it_names() {
+    let keys = Keys::generate();
+    let public_key = keys.path("public.pem");
+    let host = Host::start_with(
+        &[
+            &user_flags("--users-public-key", &public_key)[..],
+            &["--users-rate", "10"],
+        ]
+        .concat(),
+    );
+    host.deploy("courier");
+    let mut socket = Socket::open(&host);
+    socket.send(&json!({"op": "auth", "id": 0, "token": keys.token(json!({"sub": "ann"}))}));
+    assert_eq!(socket.expect("ok")["features"], json!(["after"]));
+    // Bursts until the rate limit refuses a call. From then on all are refused, although the limit recovers.
+    let mut outcomes = BTreeMap::<u64, Value>::new();
+    while !outcomes.values().any(|code| code == "quota") {
+        for id in (outcomes.len() as u64 + 1..).take(50) {
+            socket.request("call", id, "courier/ann/own", json!({"after": id - 1}));
+        }
+        let replies = (0..50).map(|_| socket.receive());
+        outcomes.extend(replies.map(|reply| (reply["id"].as_u64().unwrap(), reply["error"]["code"].clone())));
+    }
+    assert!(
+        outcomes
+            .values()
+            .skip_while(|code| code.is_null())
+            .all(|code| code == "quota")
+    );
+    let (last, next) = (outcomes.len() as u64, outcomes.len() as u64 + 1);
+    let mut call = |id, fields| {
+        socket.request("call", id, "courier/ann/own", fields);
+        socket.receive()
+    };
+    wait::until("the rate limit has recovered", || {
+        (call(next, json!({}))["op"] == "result").then_some(())
+    });
+    let error = &call(next, json!({"after": last}))["error"];
+    assert!(
+        error["retryable"] == true && error["detail"].as_str().unwrap().starts_with("not run"),
+        "{error}"
+    );
+    // A new call under the same id starts afresh.
+    wait::until("the retry runs", || {
+        (call(last, json!({}))["op"] == "result").then_some(())
+    });
+    wait::until("the next call runs", || {
+        (call(next, json!({"after": last}))["op"] == "result").then_some(())
+    });
 }

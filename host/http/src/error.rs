@@ -94,6 +94,11 @@ impl HttpError {
         self.failure.code
     }
 
+    /// Whether the same request may succeed later.
+    pub(super) fn is_retryable(&self) -> bool {
+        is_retryable(&self.failure)
+    }
+
     /// The reply for the caller.
     pub(super) fn into_response(self, id: RequestId) -> Response<ReplyBody> {
         let status = self.status();

@@ -9,11 +9,15 @@ use serde_json::value::RawValue;
 /// The largest id. A JavaScript client could not tell larger ones apart.
 const ID_LIMIT: u64 = (1 << 53) - 1;
 
+/// The field of `ok` that lists the additions to the protocol. A host that lacks one refuses its fields.
+pub(super) const FEATURES: &str = r#""features":["after"]"#;
+
 /// What a client asks for.
 #[derive(Debug)]
 pub(super) enum Request {
     Auth(String),
-    Call(Target, CallOptions),
+    /// With the id of a call that this one must not overtake.
+    Call(Target, CallOptions, Option<u64>),
     Watch(Target),
     Subscribe(GrainName, String, Option<Cursor>),
     Cancel,
@@ -49,6 +53,7 @@ struct Fields<'a> {
     idempotency_key: Option<String>,
     timeout: Option<String>,
     read: Option<String>,
+    after: Option<u64>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -92,7 +97,7 @@ impl Fields<'_> {
             Op::Auth => Request::Auth(required(&mut self.token, "token")?),
             Op::Call => {
                 let options = [&mut self.idempotency_key, &mut self.timeout, &mut self.read].map(Option::take);
-                Request::Call(self.target()?, options)
+                Request::Call(self.target()?, options, self.after.take())
             }
             Op::Watch => Request::Watch(self.target()?),
             Op::Subscribe => {
@@ -113,6 +118,7 @@ impl Fields<'_> {
             ("idempotency_key", self.idempotency_key.is_some()),
             ("timeout", self.timeout.is_some()),
             ("read", self.read.is_some()),
+            ("after", self.after.is_some()),
         ];
         match unused.into_iter().find(|(_, is_given)| *is_given) {
             Some((name, _)) => Err(bad(format!("this `op` takes no `{name}`"))),
@@ -160,7 +166,7 @@ pub fn socket_message(bytes: &[u8]) {
     };
     assert_eq!(generic["id"], id);
     match request {
-        Request::Call(target, _) | Request::Watch(target) => {
+        Request::Call(target, ..) | Request::Watch(target) => {
             assert_eq!(generic["key"], target.grain.key.as_str());
             assert_eq!(
                 generic["args"],

@@ -8,7 +8,9 @@ use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
+use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine, alphabet};
 use granary_core::api::Code;
 use hyper::upgrade::OnUpgrade;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -17,6 +19,13 @@ use super::places::{Carrier, restarting};
 use crate::api::{Caller, Shared};
 use crate::arguments::query;
 use crate::error::HttpError;
+
+const VERSION: &str = "13";
+/// Allows unused bits that are not zero, as in RFC 6455's own example of a key.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+);
 
 /// The route. Its host name and origin have been checked as for any request.
 pub(crate) async fn get(
@@ -38,13 +47,17 @@ pub(crate) async fn get(
     let is_handshake = request.method == Method::GET
         && lists(header::CONNECTION, "upgrade")
         && lists(header::UPGRADE, "websocket")
-        && lists(header::SEC_WEBSOCKET_VERSION, "13");
-    let key = request.headers.get(header::SEC_WEBSOCKET_KEY).filter(|_| is_handshake);
-    let Some((key, upgraded)) = key.zip(request.extensions.remove::<OnUpgrade>()) else {
+        && lists(header::SEC_WEBSOCKET_VERSION, VERSION);
+    let Some(upgraded) = request.extensions.remove::<OnUpgrade>().filter(|_| is_handshake) else {
         let detail = "this path takes only a WebSocket handshake (version 13, over HTTP/1.1); a proxy must pass on the \
                       `upgrade` and `connection` headers";
-        return Err(HttpError::new(Code::BadArguments, detail));
+        let mut refusal = IntoResponse::into_response(HttpError::new(Code::BadArguments, detail));
+        refusal
+            .headers_mut()
+            .insert(header::SEC_WEBSOCKET_VERSION, HeaderValue::from_static(VERSION));
+        return Ok(refusal);
     };
+    let key = key(&request)?;
     if *api.draining.borrow() {
         return Err(restarting());
     }
@@ -66,4 +79,16 @@ pub(crate) async fn get(
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept);
     Ok(response)
+}
+
+/// The handshake's only key, which must be 16 bytes in base64 (RFC 6455, section 4.2.1).
+fn key(request: &Parts) -> Result<&HeaderValue, HttpError> {
+    let mut keys = request.headers.get_all(header::SEC_WEBSOCKET_KEY).iter();
+    match (keys.next(), keys.next()) {
+        (Some(key), None) if BASE64.decode(key).is_ok_and(|nonce| nonce.len() == 16) => Ok(key),
+        _ => Err(HttpError::new(
+            Code::BadArguments,
+            "the handshake needs one `sec-websocket-key` with 16 bytes in base64",
+        )),
+    }
 }

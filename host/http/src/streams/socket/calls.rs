@@ -1,10 +1,11 @@
 //! The calls in flight on one WebSocket. Each goes through the code of an HTTP call, so the rules are the same.
 //!
 //! A call starts once the one before it to the same grain is in that grain's mailbox. In a cluster, a call may be sent
-//! again from there, so the next one waits for its reply.
+//! again from there, so the next one waits for its reply. A call that names an earlier one in `after` is refused if that
+//! one was, so that a client can pipeline its calls and still retry them in order.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -41,6 +42,35 @@ pub(super) struct Calls {
     bytes: usize,
     /// Each grain's latest call. Its channel closes when the next one may start.
     latest: HashMap<GrainName, (u64, oneshot::Receiver<()>)>,
+    refusals: Arc<Refusals>,
+}
+
+/// The latest [`CALL_LIMIT`] calls that have ended with a retryable error. They outlast their replies, because the calls
+/// behind them may still be on their way.
+#[derive(Default)]
+struct Refusals(Mutex<VecDeque<(u64, Code)>>);
+
+impl Refusals {
+    fn note(&self, id: u64, code: Code) {
+        let mut refusals = self.lock();
+        if refusals.len() >= CALL_LIMIT {
+            refusals.pop_front();
+        }
+        refusals.push_back((id, code));
+    }
+
+    /// Fails with the code of the call `after`, if that was refused.
+    fn check(&self, after: Option<u64>) -> Result<(), HttpError> {
+        let refusal = after.and_then(|after| self.lock().iter().rfind(|(id, _)| *id == after).copied());
+        refusal.map_or(Ok(()), |(id, code)| {
+            let detail = format!("not run, because the call {id} before it has to be retried: retry both in order");
+            Err(HttpError::new(code, detail))
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(u64, Code)>> {
+        self.0.lock().expect("no panic under this lock")
+    }
 }
 
 impl Calls {
@@ -52,8 +82,8 @@ impl Calls {
         self.ids.contains(&id)
     }
 
-    pub(super) fn start(&mut self, api: &Arc<Api>, caller: &Caller, id: u64, call: (Target, CallOptions)) {
-        let (target, options) = call;
+    pub(super) fn start(&mut self, api: &Arc<Api>, caller: &Caller, id: u64, call: (Target, CallOptions, Option<u64>)) {
+        let (target, options, after) = call;
         let (grain, bytes, (queued, next)) = (
             target.grain.clone(),
             target.args.len() + target.method.len(),
@@ -64,6 +94,9 @@ impl Calls {
         caller.id = request_id::fresh();
         let (parent, mut span) = api.spans.begin_request(caller.id, None, || "WebSocket call".to_owned());
         caller.span = parent;
+        let refusals = self.refusals.clone();
+        // A client may use an id again.
+        refusals.lock().retain(|(refused, _)| *refused != id);
         self.ids.insert(id);
         self.bytes += bytes;
         self.running.push(Box::pin(async move {
@@ -74,7 +107,14 @@ impl Calls {
             }
             let answered = match request(options, queued) {
                 Ok(mut request) => {
-                    let answered = answer(&api, &caller, (&mut request, arrived), target).await;
+                    let answered = match refusals.check(after) {
+                        Ok(()) => answer(&api, &caller, (&mut request, arrived), target).await,
+                        Err(error) => Err(error),
+                    };
+                    // Before `request` is dropped, which lets the next call start.
+                    if let Some(error) = answered.as_ref().err().filter(|error| error.is_retryable()) {
+                        refusals.note(id, error.code());
+                    }
                     answered.map_err(|error| error.for_request(&request))
                 }
                 Err(error) => Err(error),

@@ -28,7 +28,7 @@ use crate::api::{Api, Caller};
 use crate::error::HttpError;
 use crate::streams::encoding::{error_fields, fields};
 use crate::streams::places::HEARTBEAT;
-use crate::streams::protocol::{Request, parse};
+use crate::streams::protocol::{FEATURES, Request, parse};
 use crate::streams::subscriptions::{Source, Subscriptions, Wish};
 
 /// The longest message of a client. The library's buffer keeps the size of the longest so far.
@@ -65,6 +65,8 @@ struct Session {
     heartbeat: Pin<Box<Sleep>>,
     silent_heartbeats: u8,
     owes_ping: bool,
+    /// The client has sent invalid UTF-8, for which RFC 6455 has a close code of its own.
+    has_invalid_text: bool,
 }
 
 /// Why a session ends: what to tell the client, or `None` if it is gone.
@@ -101,6 +103,7 @@ pub(super) async fn run(api: Arc<Api>, caller: Caller, upgraded: Upgraded) {
         heartbeat: Box::pin(tokio::time::sleep(first_beat)),
         silent_heartbeats: 0,
         owes_ping: false,
+        has_invalid_text: false,
         caller,
         api,
     };
@@ -150,6 +153,7 @@ impl Session {
                 return Ok(true);
             };
             self.silent_heartbeats = 0;
+            self.has_invalid_text = matches!(message, Some(Err(Error::Utf8(_))));
             match message.ok_or(None)?.map_err(explain)? {
                 Message::Text(text) => self.handle(&text)?,
                 Message::Binary(_) => return Err(Some(HttpError::new(Code::BadArguments, "messages must be text"))),
@@ -184,9 +188,9 @@ impl Session {
         let (grain, name, source) = match request {
             Request::Watch(target) => (target.grain, target.method, Source::ReadByJson(target.args)),
             Request::Subscribe(grain, topic, cursor) => (grain, topic, Source::Topic(cursor)),
-            Request::Call(target, options) => {
+            Request::Call(target, options, after) => {
                 self.has_begun = true;
-                self.calls.start(&self.api, &self.caller, id, (target, options));
+                self.calls.start(&self.api, &self.caller, id, (target, options, after));
                 return Ok(());
             }
             Request::Auth(token) => {
@@ -194,7 +198,12 @@ impl Session {
                 self.authentication = Some(Box::pin(async move { (id, api.authenticate(&token).await) }));
                 return Ok(());
             }
-            Request::Cancel | Request::Ping => {
+            Request::Ping => {
+                self.unsent
+                    .push_back(Output::new(Some(id), format!(r#""op":"ok",{FEATURES}"#)));
+                return Ok(());
+            }
+            Request::Cancel => {
                 self.subscriptions.cancel(id);
                 self.unsent.push_back(Output::new(Some(id), r#""op":"ok""#));
                 return Ok(());
@@ -226,7 +235,7 @@ impl Session {
         let expiry = by
             .expires_in()
             .map(|left| format!(r#","expires_in_ms":{}"#, left.as_millis()));
-        let reply = format!(r#""op":"ok"{}"#, expiry.unwrap_or_default());
+        let reply = format!(r#""op":"ok",{FEATURES}{}"#, expiry.unwrap_or_default());
         self.unsent.push_back(Output::new(Some(id), reply));
         self.interruption = self.api.streams.interruption(&self.api.draining, &by);
         self.caller = Caller::new((self.caller.id, None), self.caller.client.address, by, rights);
@@ -237,7 +246,9 @@ impl Session {
 
     fn beat(&mut self) -> Result<(), HttpError> {
         if self.needs_token {
-            return Err(no_token());
+            // Not `unauthenticated`: the client may have a valid token on a stalled connection, and should try again.
+            let detail = "this host requires a token, and no `auth` message has arrived in time";
+            return Err(HttpError::new(Code::SlowClient, detail));
         }
         if self.silent_heartbeats >= SILENT_HEARTBEATS {
             return Err(HttpError::new(
@@ -296,11 +307,15 @@ impl Session {
         let (code, why) = (reason.code(), error_fields("close", reason, self.caller.id));
         self.unsent.push_back(Output::new(None, why));
         let frame = CloseFrame {
-            code: close_code(code),
+            code: if self.has_invalid_text {
+                CloseCode::Invalid
+            } else {
+                close_code(code)
+            },
             reason: code.as_str().into(),
         };
         // A slow client has yet to read all that is on its way.
-        let wait = if code == Code::SlowClient {
+        let wait = if code == Code::SlowClient && !self.needs_token {
             self.api.config.reply_timeout
         } else {
             CLOSE_WAIT
