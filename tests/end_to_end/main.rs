@@ -53,6 +53,7 @@ mod testkit;
 mod time_travel;
 mod tls;
 mod traces;
+mod traps;
 mod turns;
 mod type_config;
 mod typescript;

@@ -99,6 +99,16 @@ impl HttpError {
         is_retryable(&self.failure)
     }
 
+    /// The error as an end user gets it: a trap's message and stack go to the log instead.
+    pub(super) fn for_user(mut self, id: RequestId) -> HttpError {
+        if let Some(concealed) = self.failure.without_trap(id) {
+            // The turn has logged it too, unless this is a stored reply or was read from a replica.
+            tracing::info!(request = %id, failure = %self.failure, "withheld a trap's details from an end user");
+            *self.failure = concealed;
+        }
+        self
+    }
+
     /// The reply for the caller.
     pub(super) fn into_response(self, id: RequestId) -> Response<ReplyBody> {
         let status = self.status();

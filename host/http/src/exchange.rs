@@ -212,7 +212,10 @@ where
             tokio::time::sleep(delay).await;
         }
     }
-    called
+    called.map_err(|error| match caller.by {
+        Principal::User(_) => error.for_user(caller.id),
+        _ => error,
+    })
 }
 
 /// Has axum's routes answer a request that isn't about grains, if its caller has the right.

@@ -41,7 +41,8 @@ impl Api {
                     timeout: self.config.default_deadline,
                     span: caller.span,
                 };
-                self.services.calls.authorize(asked).await?;
+                let authorized = self.services.calls.authorize(asked).await;
+                authorized.map_err(|failure| HttpError::from(failure).for_user(caller.id))?;
             }
             (_, Action::Call(method)) => _ = method_of(&deployment, grain, method, caller)?,
             (_, Action::Subscribe(topic)) if deployment.contract.topic(topic).is_some() => {}

@@ -1,16 +1,38 @@
-//! An update as a server-sent event, and as the fields of a WebSocket message. Each is made once for all receivers.
+//! An update as a server-sent event, and as the fields of a WebSocket message. Each is made once for all receivers,
+//! except for a trap, which end users get without its details.
 
 use bytes::Bytes;
 use granary_core::id::RequestId;
 use granary_services::streams::{Shared, Update};
 
+use crate::api::Caller;
 use crate::error::HttpError;
 
-/// The request id in the problem of an update, which belongs to no single client.
-const SHARED: RequestId = RequestId([0; 16]);
-
 /// A whole event, with `data` as its last field.
-pub(super) fn event(shared: &Shared) -> &Bytes {
+pub(super) fn event(shared: &Shared, caller: &Caller) -> Bytes {
+    match concealed_trap(shared, caller) {
+        Some((error, id)) => error_event("failed", error, id).into(),
+        None => shared_event(shared).clone(),
+    }
+}
+
+/// The fields of a message after its `id`.
+pub(super) fn fields(shared: &Shared, caller: &Caller) -> Bytes {
+    match concealed_trap(shared, caller) {
+        Some((error, id)) => error_fields("failed", error, id).into(),
+        None => shared_fields(shared).clone(),
+    }
+}
+
+/// The read's turn has logged the trap under the returned ID.
+fn concealed_trap(shared: &Shared, caller: &Caller) -> Option<(HttpError, RequestId)> {
+    let (Update::Failed(failure, id), Some(_)) = (&shared.update, caller.client.identity.user()) else {
+        return None;
+    };
+    Some((failure.without_trap(*id)?.into(), *id))
+}
+
+fn shared_event(shared: &Shared) -> &Bytes {
     shared.encoded[0].get_or_init(|| {
         let position = |name: &str, cursor, more: &str| {
             format!("event: {name}\nid: {cursor}\ndata: {{\"cursor\":\"{cursor}\"{more}}}\n\n")
@@ -21,7 +43,7 @@ pub(super) fn event(shared: &Shared) -> &Bytes {
             Update::Event(None, json) | Update::Value(json) => format!("data: {json}\n\n"),
             Update::Gap(cursor, missed) => position("gap", cursor, &format!(",\"missed\":{missed}")),
             Update::Reset(cursor) => position("reset", cursor, ""),
-            Update::Failed(failure) => error_event("failed", failure.clone().into(), SHARED),
+            Update::Failed(failure, id) => error_event("failed", failure.clone().into(), *id),
             Update::Deployed | Update::Ended(_) => unreachable!("`Subscriptions` acts on these"),
         })
     })
@@ -33,8 +55,7 @@ pub(super) fn error_event(name: &str, error: HttpError, id: RequestId) -> String
     format!("event: {name}\ndata: {problem}\n\n")
 }
 
-/// The fields of a message after its `id`.
-pub(super) fn fields(shared: &Shared) -> &Bytes {
+fn shared_fields(shared: &Shared) -> &Bytes {
     shared.encoded[1].get_or_init(|| {
         Bytes::from(match &shared.update {
             Update::Ready(cursor) => format!(r#""op":"ready","cursor":"{cursor}""#),
@@ -43,7 +64,7 @@ pub(super) fn fields(shared: &Shared) -> &Bytes {
             Update::Gap(cursor, missed) => format!(r#""op":"gap","cursor":"{cursor}","missed":{missed}"#),
             Update::Reset(cursor) => format!(r#""op":"reset","cursor":"{cursor}""#),
             Update::Value(json) => format!(r#""op":"value","value":{json}"#),
-            Update::Failed(failure) => error_fields("failed", failure.clone().into(), SHARED),
+            Update::Failed(failure, id) => error_fields("failed", failure.clone().into(), *id),
             Update::Deployed | Update::Ended(_) => unreachable!("`Subscriptions` acts on these"),
         })
     })

@@ -136,7 +136,7 @@ impl Events {
         while chunk.len() < CHUNK_BYTES
             && let Poll::Ready((_, update)) = self.subscriptions.poll_next(cx, &self.caller)?
         {
-            chunk.extend_from_slice(event(&*update?));
+            chunk.extend_from_slice(&event(&*update?, &self.caller));
         }
         Ok(())
     }

@@ -236,7 +236,7 @@ impl Subscriptions {
         match &shared.update {
             Update::Deployed => self.begin_check(caller, id),
             Update::Ended(failure) => self.end(id, failure.clone().into()),
-            Update::Failed(failure) if failure.code == Code::Forbidden => self.end(id, failure.clone().into()),
+            Update::Failed(failure, _) if failure.code == Code::Forbidden => self.end(id, failure.clone().into()),
             _ if entry.check.is_some() || is_due => {
                 self.held_bytes += shared.update.cost();
                 entry.held.push(shared);
@@ -312,7 +312,7 @@ impl Subscriptions {
 impl Entry {
     /// The update, unless it is the result that the client already has.
     fn pass(&mut self, shared: Arc<Shared>) -> Option<Arc<Shared>> {
-        if !matches!(shared.update, Update::Value(_) | Update::Failed(_)) {
+        if !matches!(shared.update, Update::Value(_) | Update::Failed(..)) {
             return Some(shared);
         }
         let last = self.last.replace(shared.clone());

@@ -12,6 +12,7 @@
 pub(super) mod admission;
 mod answer;
 mod callee_statuses;
+mod callee_traps;
 pub(super) mod copy_read;
 pub(super) mod effects;
 pub(super) mod image;

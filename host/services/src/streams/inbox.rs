@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use granary_base::telemetry::Metrics;
 use granary_core::api::{CallFailure, Code};
+use granary_core::id::RequestId;
 use granary_core::system::Cursor;
 
 use super::Streams;
@@ -33,8 +34,8 @@ pub enum Update {
     Reset(Cursor),
     /// A live read's JSON on one line.
     Value(Arc<str>),
-    /// A live read has failed. It runs again after the next change.
-    Failed(CallFailure),
+    /// A live read has failed, under this request ID. It runs again after the next change.
+    Failed(CallFailure, RequestId),
     /// The type has another revision. A live read must be opened again, and any stream authorized again.
     Deployed,
     /// The stream cannot continue.
@@ -82,7 +83,7 @@ impl Update {
         UPDATE_COST
             + match self {
                 Update::Event(_, json) | Update::Value(json) => json.len(),
-                Update::Failed(failure) => failure.error.as_ref().map_or(0, Vec::len),
+                Update::Failed(failure, _) => failure.error.as_ref().map_or(0, Vec::len),
                 _ => 0,
             }
     }
@@ -132,7 +133,7 @@ impl Inbox {
             queue.is_overrun = true;
         }
         for shared in if queue.is_overrun { &[] } else { batch } {
-            if matches!(shared.update, Update::Value(_) | Update::Failed(_)) {
+            if matches!(shared.update, Update::Value(_) | Update::Failed(..)) {
                 queue.results.insert(stream, shared.clone());
             } else {
                 queue.bytes += shared.update.cost();

@@ -142,7 +142,9 @@ impl Streams {
                 ran if ran == key.revision || ran == Revision(0) => reply.result,
                 ran => self.check_other(&revisions, ran, &key).await.and(reply.result),
             };
-            let update = result.and_then(|json| value(&json)).unwrap_or_else(Update::Failed);
+            let update = result
+                .and_then(|json| value(&json))
+                .unwrap_or_else(|failure| Update::Failed(failure, call.id));
             self.with_watch((grain, &key, id), |watch| self.finish(watch, update))?;
             // A slow read gets at most half of its grain's time, but a fail-over must not delay the next one much.
             tokio::time::sleep(began.elapsed().clamp(PAUSE, LONGEST_PAUSE)).await;

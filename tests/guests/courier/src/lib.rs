@@ -240,6 +240,36 @@ impl Courier {
         self.broken = broken;
     }
 
+    /// Traps while the grain is broken.
+    #[read]
+    #[users]
+    pub fn is_intact(&self) -> bool {
+        assert!(!self.broken, "asked to trap");
+        true
+    }
+
+    /// Has a hook that traps while the grain is broken.
+    #[read]
+    #[users(hook = is_intact)]
+    pub fn guarded(&self) {}
+
+    /// Calls `is_intact` on the last grain by way of the others, and passes a failure on.
+    #[read]
+    #[users]
+    pub fn relay(&self, ctx: &Context, mut route: Vec<String>) -> Result<bool, CallError> {
+        let next = ctx.grain::<Self>(route.remove(0));
+        Ok(match route.is_empty() {
+            true => next.is_intact()?,
+            false => next.relay(route)?,
+        })
+    }
+
+    /// As `relay`, but a failure becomes the method's own error.
+    #[users]
+    pub fn relay_as_text(&mut self, ctx: &Context, route: Vec<String>) -> Result<bool, String> {
+        self.relay(ctx, route).map_err(|error| error.to_string())
+    }
+
     /// Traps.
     pub fn trap(&mut self) {
         panic!("asked to trap");

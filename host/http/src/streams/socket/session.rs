@@ -280,7 +280,7 @@ impl Session {
             let output = match self.unsent.pop_front() {
                 Some(output) => output,
                 None => match self.subscriptions.poll_next(cx, &self.caller).map_err(Some)? {
-                    Poll::Ready((id, Ok(shared))) => Output::new(Some(id), fields(&shared).clone()),
+                    Poll::Ready((id, Ok(shared))) => Output::new(Some(id), fields(&shared, &self.caller)),
                     Poll::Ready((id, Err(error))) => Output::error(id, error, self.caller.id),
                     Poll::Pending => return self.socket.poll_flush_unpin(cx).map_err(|_| None),
                 },

@@ -110,7 +110,7 @@ pub(super) async fn call(
     let host = calls.clone();
     let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
     match turn_end(answer) {
-        Ok(end) => calls.callee_statuses.restore(end),
+        Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
         Err(failure) if failure.did_not_run() => {
             TurnEnd::Refused(CallFailure::before(Code::Overloaded, failure.to_string()))
         }

@@ -19,6 +19,7 @@ use granary_wasm::{
 };
 
 use super::callee_statuses::CalleeStatuses;
+use super::callee_traps::CalleeTraps;
 use super::effects::{Recorder, not_allowed};
 use crate::activation::grain::Grain;
 use crate::type_config::TypeConfig;
@@ -42,6 +43,7 @@ pub(super) struct TurnCalls {
     children: Option<Mutex<ChildCalls>>,
     call_id: Option<CallId>,
     pub(super) callee_statuses: CalleeStatuses,
+    pub(super) callee_traps: CalleeTraps,
     seen: AtomicU64,
     /// The turn's span, if it's traced: its calls are parts of it.
     span: Option<SpanId>,
@@ -73,6 +75,7 @@ impl TurnCalls {
             }),
             call_id: request.once.map(|once| once.call),
             callee_statuses: CalleeStatuses::default(),
+            callee_traps: CalleeTraps::new(request),
             seen: AtomicU64::new(0),
             span: request.span,
             effects,
@@ -208,7 +211,8 @@ impl TurnHost for TurnCalls {
         Box::pin(async move {
             let results = self.call_all(calls).await;
             self.callee_statuses.note(&results);
-            results.into_iter().map(|result| result.map_err(call_error)).collect()
+            let for_guest = |failure| call_error(self.callee_traps.withhold(failure));
+            results.into_iter().map(|result| result.map_err(for_guest)).collect()
         })
     }
 
