@@ -45,7 +45,23 @@ fn subscribers_of_a_restored_grain_get_a_reset() {
     archived(&host, "courier");
     let mut events = Events::open(&host, "/v1/events/courier/a/news");
     events.expect("ready");
-    granary(&host, &["restore", "--grain", "courier/a", "--commit", "1"]).ok();
+    let restore = |commit| _ = granary(&host, &["restore", "--grain", "courier/a", "--commit", commit]).ok();
+    // No event tells the restores apart. Neither a client that stays nor one that resumes may miss the second.
+    restore("1");
+    let cursor = events.expect("reset")["cursor"].take();
+    assert_eq!(call(&host, "courier/a/snapshot", "[]")["cursor"], cursor);
+    restore("2");
+    events.expect("reset");
+    let mut resumed = Events::open(
+        &host,
+        &format!("/v1/events/courier/a/news?cursor={}", cursor.as_str().unwrap()),
+    );
+    resumed.expect("ready");
+    resumed.expect("reset");
+    // A deleted grain has no topics, so its subscribers are at the start when it comes back.
+    granary(&host, &["rm", "courier/a"]).ok();
+    assert_eq!(events.expect("reset")["cursor"], "start");
+    restore("2");
     events.expect("reset");
     call(&host, "courier/a/announce", "[3]");
     assert_eq!(events.expect(""), 3);

@@ -23,7 +23,7 @@ use granary_core::id::{GrainId, GrainName, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use granary_core::stream::{Input, Notice};
-use granary_core::system::{Claim, Cursor};
+use granary_core::system::{Claim, Cursor, Publication};
 use granary_runtime::activation::Parts;
 use granary_runtime::calls::{Calls, Invocation};
 use granary_runtime::modules::TypeRevisions;
@@ -198,7 +198,10 @@ impl Streams {
             Notice::Activated(_) | Notice::Displaced => self.doubt(feed),
             Notice::Published(publication) => {
                 for (topic, run) in &publication.runs {
-                    self.follow_topic(feed, topic, || Input::Pushed(run.clone()));
+                    match &**topic {
+                        Publication::REPLACED => self.follow_topics(feed, || Input::Replaced),
+                        _ => self.follow_topic(feed, topic, || Input::Pushed(run.clone())),
+                    }
                 }
                 self.pass_ephemeral(feed, &publication.ephemeral);
                 if publication.has_removed {
@@ -210,9 +213,7 @@ impl Streams {
 
     /// Checks everything that the feed knows, because a notice may have been lost.
     fn doubt(self: &Arc<Self>, feed: &mut Feed) {
-        for topic in feed.topics.keys().cloned().collect::<Vec<_>>() {
-            self.follow_topic(feed, &topic, || Input::Doubt);
-        }
+        self.follow_topics(feed, || Input::Doubt);
         self.refresh_watches(feed);
         self.declare(feed);
     }

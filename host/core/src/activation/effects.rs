@@ -68,7 +68,7 @@ impl Activation {
         self.effects.get_or_insert_with(new)
     }
 
-    fn ledger(&mut self, now: Now) -> &mut Ledger {
+    pub(super) fn ledger(&mut self, now: Now) -> &mut Ledger {
         let ledger = &mut self.active().ledger;
         ledger.wall_ms = now.wall_ms;
         ledger

@@ -32,10 +32,7 @@ impl Activation {
         order.commits_again = switches_module;
         self.exists = true;
         self.backoff.succeeded();
-        self.prepare_effects(now, false);
-        if let Some(active) = &mut self.effects {
-            active.ledger.reset_streams();
-        }
+        self.ledger(now).reset_streams();
         let replies = self.unsaved_replies();
         self.order_commit(Makes::Changes, replies, out);
         self.phase = Phase::Switching(order, upgraded);

@@ -16,6 +16,8 @@ pub struct Follower {
     reading: Option<Reading>,
     /// The epoch that the last reset left. Its late events must not be taken for a new beginning.
     ended_epoch: u64,
+    /// The grain's state was replaced while the position was the start, which no read can show.
+    owes_reset: bool,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +38,8 @@ pub enum Input {
     Read(Run),
     /// Something may have been missed.
     Doubt,
+    /// The grain's state has been replaced, as by a restore.
+    Replaced,
 }
 
 /// What a [`Follower`] asks for. All but `Read` go to its subscribers.
@@ -60,6 +64,7 @@ impl Follower {
             cursor,
             reading: None,
             ended_epoch: 0,
+            owes_reset: false,
         };
         follower.doubt(out);
         follower
@@ -81,6 +86,10 @@ impl Follower {
             Input::Pushed(run) => self.pushed(run, out),
             Input::Read(run) => self.read(run, out),
             Input::Doubt => self.doubt(out),
+            Input::Replaced => {
+                self.owes_reset = self.cursor == Some(Cursor::START);
+                self.doubt(out);
+            }
         }
     }
 
@@ -119,7 +128,10 @@ impl Follower {
         let Some(mut reading) = self.reading.take() else { return };
         let (first, cursor) = (history.after, *self.cursor.get_or_insert(history.after));
         out.push(Output::Ready(cursor));
-        if cursor == Cursor::START {
+        if std::mem::take(&mut self.owes_reset) {
+            self.cursor = Some(first);
+            out.push(Output::Reset(first));
+        } else if cursor == Cursor::START {
             self.cursor = Some(Cursor { offset: 0, ..first });
         } else if cursor.epoch != first.epoch || cursor.offset > first.offset {
             (self.cursor, self.ended_epoch) = (Some(first), cursor.epoch);

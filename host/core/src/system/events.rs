@@ -116,6 +116,10 @@ impl Run {
 }
 
 impl Publication {
+    /// An empty run under this name, which no topic can have, says that the commit has replaced the grain's state. Hosts
+    /// that do not know it ignore it, as any topic without subscribers.
+    pub const REPLACED: &str = "";
+
     /// Bytes that the publication counts for in queues.
     pub fn cost(&self) -> usize {
         let durable = self.runs.iter().map(|(topic, run)| topic.len() + run.cost());

@@ -383,7 +383,8 @@ impl Ledger {
     /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
     pub(crate) fn vacate(&mut self) {
         self.remove_fetches();
-        self.reset_streams();
+        self.remove_topics();
+        self.remove_presence();
         self.remove_acknowledged();
         let names = self.state.iter().flat_map(|state| state.schedules.keys().cloned());
         for name in names.collect::<Vec<_>>() {
@@ -391,9 +392,10 @@ impl Ledger {
         }
     }
 
-    /// Drops the topics and the users, which describe a memory that is gone. Subscribers get a reset and join again.
+    /// Drops the events and the users, which describe a memory that was replaced.
+    /// Subscribers get a reset and join again.
     pub(crate) fn reset_streams(&mut self) {
-        self.remove_topics();
+        self.restart_topics();
         self.remove_presence();
     }
 

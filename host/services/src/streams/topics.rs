@@ -63,6 +63,13 @@ impl Streams {
         }
     }
 
+    /// Gives an input to all groups of all topics.
+    pub(super) fn follow_topics(self: &Arc<Self>, feed: &mut Feed, input: impl Fn() -> Input) {
+        for topic in feed.topics.keys().cloned().collect::<Vec<_>>() {
+            self.follow_topic(feed, &topic, &input);
+        }
+    }
+
     /// Gives an input to all groups of a topic.
     pub(super) fn follow_topic(self: &Arc<Self>, feed: &mut Feed, topic: &Arc<str>, input: impl Fn() -> Input) {
         let Some(groups) = feed.topics.get_mut(topic) else {

@@ -51,6 +51,22 @@ impl Ledger {
         self.remove(edits);
     }
 
+    /// Empties the topics after the grain's state was replaced. Each goes on in a new epoch: if it were removed, its
+    /// subscribers would be left at [`Cursor::START`], which is in every history, and miss the next replacement.
+    pub(super) fn restart_topics(&mut self) {
+        let topics = self.state.iter().flat_map(|state| state.topics.rings.keys().cloned());
+        let topics: Vec<Arc<str>> = topics.collect();
+        self.remove_topics();
+        for topic in topics {
+            let epoch = self.rng.draw().max(1);
+            self.edit(Edit::Topic(topic, Some(Cursor { epoch, offset: 0 })));
+        }
+        // For the subscribers of topics that have had no event.
+        self.publication()
+            .runs
+            .push((Publication::REPLACED.into(), Arc::default()));
+    }
+
     /// Makes edits that subscribers have to find out about.
     pub(super) fn remove(&mut self, edits: Vec<Edit>) {
         if !edits.is_empty() {
