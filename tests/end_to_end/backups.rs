@@ -6,11 +6,12 @@ use std::process::Command;
 use granary_tests::bucket::{self, BUCKET, Bucket, READER, WRITER, text};
 use granary_tests::cli::{Ended, granary, run};
 use granary_tests::fetcher::{fetch, results};
+use granary_tests::openssl::{Keys, user_flags};
 use granary_tests::recovery::{archive, next_point, start_restored};
 use granary_tests::secrets::{self, Key, SECRET};
-use granary_tests::streams::Events;
+use granary_tests::streams::{Events, Socket};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Host, Request, built, tool, wait};
+use granary_tests::{Host, Request, built, courier, tool, wait};
 use serde_json::{Value, json};
 
 fn offline(words: &[&str]) -> Ended {
@@ -106,6 +107,24 @@ fn a_backup_restores_everything_and_waits_with_schedules_and_requests() {
     let keys = server.keys("/pay", 4);
     assert!(keys[2] == old_keys[0] && !old_keys.contains(&keys[3]), "{keys:?}");
     assert_eq!(new.view()["paused"], Value::Null);
+}
+
+#[test]
+fn the_users_in_a_backup_leave_while_the_restored_host_is_paused() {
+    let (keys, scratch) = (Keys::generate(), tempfile::tempdir().unwrap());
+    let old = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
+    old.deploy("courier");
+    let mut socket = Socket::open(&old);
+    socket.send(&json!({"op": "auth", "id": 0, "token": keys.token(json!({"sub": "ann"}))}));
+    socket.request("subscribe", 1, "courier/a/news", json!({}));
+    courier::until_received(&old, "a", json!([{"joined": "ann"}]));
+    let dest = scratch.path().join("backup");
+    granary(&old, &["backup", text(&dest)]).ok();
+
+    let mut new = restore(text(&dest), &[], &[]);
+    start_restored(&mut new);
+    courier::until_received(&new, "a", json!([{"joined": "ann"}, {"left": "ann"}]));
+    assert_ne!(new.view()["paused"], Value::Null);
 }
 
 #[test]

@@ -197,6 +197,11 @@ impl Scheduler {
             .calls
             .system(grain, SystemWork::List { after: u64::MAX })
             .await?;
+        // Only a wake-up's reply lists the leases, so the host that has the activation watches them by itself. Otherwise
+        // the users of the hosts that were backed up would never leave.
+        if let Some(driver) = self.host.catalog.find(grain.id()) {
+            self.streams.watch_leases(grain, driver.leases());
+        }
         let is_sending = listing.messages.iter().any(|(due_ms, _)| due_ms.is_none());
         Ok(if is_sending {
             Awake::after(RETRY_MS)

@@ -89,6 +89,11 @@ impl Effects {
         self.outbox.len() + self.delayed.len()
     }
 
+    /// The claims under which users are present.
+    pub fn leases(&self) -> Vec<Claim> {
+        self.leases.keys().copied().collect()
+    }
+
     /// Whether no section has an entry, so that deleting the grain loses nothing.
     pub fn is_empty(&self) -> bool {
         self.pending_messages() == 0

@@ -235,6 +235,15 @@ impl Driver {
         }
     }
 
+    /// The claims under which users are present in the grain.
+    pub fn leases(&self) -> Vec<granary_core::system::Claim> {
+        self.lock()
+            .machine
+            .effects()
+            .map(|effects| effects.leases())
+            .unwrap_or_default()
+    }
+
     /// The activation's ballot, once the grain has been loaded.
     pub fn ballot(&self) -> Option<Ballot> {
         self.lock().ballot()

@@ -48,8 +48,7 @@ impl Ledger {
 
     /// The claims under which users are present.
     pub(super) fn leases(&self) -> Vec<Claim> {
-        let claims = self.state.iter().flat_map(|state| state.leases.keys());
-        claims.copied().collect()
+        self.state.as_ref().map(|state| state.leases()).unwrap_or_default()
     }
 
     /// Forgets all users without running a hook, which would create the grain again.
