@@ -34,6 +34,28 @@ fn output(host: &Host, words: &[&str], stdout: Stdio) -> Output {
 }
 
 #[test]
+fn a_key_with_a_line_break_is_listed_as_one_key() {
+    let host = Host::start();
+    host.deploy("counter");
+    host.client().call("counter/zed%0Aalice%1B/add", "[1]").expect(200);
+    let printed = |words: &[&str]| String::from_utf8(output(&host, words, Stdio::piped()).stdout).unwrap();
+    for words in [
+        &["ls", "counter"][..],
+        &["ls", "counter", "--where", "get>0"],
+        &["query", "counter", "get"],
+        &["inspect", "counter/zed\nalice\x1b"],
+        &["top"],
+    ] {
+        let text = printed(words);
+        assert!(
+            text.contains(r#""zed\nalice\u{1b}""#) && !text.contains('\x1b'),
+            "{words:?}: {text}"
+        );
+    }
+    assert!(printed(&["ls", "counter", "--json"]).contains(r#""key":"zed\nalice\u001b""#));
+}
+
+#[test]
 fn a_closed_pipe_ends_a_verb_quietly() {
     let host = host_with_a_counter();
     for words in VERBS {

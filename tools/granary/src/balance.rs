@@ -8,7 +8,7 @@ use granary_api::cluster::{self, Migration};
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, note, out};
-use crate::{Failure, Target, units};
+use crate::{Failure, Target, escape, units};
 
 /// Show recent or planned load-balancing migrations
 #[derive(Args, Debug)]
@@ -49,7 +49,13 @@ fn line(grain: &Migration, is_planned: bool) -> String {
         Some(ago) if !is_planned => format!("{} ago", units::span(Duration::from_millis(ago))),
         _ => "now".to_owned(),
     };
-    let [kind, key, from, to, why] = [&grain.r#type, &grain.key, &grain.from, &grain.to, &grain.why];
+    let [kind, key, from, to, why] = [
+        &grain.r#type,
+        &escape::key(&grain.key),
+        &grain.from,
+        &grain.to,
+        &grain.why,
+    ];
     format!("{when:<12} {kind}/{key}  {from} -> {to}  {why}")
 }
 

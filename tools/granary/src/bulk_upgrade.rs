@@ -11,6 +11,7 @@ use crate::Failure;
 use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
+use crate::escape;
 use crate::interrupt::Interrupt;
 use crate::output::{Format, out};
 use crate::progress::Progress;
@@ -88,6 +89,7 @@ fn line(status: &UpgradeStatus) -> String {
 fn failures(status: &UpgradeStatus) -> Vec<String> {
     let shown = status.failures.iter().take(FAILURES_SHOWN).map(|failure| {
         let UpgradeFailure { key, code, reason, .. } = failure;
+        let (key, reason) = (escape::key(key), escape::indented(reason));
         let (kind, revision) = (&status.r#type, failure.revision);
         format!("  {kind}/{key} stays on revision {revision}: {code}: {reason}")
     });

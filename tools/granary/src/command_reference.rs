@@ -33,6 +33,12 @@ const EXIT_CODES: &str = "
 | 141 | The reader of stdout closed the pipe |
 
 `granary up` has [its own exit codes](../operations/operating.md#exit-codes).
+
+## Escaping
+
+A key that has a control character or starts with `\"` is printed in quotes, with backslash escapes: `\"zed\\nalice\"`. Scripts that need exact
+keys should use `--json`. On a terminal, control characters and bidirectional overrides in all other output are shown as escapes too,
+which leaves the value of JSON unchanged. JSON in a pipe or file is never altered.
 ";
 
 fn page() -> String {

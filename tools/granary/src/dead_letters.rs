@@ -9,7 +9,7 @@ use ureq::http::Method;
 use crate::address::{Address, segment};
 use crate::client::{Client, parse};
 use crate::output::{Format, counted, out};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// List, retry or drop messages that kept failing
 #[derive(Args, Debug)]
@@ -102,12 +102,12 @@ pub(crate) fn line(dead: &DeadLetter) -> String {
         None => format!("schedule {}", json!(dead.schedule)),
         Some(sender) => address(&sender.r#type, &sender.key),
     };
-    let detail = dead.detail.lines().next().unwrap_or_default().escape_debug();
-    let (receiver, method) = (address(&dead.r#type, &dead.key), dead.method.escape_debug());
+    let detail = escape::line(dead.detail.lines().next().unwrap_or_default());
+    let (receiver, method) = (address(&dead.r#type, &dead.key), escape::key(&dead.method));
     format!("{receiver} {} {method} from {origin}: {}: {detail}", dead.id, dead.code)
 }
 
 /// `TYPE/KEY`, with control characters escaped.
 pub(crate) fn address(kind: &str, key: &str) -> String {
-    format!("{kind}/{}", key.escape_debug())
+    format!("{kind}/{}", escape::key(key))
 }

@@ -8,7 +8,7 @@ use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::Format;
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// Show a type's methods and topics, and who may use them
 #[derive(Args, Debug)]
@@ -49,10 +49,10 @@ fn table(described: &Described) -> String {
             true => callers(&method.users),
             false => "internal".to_owned(),
         };
-        (kind, format!("{}({params})", method.name), callers)
+        (kind, escape::line(&format!("{}({params})", method.name)), callers)
     });
     let topics = described.topics.iter();
-    let topics = topics.map(|topic| ("topic", topic.name.clone(), callers(&topic.users)));
+    let topics = topics.map(|topic| ("topic", escape::line(&topic.name), callers(&topic.users)));
     let rows: Vec<_> = methods.chain(topics).collect();
     let width = rows.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
     let lines = rows

@@ -10,7 +10,7 @@ use crate::address::segment;
 use crate::client::{Answer, Client};
 use crate::output::{Format, note};
 use crate::progress::Progress;
-use crate::{Failure, Target, units};
+use crate::{Failure, Target, escape, units};
 
 /// What a plain deploy checks: enough to notice a renamed field, and quick.
 const DEPLOY_SAMPLE: &str = "sample=20&timeout_ms=2000";
@@ -108,7 +108,8 @@ fn lines(report: &DryRunReport, kind: &str) -> Vec<String> {
     let shown = report.failures.iter().take(FAILURES_SHOWN);
     let more = failed.saturating_sub(shown.len() as u64);
     for failure in shown {
-        let (key, revision, code, reason) = (&failure.key, failure.revision, &failure.code, &failure.reason);
+        let (key, reason) = (escape::key(&failure.key), escape::indented(&failure.reason));
+        let (revision, code) = (failure.revision, &failure.code);
         lines.push(format!(
             "  {kind}/{key} would stay on revision {revision}: {code}: {reason}"
         ));
@@ -123,8 +124,9 @@ fn lines(report: &DryRunReport, kind: &str) -> Vec<String> {
     {
         let declared = if *declared { " (declared)" } else { "" };
         lines.push(format!(
-            "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{example}",
-            field.escape_debug()
+            "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{}",
+            escape::line(field),
+            escape::key(example)
         ));
     }
     if report.drops.is_none() {

@@ -4,7 +4,7 @@
 //! recognizes a file that was cut off anywhere, and every line of a complete one is still a grain.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::output::{self, counted, note};
 use crate::progress::Progress;
 use crate::workers::{in_order, retrying, when_ready};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// The last line of an export that failed. Without it, one that failed at once would look like an empty type.
 pub(crate) const INCOMPLETE: &[u8] = br#"{"export_incomplete":true}"#;
@@ -60,7 +60,7 @@ impl Export {
         }
         let partial = path.with_added_extension("partial");
         let file = File::create(&partial).map_err(unwritable)?;
-        let written = self.write(&file, progress, unwritable);
+        let written = self.write(file.try_clone().map_err(unwritable)?, progress, unwritable);
         written.inspect_err(|_| note!("granary: the incomplete export is in {}", partial.display()))?;
         let renamed = file.sync_all().and_then(|()| fs::rename(&partial, path));
         renamed.map_err(unwritable)
@@ -68,15 +68,20 @@ impl Export {
 
     fn write(
         &self,
-        to: impl Write,
+        to: impl Write + IsTerminal,
         progress: Progress,
         unwritable: impl Fn(io::Error) -> Failure,
     ) -> Result<(), Failure> {
+        let is_terminal = to.is_terminal();
         let (client, mut lines, mut refused) = (Client::new(&self.target), Lines::new(to), 0_u64);
         let consume = |(key, fetched): (String, Result<Fetched, Failure>)| {
             match fetched? {
                 // Deleted since it was listed.
                 Ok(line) if line.is_empty() => {}
+                Ok(line) if is_terminal => {
+                    let shown = escape::for_terminal(&String::from_utf8_lossy(&line));
+                    lines.add(shown.as_bytes()).map_err(&unwritable)?;
+                }
                 Ok(line) => lines.add(&line).map_err(&unwritable)?,
                 Err(why) => {
                     refused += 1;

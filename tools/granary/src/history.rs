@@ -12,7 +12,7 @@ use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::when::position;
 use crate::workers::retry_while;
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// List a grain's archived commits and what each changed
 #[derive(Args, Debug)]
@@ -87,13 +87,13 @@ impl History {
 
 /// A commit's row, and a line for each change.
 fn lines(commit: &Commit) -> String {
-    let (seq, position, time) = (commit.seq, printable(&commit.position), format_time(commit.at_ms));
-    let (revision, bytes, kind) = (commit.revision, commit.bytes, printable(&commit.kind));
+    let (seq, position, time) = (commit.seq, escape::line(&commit.position), format_time(commit.at_ms));
+    let (revision, bytes, kind) = (commit.revision, commit.bytes, escape::line(&commit.kind));
     let mut lines = format!("{seq:>8}  {position:<12}  {time:<24}  {revision:>8}  {bytes:>9}  {kind}");
-    let text = |value: &Option<String>| printable(value.as_deref().unwrap_or("null"));
+    let text = |value: &Option<String>| escape::line(value.as_deref().unwrap_or("null"));
     let mut add = |line: String| lines += &format!("\n{:12}{line}", "");
     for change in commit.changes.iter().flatten() {
-        let path = Some(printable(&change.path)).filter(|path| !path.is_empty());
+        let path = Some(escape::line(&change.path)).filter(|path| !path.is_empty());
         let path = path.unwrap_or_else(|| "(state)".to_owned());
         add(match (&change.before, &change.after) {
             (None, after) => format!("+ {path}: {}", text(after)),
@@ -105,19 +105,7 @@ fn lines(commit: &Commit) -> String {
         add(format!("and {omitted} more changes"));
     }
     if let Some(why) = &commit.changes_error {
-        add(format!("changes unknown: {}", printable(why)));
+        add(format!("changes unknown: {}", escape::line(why)));
     }
     lines
-}
-
-/// Keys and values come from users, and must not control the terminal.
-fn printable(text: &str) -> String {
-    let escaped = |c: char| {
-        if c.is_control() {
-            c.escape_default().to_string()
-        } else {
-            c.to_string()
-        }
-    };
-    text.chars().map(escaped).collect()
 }

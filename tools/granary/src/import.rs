@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::output::{Format, counted};
 use crate::progress::Progress;
 use crate::workers::{Backoff, in_order, retrying};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// A batch ends with this many lines, or before it exceeds this many bytes.
 const BATCH_LINES: usize = 128;
@@ -64,7 +64,7 @@ impl Import {
             (imported, skipped) = (imported + report.imported, skipped + report.skipped);
             for ImportFailure { line, grain } in report.failures {
                 failed += 1;
-                let (key, detail, code) = (json!(grain.key), grain.detail, grain.code);
+                let (key, detail, code) = (json!(grain.key), escape::indented(&grain.detail), grain.code);
                 progress.note(format_args!("granary: line {line}, key {key}: {detail} ({code})"));
             }
             let done = imported + skipped + failed;

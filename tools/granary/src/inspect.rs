@@ -17,7 +17,7 @@ use crate::document::Document;
 use crate::output::{Format, out};
 use crate::when::When;
 use crate::workers::when_ready;
-use crate::{Failure, Target, dead_letters, units};
+use crate::{Failure, Target, dead_letters, escape, units};
 
 /// Show a grain's status or state
 #[derive(Args, Debug)]
@@ -117,8 +117,11 @@ fn effects(effects: &Effects) -> String {
 /// A line for each field, also for those that this release does not know.
 fn lines(status: &Document<GrainStatus>) -> String {
     let line = |(name, value): (&String, &Value)| match (value, &status.upgrade_failure) {
-        (_, Some(failure)) if name == "upgrade_failure" => format!("{name:<24} {}: {}", failure.code, failure.reason),
-        (Value::String(text), _) => format!("{name:<24} {text}"),
+        (_, Some(failure)) if name == "upgrade_failure" => {
+            format!("{name:<24} {}: {}", failure.code, escape::indented(&failure.reason))
+        }
+        (Value::String(key), _) if name == "key" => format!("{name:<24} {}", escape::key(key)),
+        (Value::String(text), _) => format!("{name:<24} {}", escape::indented(text)),
         (Value::Null, _) => format!("{name:<24} -"),
         (other, _) => format!("{name:<24} {other}"),
     };

@@ -3,7 +3,6 @@
 //! Lines go through an outlet of the host's, so that nobody who logs ever waits for the log's reader, or fails with it.
 //! All output of this process on stdout and stderr goes that way while it serves, panics too.
 
-mod escape;
 mod filter;
 mod form;
 mod record;

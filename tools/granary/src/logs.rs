@@ -12,7 +12,7 @@ use crate::address::segment;
 use crate::client::{Client, parse};
 use crate::document::Document;
 use crate::output::{Format, note};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// How long a host that is followed may be away.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -162,21 +162,8 @@ fn away(host: &str) {
 /// A record in a line for people: time, level, grain, message.
 fn line(record: &LogRecord) -> String {
     let (at, level) = (moment(record.at_ms), record.level.to_uppercase());
-    let grain = shown(&format!("{}/{}", record.r#type, record.key));
-    format!("{at} {level:<5} {grain}  {}", shown(&record.message))
-}
-
-/// A text that does nothing to a terminal: a guest may write anything.
-pub(crate) fn shown(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        if letter.is_control() {
-            shown.extend(letter.escape_default());
-        } else {
-            shown.push(letter);
-        }
-    }
-    shown
+    let grain = format!("{}/{}", record.r#type, escape::key(&record.key));
+    format!("{at} {level:<5} {grain}  {}", escape::line(&record.message))
 }
 
 /// Milliseconds since 1970 as people write a moment, in UTC.

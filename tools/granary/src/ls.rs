@@ -9,7 +9,7 @@ use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, note, out};
-use crate::{Failure, Target, query};
+use crate::{Failure, Target, escape, query};
 
 /// List grain types, or the keys of one type
 #[derive(Args, Debug)]
@@ -81,7 +81,7 @@ fn keys(client: &Client, kind: &str, prefix: &str, format: Format) -> Result<(),
         let query = format!("?limit=1000&prefix={}{cursor}", segment(prefix));
         let page: KeyPage = client.get(&format!("/v1/grains/{}{query}", segment(kind)))?;
         for key in &page.keys {
-            format.print(json!({ "type": kind, "key": key }), || key.clone());
+            format.print(json!({ "type": kind, "key": key }), || escape::key(key));
         }
         let Some(next) = page.next else { return Ok(()) };
         cursor = format!("&cursor={}", segment(&next));

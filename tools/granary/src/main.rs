@@ -30,6 +30,7 @@ mod drain;
 mod dry_run;
 mod early_answer;
 mod embedded;
+mod escape;
 mod export;
 mod file;
 mod flags;

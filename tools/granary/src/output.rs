@@ -1,16 +1,22 @@
 //! All output of the verbs, by [`out!`], [`out_part!`], [`note!`] and [`note_part!`], and its [`Format`].
 //!
 //! A reader that has seen enough (`granary ls counter | head -1`) ends a verb silently, as it ends any other program in
-//! a pipe.
+//! a pipe. A terminal gets no control characters but line breaks and tabs, whatever a verb prints.
 
 use std::fmt::{Arguments, Display};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::exit;
+use std::sync::LazyLock;
 
 use clap::Args;
 
+use crate::escape;
+
 /// A shell's exit code for a program that a closed pipe ended: 128 and the number of SIGPIPE.
 const PIPE_CLOSED: i32 = 141;
+
+/// Asked once, because a listing may have millions of lines.
+static STDOUT_IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
 /// A number of things, such as `1 grain` or `2 grains`.
 pub(crate) fn counted(count: u64, noun: &str) -> String {
@@ -71,24 +77,32 @@ impl Format {
 }
 
 pub(crate) fn line(text: Arguments<'_>) {
-    end_unless(write(&mut io::stdout().lock(), text, "\n"));
+    end_unless(write(&mut io::stdout().lock(), *STDOUT_IS_TERMINAL, text, "\n"));
 }
 
 pub(crate) fn part(text: Arguments<'_>) {
-    end_unless(write(&mut io::stdout().lock(), text, ""));
+    end_unless(write(&mut io::stdout().lock(), *STDOUT_IS_TERMINAL, text, ""));
 }
 
 /// Writes a line to stderr. The verb goes on with its work and its output when nobody reads stderr.
 pub(crate) fn aside(text: Arguments<'_>) {
-    let _ = write(&mut io::stderr().lock(), text, "\n");
+    let _ = write(&mut io::stderr().lock(), io::stderr().is_terminal(), text, "\n");
 }
 
 pub(crate) fn aside_part(text: Arguments<'_>) {
-    let _ = write(&mut io::stderr().lock(), text, "");
+    let _ = write(&mut io::stderr().lock(), io::stderr().is_terminal(), text, "");
 }
 
-fn write(to: &mut impl Write, text: Arguments<'_>, end: &str) -> io::Result<()> {
-    to.write_fmt(text)?;
+/// Goes to the beginning of the terminal's line on stderr and clears it.
+pub(crate) fn clear_line() {
+    let _ = write(&mut io::stderr().lock(), false, format_args!("\r\x1b[K"), "");
+}
+
+fn write(to: &mut impl Write, is_terminal: bool, text: Arguments<'_>, end: &str) -> io::Result<()> {
+    match is_terminal {
+        true => to.write_all(escape::for_terminal(&text.to_string()).as_bytes())?,
+        false => to.write_fmt(text)?,
+    }
     to.write_all(end.as_bytes())?;
     to.flush()
 }
@@ -125,10 +139,20 @@ mod tests {
     }
 
     #[test]
+    fn control_characters_are_escaped_on_a_terminal_only() {
+        let text = "a\t\x1b[31m\r\u{9b}\nb";
+        for (is_terminal, expected) in [(true, "a\t\\u001b[31m\\u000d\\u009b\nb"), (false, text)] {
+            let mut written = Vec::new();
+            write(&mut written, is_terminal, format_args!("{text}"), "").unwrap();
+            assert_eq!(written, expected.as_bytes());
+        }
+    }
+
+    #[test]
     fn a_line_is_ended_and_a_part_is_not() {
         let mut written = Vec::new();
-        write(&mut written, format_args!("{}", 1), "\n").unwrap();
-        write(&mut written, format_args!("\r{}", 2), "").unwrap();
+        write(&mut written, false, format_args!("{}", 1), "\n").unwrap();
+        write(&mut written, false, format_args!("\r{}", 2), "").unwrap();
         assert_eq!(written, b"1\n\r2");
     }
 }

@@ -10,12 +10,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::output::note_part;
+use crate::output::{clear_line, note, note_part};
 
 /// How often the line is written anew. Work that takes less has none.
 const INTERVAL: Duration = Duration::from_millis(200);
-/// Goes to the line's beginning and clears it.
-const CLEAR: &str = "\r\x1b[K";
 
 /// Whether a log has the terminal for itself.
 static IS_LOGGING: AtomicBool = AtomicBool::new(false);
@@ -69,7 +67,10 @@ impl Progress {
     /// Writes a line to stderr, above the line of the work.
     pub(crate) fn note(&self, text: std::fmt::Arguments<'_>) {
         let _not_rewritten = self.line.says();
-        note_part!("{}{text}\n", if self.writer.is_some() { CLEAR } else { "" });
+        if self.writer.is_some() {
+            clear_line();
+        }
+        note!("{text}");
     }
 
     /// Goes on with other words.
@@ -100,12 +101,13 @@ impl Line {
             let waited = self.ended.wait_timeout(says, INTERVAL);
             says = waited.unwrap_or_else(PoisonError::into_inner).0;
             if let Some(work) = says.as_deref() {
-                note_part!("{CLEAR}{}", text(work, self.begun.elapsed()));
+                clear_line();
+                note_part!("{}", text(work, self.begun.elapsed()));
                 is_written = true;
             }
         }
         if is_written {
-            note_part!("{CLEAR}");
+            clear_line();
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::address::segment;
 use crate::call::{body, described};
 use crate::client::{Client, parse};
 use crate::output::{Format, note};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// Run a read method on every grain of a type and aggregate the results
 #[derive(Args, Debug)]
@@ -143,7 +143,7 @@ pub(crate) fn keys(
     let url = url(kind, method, &[("where", condition), ("prefix", prefix)]);
     ask(client, &url, Vec::new(), |_, line| {
         if let Some(key) = line.key {
-            format.print(serde_json::json!({ "type": kind, "key": key }), || key.clone());
+            format.print(serde_json::json!({ "type": kind, "key": key }), || escape::key(&key));
         }
     })
 }
@@ -171,11 +171,20 @@ fn ask(client: &Client, url: &str, arguments: Vec<u8>, mut take: impl FnMut(&str
 
 /// A line for people: columns, with tabs between them.
 fn shown(line: &Line<'_>) -> String {
-    let word = |value: &RawValue| serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
-    let value = line.value.map(|value| value.get().to_owned());
+    // In JSON, tabs and line breaks can only be whitespace.
+    let json = |value: &RawValue| value.get().replace(['\t', '\n', '\r'], " ");
+    let word = |value: &RawValue| {
+        serde_json::from_str::<String>(value.get()).map_or_else(|_| json(value), |text| escape::key(&text))
+    };
+    let value = line.value.map(json);
     let bounds = line.from.zip(line.to);
     let bounds = bounds.map(|(from, to)| format!("{from} to {to}\t{}", line.count.unwrap_or(0)));
-    let columns = [line.key.clone(), line.group.map(word), value, bounds];
+    let columns = [
+        line.key.as_deref().map(escape::key),
+        line.group.map(word),
+        value,
+        bounds,
+    ];
     columns.into_iter().flatten().collect::<Vec<_>>().join("\t")
 }
 
@@ -199,7 +208,8 @@ fn missing(completeness: &Completeness) -> Vec<String> {
         said.push("the deadline passed before the query finished: allow more time with --deadline".to_owned());
     }
     for failure in &completeness.failures {
-        said.push(format!("{}: {} ({})", failure.key, failure.detail, failure.code));
+        let (key, detail) = (escape::key(&failure.key), escape::indented(&failure.detail));
+        said.push(format!("{key}: {detail} ({})", failure.code));
     }
     for host in &completeness.hosts.silent {
         said.push(format!("host {host} did not respond"));
@@ -223,6 +233,7 @@ mod tests {
         assert_eq!(columns(r#"{"group":"red","value":5,"count":2}"#), "red\t5");
         assert_eq!(columns(r#"{"group":null,"value":null,"count":0}"#), "null\tnull");
         assert_eq!(columns(r#"{"value":5,"count":2}"#), "5");
+        assert_eq!(columns(r#"{"group":"a\t1\nb","value":5}"#), "\"a\\t1\\nb\"\t5");
         assert_eq!(columns(r#"{"from":1,"to":2,"count":7}"#), "1 to 2\t7");
     }
 

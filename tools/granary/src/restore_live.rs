@@ -14,7 +14,7 @@ use crate::history::patiently;
 use crate::output::{Format, note, note_part};
 use crate::progress::Progress;
 use crate::when::{moment, position};
-use crate::{Failure, Target};
+use crate::{Failure, Target, escape};
 
 /// The flags of `granary restore` for a running cluster.
 #[derive(Args, Debug)]
@@ -110,7 +110,11 @@ fn restore(client: &Client, path: &str, is_dry: bool) -> Result<RestoreSummary, 
         total.failed += page.summary.failed;
         total.point_ms = page.summary.point_ms;
         for failure in &page.failures {
-            progress.note(format_args!("granary: key {}: {}", json!(failure.key), failure.detail));
+            progress.note(format_args!(
+                "granary: key {}: {}",
+                json!(failure.key),
+                escape::indented(&failure.detail)
+            ));
         }
         let done: u64 = counts(&total).iter().map(|(count, _)| count).sum();
         progress.say(format!("{work}: {done} grains"));

@@ -10,9 +10,8 @@ use serde_json::value::RawValue;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::logs::shown;
 use crate::output::{note, out};
-use crate::{Failure, Target, call};
+use crate::{Failure, Target, call, escape};
 
 /// How long the host may be away before the command gives up.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -128,7 +127,7 @@ impl Printer {
 
     fn show(&mut self, name: Option<&str>, data: String) -> Result<(), Failure> {
         let field = |name: &str| serde_json::from_str::<Value>(&data).unwrap_or_default()[name].take();
-        let detail = || shown(field("detail").as_str().unwrap_or_default());
+        let detail = || escape::line(field("detail").as_str().unwrap_or_default());
         match name {
             // Only subscriptions have a cursor, and their events may repeat.
             None if self.cursor.is_none() && self.last_value.as_ref() == Some(&data) => {}

@@ -9,7 +9,7 @@ use crate::address::segment;
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, note, out};
-use crate::{Failure, Target, units};
+use crate::{Failure, Target, escape, units};
 
 /// Show the busiest grains in the cluster
 #[derive(Args, Debug)]
@@ -54,7 +54,7 @@ fn line(grain: &BusyGrain) -> String {
     let (calls, cpu) = (grain.turns_per_s, grain.running_us_per_s as f64 / 10_000.0);
     let memory = units::size(grain.memory_bytes);
     let slowest = format!("{:.1?}", Duration::from_micros(grain.slowest_us));
-    let (failed, kind, key) = (grain.failed, &grain.r#type, &grain.key);
+    let (failed, kind, key) = (grain.failed, &grain.r#type, escape::key(&grain.key));
     format!("{calls:7.1}  {cpu:4.1} %  {memory:>10}  {slowest:>10}  {failed:6}  {kind}/{key}")
 }
 

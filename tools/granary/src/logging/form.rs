@@ -15,9 +15,9 @@ use serde_json::Value as Json;
 use time::UtcDateTime;
 use tracing::Level;
 
-use super::escape::{is_unseen, plain, quoted};
 use super::record::{Record, Value};
 use super::{DEFAULT, short};
+use crate::escape::{is_unseen, plain, quoted};
 
 /// The target of records that guests wrote.
 pub(super) const OF_GUESTS: &str = "granary::guest";

@@ -8,9 +8,9 @@
 
 use time::UtcDateTime;
 
-use super::escape::{plain, quoted};
 use super::form::{OF_GUESTS, fields};
 use super::record::{Record, Value};
+use crate::escape::{plain, quoted};
 
 /// The target of the host's record of each request.
 const OF_REQUESTS: &str = "granary_host::http::exchange";
