@@ -1,3 +1,5 @@
+//! Shares, order of service and cancellation, with futures that the tests poll by hand.
+
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
