@@ -144,6 +144,7 @@ impl HostConfig {
                 self.storage.reserve_percent,
             ) = (0, 0, 0);
         }
+        self.outgoing.memory_budget = share(usize::MAX, 1);
         self.outgoing.requests = self.outgoing.requests.min(self.spare_descriptors());
         self
     }

@@ -5,12 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use granary_tests::cli::granary;
 use granary_tests::fetcher::{fetch, results, until_done};
 use granary_tests::secrets::{self, Key, SECRET};
-use granary_tests::web_server::{Received, WebServer};
+use granary_tests::web_server::{ENDLESS, Received, WebServer};
 use granary_tests::{Cluster, Host, wait};
 use serde_json::{Value, json};
 
+fn respond(request: &Received, _: usize) -> (u16, Vec<u8>) {
+    match request.path.as_str() {
+        "/endless" => (ENDLESS, b"word ".into()),
+        _ => (200, Vec::new()),
+    }
+}
+
 fn start() -> (Cluster, WebServer) {
-    let (cluster, server) = (Cluster::start(3), WebServer::start(|_, _| (200, Vec::new())));
+    let (cluster, server) = (Cluster::start(3), WebServer::start(respond));
     cluster.deploy("fetcher");
     server.allow(&cluster.hosts[1], "fetcher");
     server.hold(true);
@@ -51,6 +58,24 @@ fn a_migration_neither_repeats_nor_loses_a_request() {
     );
     until_done(&cluster.hosts);
     assert_eq!(["/again", "/once"].map(|path| server.received(path).len()), [1, 1]);
+}
+
+#[test]
+fn a_stream_ends_when_its_grain_cancels_it_on_another_host() {
+    let (cluster, server) = start();
+    server.hold(false);
+    let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream_to": "chunks"});
+    let id = fetch(&cluster.hosts[0], "a", request);
+    server.keys("/endless", 1);
+    let is_idle = |host: &Host| host.metric("granary_outgoing_active") == Some(0.0);
+    let holder = cluster.holder("fetcher/a");
+    if !is_idle(&cluster.hosts[holder]) {
+        cluster.migrate(0, "fetcher/a", (holder + 1) % 3);
+    }
+    let cancelled = cluster.hosts[0].client().call("fetcher/a/cancel", &format!("[{id}]"));
+    assert_eq!(cancelled.value(), true);
+    server.until_closed(1);
+    until_done(&cluster.hosts);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use granary_tests::cli::granary;
 use granary_tests::collector::Collector;
 use granary_tests::fetcher::{fetch, results, until_done};
 use granary_tests::secrets::{self, Key, SECRET};
-use granary_tests::web_server::{Received, WebServer};
+use granary_tests::web_server::{ENDLESS, Received, WebServer};
 use granary_tests::{Host, Request, wait};
 use serde_json::{Value, json};
 
@@ -17,6 +17,8 @@ fn respond(request: &Received, earlier: usize) -> (u16, Vec<u8>) {
         "/oversized" => (200, vec![0; BODY_LIMIT + 1]),
         "/flaky" if earlier < 2 => (503, Vec::new()),
         "/down" => (503, Vec::new()),
+        "/endless" => (ENDLESS, b"word ".into()),
+        "/rotated" if request.headers["authorization"] == SECRET => (503, Vec::new()),
         _ => (201, b"ok".into()),
     }
 }
@@ -208,6 +210,56 @@ fn cancellation_and_deletion_end_the_retries_and_drop_the_response() {
         host.client().fetch("/v1/grains/fetcher/deleted").value()["exists"],
         false
     );
+}
+
+#[test]
+fn cancellation_and_deletion_close_the_connection_of_a_response_in_progress() {
+    let (host, server) = start(&[]);
+    for (round, stream_to) in [None, Some("chunks")].into_iter().enumerate() {
+        let request = json!({"url": server.url("/endless"), "timeout_ms": 300_000, "stream_to": stream_to});
+        let [id, _] = ["cancelled", "deleted"].map(|key| fetch(&host, key, request.clone()));
+        server.keys("/endless", 2 * round + 2);
+        assert_eq!(call(&host, "cancelled/cancel", json!([id])), true);
+        server.until_closed(2 * round + 1);
+        host.client()
+            .send(&Request::new("DELETE", "/v1/grains/fetcher/deleted"))
+            .expect(204);
+        server.until_closed(2 * round + 2);
+    }
+    until_done([&host]);
+    assert_eq!(host.metric("granary_outgoing_active"), Some(0.0));
+    results(&host, "cancelled", 0);
+}
+
+#[test]
+fn a_retry_carries_the_current_secret_and_needs_the_origin_still_allowed() {
+    let key = Key::of("a");
+    let (host, server) = start(&key.flags());
+    secrets::set(&host, "fetcher", "token", server.origin()).ok();
+    let secret = json!([["authorization", "", "token"]]);
+    let request = |path| json!({"url": server.url(path), "timeout_ms": 300_000, "secret_headers": secret});
+    fetch(&host, "a", request("/rotated"));
+    server.keys("/rotated", 1);
+    secrets::set_to(&host, "fetcher", "token", server.origin(), "its successor").ok();
+    assert_eq!(results(&host, "a", 1)[0]["status"], 201);
+    fetch(&host, "a", request("/down"));
+    server.keys("/down", 1);
+    granary(&host, &["origin", "rm", "fetcher", server.origin()]).ok();
+    assert_eq!(results(&host, "a", 2)[1]["code"], "origin_not_allowed");
+}
+
+#[test]
+fn requests_that_wait_for_a_retry_leave_their_slots_to_others() {
+    let (host, healthy) = start(&["--outgoing-requests", "2"]);
+    let failing = [0, 1].map(|_| WebServer::start(respond));
+    for server in &failing {
+        server.allow(&host, "fetcher");
+        fetch(&host, "a", json!({"url": server.url("/down"), "timeout_ms": 300_000}));
+        server.keys("/down", 1);
+    }
+    fetch(&host, "b", json!({"url": healthy.url("/")}));
+    assert_eq!(results(&host, "b", 1)[0]["status"], 201);
+    results(&host, "a", 0);
 }
 
 #[test]

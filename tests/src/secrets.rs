@@ -30,8 +30,13 @@ impl Key {
 
 /// Runs `granary secret set` with [`SECRET`].
 pub fn set(host: &Host, kind: &str, name: &str, origin: &str) -> Ended {
+    set_to(host, kind, name, origin, SECRET)
+}
+
+/// Runs `granary secret set` with another value.
+pub fn set_to(host: &Host, kind: &str, name: &str, origin: &str, value: &str) -> Ended {
     let file = NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("{SECRET}\r\n")).unwrap();
+    std::fs::write(&file, format!("{value}\r\n")).unwrap();
     let file = file.path().to_str().unwrap();
     granary(host, &["secret", "set", kind, name, "--origin", origin, "--file", file])
 }

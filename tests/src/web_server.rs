@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 use crate::cli::granary;
 use crate::{Host, wait};
@@ -29,9 +31,14 @@ pub struct WebServer {
 #[derive(Debug, Default)]
 struct Shared {
     received: Mutex<Vec<Received>>,
+    /// Connections that the client has closed during an endless response.
+    closed: AtomicUsize,
     is_holding: Mutex<bool>,
     released: Condvar,
 }
+
+/// With this status, the server sends a 200 that repeats the body until the client closes the connection.
+pub const ENDLESS: u16 = 0;
 
 /// Gives the status and body for a request, which is the n-th to its path, counted from 0.
 type Respond = fn(&Received, usize) -> (u16, Vec<u8>);
@@ -73,6 +80,13 @@ impl WebServer {
     pub fn hold(&self, is_holding: bool) {
         *self.shared.is_holding.lock().unwrap() = is_holding;
         self.shared.released.notify_all();
+    }
+
+    /// Waits until the client has closed `count` connections with an [`ENDLESS`] response.
+    pub fn until_closed(&self, count: usize) {
+        wait::until_equal("the client has closed its connections", count, || {
+            self.shared.closed.load(Ordering::SeqCst)
+        });
     }
 
     /// The requests to a path so far.
@@ -124,6 +138,15 @@ fn serve(stream: TcpStream, shared: &Shared, respond: Respond) -> Option<()> {
                 .released
                 .wait_while(shared.is_holding.lock().unwrap(), |is_holding| *is_holding),
         );
+        if status == ENDLESS {
+            let mut bytes = &b"HTTP/1.1 200 \r\n\r\n"[..];
+            while stream.get_mut().write_all(bytes).is_ok() {
+                bytes = &body;
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            shared.closed.fetch_add(1, Ordering::SeqCst);
+            return None;
+        }
         let head = format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n", body.len());
         stream.get_mut().write_all(&[head.into_bytes(), body].concat()).ok()?;
     }

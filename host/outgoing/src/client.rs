@@ -1,8 +1,10 @@
-//! Sends a request, with retries, within its timeout and the host's limits on concurrency and memory.
+//! Makes one attempt at a request, and decides whether its timeout leaves time for another.
 //!
 //! Redirects are returned to the guest and proxies are never used, because either would bypass the origin check.
 
+mod connection;
 mod pools;
+mod response;
 #[cfg(test)]
 mod tests;
 
@@ -11,27 +13,25 @@ use std::error::Error;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Body, Incoming};
-use hyper::header::{self, HeaderMap, HeaderValue};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use hyper::header::{HeaderMap, HeaderValue};
 use tokio::time::{Instant, timeout_at};
 
+use self::connection::guarded_request;
 use self::pools::{Pools, not_allowed};
+pub use self::response::Response;
 use crate::address;
-use crate::chunks::{Chunk, Splitter, mask};
+use crate::chunks::Chunk;
 use crate::failure::{Failure, FailureCode};
-use crate::origin::Origin;
-use crate::request::{BODY_LIMIT, Request};
+use crate::limits::{DEFAULT_REQUESTS, Limits, Owner, ResponseMemory, Slot};
+use crate::pending::PendingRequests;
+use crate::request::Request;
 use crate::retry::{self, Ending};
 
-/// A longer response needs one of [`LARGE_RESPONSES`] permits, which bounds the memory of all responses together.
-const SMALL_RESPONSE: usize = 256 << 10;
-const LARGE_RESPONSES: usize = 32;
+/// Bounds the memory of the tasks that wait to send a request, or watch another host send it.
+const PENDING_LIMIT: usize = 100_000;
 /// Shorter secrets are not masked in responses, where they could occur by chance.
 const MASKED_FROM: usize = 8;
 const USER_AGENT: &str = concat!("granary/", env!("CARGO_PKG_VERSION"));
@@ -41,15 +41,18 @@ const USER_AGENT: &str = concat!("granary/", env!("CARGO_PKG_VERSION"));
 pub struct ClientConfig {
     /// PEM certificates to trust in addition to the system's.
     pub ca_file: Option<PathBuf>,
-    /// The most requests in progress. One origin gets half of them, so that a slow server cannot starve the others.
+    /// The most requests in progress. One origin gets at most half of them.
     pub requests: usize,
+    /// The host's memory budget, of which requests and responses get fixed fractions.
+    pub memory_budget: usize,
 }
 
 impl Default for ClientConfig {
     fn default() -> ClientConfig {
         ClientConfig {
             ca_file: None,
-            requests: 1024,
+            requests: DEFAULT_REQUESTS,
+            memory_budget: 1 << 30,
         }
     }
 }
@@ -70,188 +73,137 @@ pub struct Labels {
     pub traceparent: Option<String>,
 }
 
-/// A complete response.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Response {
-    pub status: u16,
-    pub headers: Vec<(String, String)>,
-    pub body: Vec<u8>,
+/// What a request's earlier attempts have used up.
+#[derive(Debug, Default)]
+pub struct Attempts {
+    count: u32,
+    /// Attempts and the delays between them, but not waits for the host's limits.
+    elapsed: Duration,
+}
+
+/// How to go on after an attempt.
+#[derive(Debug)]
+pub enum Step {
+    Done(Outcome),
+    /// The failure is transient. Sleep for this long, and ask for a new slot.
+    RetryAfter(Duration),
+}
+
+/// A request's final result.
+#[derive(Debug)]
+pub struct Outcome {
+    pub result: Result<Response, Failure>,
+    pub memory: ResponseMemory,
 }
 
 /// A host's HTTP client.
 pub struct Client {
     pools: Pools,
-    requests: Arc<Semaphore>,
-    origin_limit: usize,
-    /// The origins that have requests waiting or in progress.
-    origins: Mutex<BTreeMap<Origin, Weak<Semaphore>>>,
-    large_responses: Arc<Semaphore>,
+    limits: Limits,
+    pending: Arc<PendingRequests>,
 }
 
-/// The right to have one request in progress. Keep it for as long as the response is in memory.
-#[derive(Debug)]
-pub struct Slot<'a> {
-    client: &'a Client,
-    _permits: [OwnedSemaphorePermit; 2],
-    large_response: Option<OwnedSemaphorePermit>,
-    attempts: u32,
+struct Attempt<'a> {
+    slot: Slot<'a>,
+    request: &'a Request,
+    grant: &'a Grant,
+    deadline: Instant,
+    memory: ResponseMemory,
 }
 
 impl Client {
     /// Fails with a message for the operator if the CA file is unusable. Connects to nothing.
     pub fn new(config: &ClientConfig) -> Result<Client, String> {
-        let requests = config.requests.clamp(1, Semaphore::MAX_PERMITS);
         Ok(Client {
             pools: Pools::new(config.ca_file.as_deref())?,
-            requests: Arc::new(Semaphore::new(requests)),
-            origin_limit: requests.div_ceil(2),
-            origins: Mutex::default(),
-            large_responses: Arc::new(Semaphore::new(LARGE_RESPONSES)),
+            limits: Limits::new(config.requests, config.memory_budget),
+            pending: PendingRequests::new(PENDING_LIMIT),
         })
     }
 
-    /// Waits until another request to `origin` may start. The wait does not count towards its timeout.
-    pub async fn slot(&self, origin: &Origin) -> Slot<'_> {
-        let of_origin = {
-            let mut origins = self.origins.lock().expect("no panic under this lock");
-            origins.get(origin).and_then(Weak::upgrade).unwrap_or_else(|| {
-                origins.retain(|_, permits| permits.strong_count() > 0);
-                let permits = Arc::new(Semaphore::new(self.origin_limit));
-                origins.insert(origin.clone(), Arc::downgrade(&permits));
-                permits
-            })
+    pub fn pending(&self) -> &Arc<PendingRequests> {
+        &self.pending
+    }
+
+    /// Waits until `owner` may make another attempt. Without `request_bytes`, [`Slot::resize`] must follow.
+    pub async fn slot<'a>(&'a self, owner: &'a Owner, request_bytes: Option<usize>) -> Slot<'a> {
+        self.limits.slot(owner, request_bytes).await
+    }
+
+    /// Makes one attempt. If the request asks for it, `on_chunk` gets the chunks of a successful response. Dropping the
+    /// future closes the connection.
+    pub async fn send(
+        &self,
+        mut slot: Slot<'_>,
+        mut request: Request,
+        (grant, labels): (&Grant, &Labels),
+        attempts: &mut Attempts,
+        on_chunk: impl FnMut(Chunk),
+    ) -> Step {
+        let headers = match check_literal(&request, grant).and_then(|()| headers(&request, grant, labels)) {
+            Ok(headers) => headers,
+            Err(failure) => return Step::Done(Outcome::refused(slot, failure).await),
         };
-        Slot {
-            client: self,
-            _permits: [acquire(&of_origin).await, acquire(&self.requests).await],
-            large_response: None,
-            attempts: 0,
+        let body_permit = slot.split_off_body(request.body.len());
+        let (mut message, mut connection) = guarded_request(std::mem::take(&mut request.body), body_permit);
+        (*message.method_mut(), *message.uri_mut()) = (request.method.clone(), request.uri.clone());
+        *message.headers_mut() = headers;
+        let pool = self.pools.get(grant.private, request.is_at_most_once()).await;
+        attempts.count += 1;
+        let mut attempt = Attempt {
+            slot,
+            request: &request,
+            grant,
+            deadline: Instant::now() + request.timeout.saturating_sub(attempts.elapsed),
+            memory: ResponseMemory::default(),
+        };
+        let result = match timeout_at(attempt.deadline, pool.request(message)).await {
+            Ok(Ok(response)) => attempt.read(response, on_chunk).await,
+            Ok(Err(error)) if error.is_connect() => Err(not_connected(&request, &error)),
+            Ok(Err(error)) => Err(interrupted(&request, &error)),
+            Err(_) => Err(timed_out(&request)),
+        };
+        connection.has_response = result.is_ok();
+        drop(connection);
+        let ending = result.as_ref().map_or_else(|(ending, _)| *ending, ending_of);
+        let jitter = f64::from(RandomState::new().hash_one(()) as u32) / f64::from(u32::MAX);
+        let delay = retry::delay(ending, attempts.count, request.is_at_most_once(), jitter);
+        // The next attempt gets at least as long as the delay before it; one without time would hide this result.
+        let left = attempt.deadline.saturating_duration_since(Instant::now());
+        if let Some(delay) = delay.filter(|delay| *delay < left / 2) {
+            attempts.elapsed = request.timeout.saturating_sub(left - delay);
+            return Step::RetryAfter(delay);
         }
+        Step::Done(match result {
+            Ok(response) => Outcome {
+                result: Ok(response.masked(grant.masked())),
+                memory: attempt.memory.trimmed(),
+            },
+            Err((_, failure)) => Outcome::failed(&attempt.slot, attempt.memory, failure).await,
+        })
     }
 }
 
-impl Slot<'_> {
-    /// Sends `request`, and repeats it after transient failures while its timeout leaves time. Asks `is_wanted` before
-    /// each repeat, and returns `None` if it says no.
-    pub async fn send<F: Future<Output = bool>>(
-        &mut self,
-        request: &Request,
-        grant: &Grant,
-        labels: &Labels,
-        is_wanted: impl Fn() -> F,
-    ) -> Option<Result<Response, Failure>> {
-        self.stream(request, grant, labels, is_wanted, |_, _| {}).await
+impl Attempts {
+    /// How many attempts have begun.
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+}
+
+impl Outcome {
+    /// The outcome of a request that may not be sent.
+    pub async fn refused(slot: Slot<'_>, failure: Failure) -> Outcome {
+        Outcome::failed(&slot, ResponseMemory::default(), failure).await
     }
 
-    /// Like [`send`](Self::send). If the request asks for it, `on_chunk` gets the chunks of each successful response with
-    /// the number of the attempt.
-    pub async fn stream<F: Future<Output = bool>>(
-        &mut self,
-        request: &Request,
-        grant: &Grant,
-        labels: &Labels,
-        is_wanted: impl Fn() -> F,
-        mut on_chunk: impl FnMut(u32, Chunk),
-    ) -> Option<Result<Response, Failure>> {
-        let headers = match check_literal(request, grant).and_then(|()| headers(request, grant, labels)) {
-            Ok(headers) => headers,
-            Err(failure) => return Some(Err(failure)),
-        };
-        let pool = self.client.pools.get(grant.private, request.is_at_most_once()).await;
-        let deadline = Instant::now() + request.timeout;
-        loop {
-            self.attempts += 1;
-            let mut attempt = hyper::Request::new(Full::new(request.body.clone()));
-            (*attempt.method_mut(), *attempt.uri_mut()) = (request.method.clone(), request.uri.clone());
-            *attempt.headers_mut() = headers.clone();
-            let exchange = async {
-                match pool.request(attempt).await {
-                    Ok(response) => self.read((request, grant), response, &mut on_chunk).await,
-                    Err(error) if error.is_connect() => Err(not_connected(request, &error)),
-                    Err(error) => Err(interrupted(request, &error)),
-                }
-            };
-            let (ending, result) = match timeout_at(deadline, exchange).await {
-                Ok(Ok(response)) => (ending_of(&response), Ok(response)),
-                Ok(Err((ending, failure))) => (ending, Err(failure)),
-                Err(_) => {
-                    let (origin, millis) = (request.origin(), request.timeout.as_millis());
-                    let message = format!("no response from {origin} within {millis} ms");
-                    (Ending::Permanent, Err(FailureCode::Timeout.because(message)))
-                }
-            };
-            let jitter = f64::from(RandomState::new().hash_one(()) as u32) / f64::from(u32::MAX);
-            let delay = retry::delay(ending, self.attempts, request.is_at_most_once(), jitter);
-            // The next attempt gets at least as long as the delay before it; one without time would hide this result.
-            let left = deadline.saturating_duration_since(Instant::now());
-            let Some(delay) = delay.filter(|delay| *delay < left / 2) else {
-                return Some(result.map(|response| masked(response, grant)));
-            };
-            drop(result);
-            self.large_response = None;
-            tokio::time::sleep(delay).await;
-            if !is_wanted().await {
-                return None;
-            }
+    /// A failure needs memory too, for the other arguments of its callback.
+    async fn failed(slot: &Slot<'_>, mut memory: ResponseMemory, failure: Failure) -> Outcome {
+        slot.cover(&mut memory, failure.message.len()).await;
+        Outcome {
+            result: Err(failure),
+            memory: memory.trimmed(),
         }
-    }
-
-    /// How often [`send`](Self::send) has tried.
-    pub fn attempts(&self) -> u32 {
-        self.attempts
-    }
-
-    async fn read(
-        &mut self,
-        (request, grant): (&Request, &Grant),
-        response: hyper::Response<Incoming>,
-        on_chunk: &mut impl FnMut(u32, Chunk),
-    ) -> Result<Response, (Ending, Failure)> {
-        let (head, mut frames) = response.into_parts();
-        let is_streamed = request.stream_to().is_some() && head.status.is_success();
-        let mut splitter =
-            is_streamed.then(|| Splitter::new(is_event_stream(&head.headers), grant.masked().cloned().collect()));
-        let attempt = self.attempts;
-        let mut split = |bytes: Option<&[u8]>| {
-            if let Some(splitter) = &mut splitter {
-                splitter.push(bytes, &mut |chunk| on_chunk(attempt, chunk));
-            }
-        };
-        let mut body = Vec::new();
-        let mut chunk = Bytes::new();
-        loop {
-            // What the server has announced counts too, so that an oversized response fails before it is read.
-            let expected = frames
-                .size_hint()
-                .lower()
-                .saturating_add((body.len() + chunk.len()) as u64);
-            if expected > BODY_LIMIT as u64 {
-                let message = format!(
-                    "the response from {} is larger than {BODY_LIMIT} bytes",
-                    request.origin()
-                );
-                return Err((Ending::Permanent, FailureCode::ResponseTooLarge.because(message)));
-            }
-            if expected > SMALL_RESPONSE as u64 && self.large_response.is_none() {
-                self.large_response = Some(acquire(&self.client.large_responses).await);
-            }
-            body.extend_from_slice(&chunk);
-            split(Some(&chunk));
-            chunk = match frames.frame().await {
-                Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-                Some(Err(error)) => return Err(interrupted(request, &error)),
-                None => break,
-            };
-        }
-        split(None);
-        let text = |(name, value): (&header::HeaderName, &HeaderValue)| {
-            (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
-        };
-        Ok(Response {
-            status: head.status.as_u16(),
-            headers: head.headers.iter().map(text).collect(),
-            body,
-        })
     }
 }
 
@@ -260,21 +212,6 @@ impl Grant {
     fn masked(&self) -> impl Iterator<Item = &String> {
         self.secrets.values().filter(|secret| secret.len() >= MASKED_FROM)
     }
-}
-
-fn is_event_stream(headers: &HeaderMap) -> bool {
-    let media_type = headers
-        .get(header::CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok()?.split(';').next());
-    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("text/event-stream"))
-}
-
-async fn acquire(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    permits
-        .clone()
-        .acquire_owned()
-        .await
-        .expect("the semaphore is never closed")
 }
 
 fn check_literal(request: &Request, grant: &Grant) -> Result<(), Failure> {
@@ -349,6 +286,12 @@ fn interrupted(request: &Request, error: &(dyn Error + 'static)) -> (Ending, Fai
     (Ending::Interrupted, code.because(message))
 }
 
+fn timed_out(request: &Request) -> (Ending, Failure) {
+    let (origin, millis) = (request.origin(), request.timeout.as_millis());
+    let message = format!("no response from {origin} within {millis} ms");
+    (Ending::Permanent, FailureCode::Timeout.because(message))
+}
+
 fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     loop {
         // An I/O error's `source` skips the error that it wraps.
@@ -361,18 +304,6 @@ fn root_cause<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'sta
             None => return error,
         }
     }
-}
-
-/// Overwrites secrets that the server has echoed, as error messages often do. An encoded copy is not found.
-fn masked(mut response: Response, grant: &Grant) -> Response {
-    for secret in grant.masked() {
-        let stars = "*".repeat(secret.len());
-        for (_, value) in &mut response.headers {
-            *value = value.replace(secret, &stars);
-        }
-        mask(&mut response.body, secret);
-    }
-    response
 }
 
 impl fmt::Debug for Client {

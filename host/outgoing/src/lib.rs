@@ -1,8 +1,8 @@
 //! Sends guests' HTTP requests.
 //!
 //! [`Request`] validates what a guest asks for. The operator's [`Grant`] for its [`Origin`] says whether private
-//! addresses are allowed, and carries the secrets. [`Client`] resolves the host, checks the addresses, and sends the
-//! request until it gets a response or its timeout passes.
+//! addresses are allowed, and carries the secrets. [`Client`] resolves the host, checks the addresses, makes one
+//! attempt, and says whether and when to repeat it. Each attempt needs a [`Slot`], which origins and grains share fairly.
 //!
 //! **Not here:** which origins a type may reach, and making requests and responses durable (`granary_runtime`).
 
@@ -10,12 +10,16 @@ mod address;
 mod chunks;
 mod client;
 mod failure;
+mod limits;
 mod origin;
+mod pending;
 mod request;
 mod retry;
 
 pub use chunks::Chunk;
-pub use client::{Client, ClientConfig, Grant, Labels, Response, Slot};
+pub use client::{Attempts, Client, ClientConfig, Grant, Labels, Outcome, Response, Step};
 pub use failure::{Failure, FailureCode};
+pub use limits::{Owner, ResponseMemory, Slot};
 pub use origin::Origin;
+pub use pending::{NotAdmitted, PendingRequest, PendingRequests};
 pub use request::{Request, fuzz_request};

@@ -1,6 +1,7 @@
 //! An origin: the scheme, host and port that an operator allows and binds secrets to.
 
 use std::fmt;
+use std::sync::Arc;
 
 use url::{Host, Url};
 
@@ -8,7 +9,7 @@ use crate::address;
 
 /// A normalized `http` or `https` origin. Equal origins have equal text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Origin(String);
+pub struct Origin(Arc<str>);
 
 impl Origin {
     /// Parses an origin as an operator writes it. The error is a message for them.
@@ -25,7 +26,7 @@ impl Origin {
     }
 
     pub(crate) fn of(url: &Url) -> Origin {
-        Origin(url.origin().ascii_serialization())
+        Origin(url.origin().ascii_serialization().into())
     }
 
     pub fn as_str(&self) -> &str {

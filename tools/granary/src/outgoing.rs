@@ -16,7 +16,7 @@ pub(crate) struct Outgoing {
     /// PEM certificates to trust for guests' HTTPS requests, in addition to the system's
     #[arg(id = "outgoing-ca-file", long, env = "GRANARY_OUTGOING_CA_FILE", value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Maximum number of guests' HTTP requests in progress; more wait [default: 1024]
+    /// Maximum number of guests' HTTP requests in progress; more wait [default: 4096]
     #[arg(id = "outgoing-requests", long, env = "GRANARY_OUTGOING_REQUESTS", value_name = "N")]
     requests: Option<usize>,
 }

@@ -7,11 +7,12 @@ use std::error::Error;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use granary_base::fair_permits::FairPermits;
 use http_body_util::Full;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
@@ -21,8 +22,9 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 
+use super::connection::Connector;
 use crate::address;
 use crate::failure::{Failure, FailureCode};
 
@@ -33,7 +35,7 @@ const IDLE_PER_ORIGIN: usize = 32;
 /// Bounds a response's headers.
 const BUFFER_LIMIT: usize = 64 << 10;
 
-pub(super) type Pool = Client<HttpsConnector<HttpConnector<Resolver>>, Full<Bytes>>;
+pub(super) type Pool = Client<HttpsConnector<Connector<HttpConnector<Resolver>>>, Full<Bytes>>;
 
 /// Separate pools by permission, so that no request reuses a connection that it could not have opened.
 pub(super) struct Pools {
@@ -86,7 +88,9 @@ fn pool(tls: &Arc<rustls::ClientConfig>, private: bool, fresh: bool) -> Pool {
         .pool_idle_timeout(IDLE_TIMEOUT)
         .pool_max_idle_per_host(if fresh { 0 } else { IDLE_PER_ORIGIN })
         .http1_max_buf_size(BUFFER_LIMIT)
-        .build(HttpsConnector::from((tcp, tls.clone())))
+        // Otherwise hyper may copy a body into its write buffer, where no limit accounts for it.
+        .http1_writev(true)
+        .build(HttpsConnector::from((Connector(tcp), tls.clone())))
 }
 
 fn read_roots(path: &Path) -> Result<RootCertStore, Box<dyn Error>> {
@@ -143,8 +147,9 @@ impl tower_service::Service<Name> for Resolver {
 
 /// Asks the system's resolver, which blocks a thread of the pool that storage reads use too.
 async fn look_up(name: String) -> std::io::Result<Vec<SocketAddr>> {
-    static LOOKUPS: Semaphore = Semaphore::const_new(32);
-    let permit = LOOKUPS.acquire().await.expect("the semaphore is never closed");
+    // Shared by name, because a name whose DNS servers are down blocks each of its lookups for many seconds.
+    static LOOKUPS: LazyLock<FairPermits<String>> = LazyLock::new(|| FairPermits::new(32));
+    let permit = LOOKUPS.acquire(&name, &(), 1).await;
     // The thread keeps the permit, because a lookup goes on after its request has timed out.
     let lookup = tokio::task::spawn_blocking(move || {
         let _permit = permit;

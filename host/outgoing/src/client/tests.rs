@@ -2,17 +2,24 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
+use std::sync::Mutex;
 
+use bytes::Bytes;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
 
 use super::*;
+use crate::limits::tests::owner;
+use crate::request::BODY_LIMIT;
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 /// Closes the connection without a response.
 const HANG_UP: &str = "";
 /// Keeps the connection open without a response.
 const SILENCE: &str = "silence";
+/// After a response with this header, the server closes the socket without TLS's `close_notify`.
+const CLOSE: &str = "connection: close\r\n";
 const SECRET: &str = "sk_test_0123456789";
 
 /// Answers the n-th request with the n-th response, and repeats the last one.
@@ -81,6 +88,7 @@ fn serve(stream: impl Read + Write, respond: impl Fn(String) -> String) -> Optio
         match respond(request).as_str() {
             HANG_UP => return None,
             SILENCE => {}
+            last if last.contains(CLOSE) => return stream.get_mut().write_all(last.as_bytes()).ok(),
             response => stream.get_mut().write_all(response.as_bytes()).ok()?,
         }
     }
@@ -90,17 +98,29 @@ fn client() -> Client {
     Client::new(&ClientConfig::default()).unwrap()
 }
 
-async fn send_as(client: &Client, private: bool, url: &str, mut head: Value) -> Result<Response, Failure> {
+async fn attempt(client: &Client, private: bool, url: &str, mut head: Value, attempts: &mut Attempts) -> Step {
     (head["method"], head["url"]) = (json!("POST"), json!(url));
-    let request = Request::parse(head.to_string().as_bytes(), Bytes::from_static(b"body")).unwrap();
+    let body = head.as_object_mut().unwrap().remove("body").unwrap_or(json!("body"));
+    let body = Bytes::from(body.as_str().unwrap().to_owned());
+    let (owner, bytes) = (owner(0, 0), body.len());
+    let request = Request::parse(head.to_string().as_bytes(), body).unwrap();
     let secrets = BTreeMap::from([("token".to_owned(), SECRET.to_owned())]);
     let labels = Labels {
         idempotency_key: "key-1".to_owned(),
         traceparent: Some("00-trace".to_owned()),
     };
-    let mut slot = client.slot(request.origin()).await;
-    let grant = Grant { private, secrets };
-    slot.send(&request, &grant, &labels, || async { true }).await.unwrap()
+    let (slot, grant) = (client.slot(&owner, Some(bytes)).await, Grant { private, secrets });
+    client.send(slot, request, (&grant, &labels), attempts, |_| {}).await
+}
+
+async fn send_as(client: &Client, private: bool, url: &str, head: Value) -> Result<Response, Failure> {
+    let mut attempts = Attempts::default();
+    loop {
+        match attempt(client, private, url, head.clone(), &mut attempts).await {
+            Step::Done(outcome) => return outcome.result,
+            Step::RetryAfter(delay) => tokio::time::sleep(delay).await,
+        }
+    }
 }
 
 async fn send(url: &str, head: Value) -> Result<Response, Failure> {
@@ -214,38 +234,75 @@ async fn a_response_is_bounded_whether_or_not_its_length_is_announced() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn one_origin_cannot_take_every_slot() {
-    let config = ClientConfig {
-        requests: 2,
-        ..ClientConfig::default()
+#[tokio::test]
+async fn a_retry_holds_nothing_and_a_result_only_its_memory() {
+    let server = Server::start(&["HTTP/1.1 503 Busy\r\ncontent-length: 4\r\n\r\nbusy", OK]);
+    let (client, mut attempts) = (client(), Attempts::default());
+    let Step::RetryAfter(delay) = attempt(&client, true, &server.url(), json!({}), &mut attempts).await else {
+        panic!("503 is retried");
     };
-    let client = Client::new(&config).unwrap();
-    let [a, b, c] = ["a", "b", "c"].map(|name| Origin::parse(&format!("https://{name}.example")).unwrap());
-    let slot = async |origin| {
-        tokio::time::timeout(Duration::from_secs(1), client.slot(origin))
-            .await
-            .ok()
-    };
-    let first = slot(&a).await.unwrap();
-    assert!(slot(&a).await.is_none());
-    let _second = slot(&b).await.unwrap();
-    assert!(slot(&c).await.is_none());
-    drop(first);
-    assert!(slot(&c).await.is_some());
+    assert_eq!(client.limits.held(), [0, 0]);
+    assert!(attempts.elapsed >= delay, "the delay counts towards the timeout");
+    let done = attempt(&client, true, &server.url(), json!({}), &mut attempts).await;
+    assert_eq!(client.limits.held(), [0, "content-length2".len() + "b2s=".len()]);
+    drop(done);
+    assert_eq!(client.limits.held(), [0, 0]);
 }
 
 #[tokio::test]
-async fn https_verifies_the_issuer_and_the_name_in_both_tls_versions() {
+async fn a_body_is_released_while_the_server_is_still_silent() {
+    let (server, client) = (Server::start(&[SILENCE]), client());
+    let (url, head) = (server.url(), json!({ "body": "x".repeat(1 << 20) }));
+    let released = async {
+        while server.seen().is_empty() || client.limits.held()[0] >= 1 << 20 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        result = send_as(&client, true, &url, head) => panic!("{result:?}"),
+        () = released => {}
+    }
+}
+
+#[tokio::test]
+async fn a_body_that_the_server_does_not_read_is_released_when_its_attempt_ends() {
+    for (response, timeout_ms, expected) in [("", 100, Err(FailureCode::Timeout)), (OK, 300_000, Ok(200))] {
+        let (socket, client) = (tokio::net::TcpSocket::new_v4().unwrap(), client());
+        socket.set_recv_buffer_size(4096).unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let url = format!("http://{}/", socket.local_addr().unwrap());
+        let listener = socket.listen(1).unwrap();
+        // The task's result keeps the connection open.
+        let _server = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.readable().await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+            stream
+        });
+        let head = json!({"body": "x".repeat(BODY_LIMIT), "timeout_ms": timeout_ms});
+        let result = send_as(&client, true, &url, head).await;
+        assert_eq!(
+            result.map(|response| response.status).map_err(|failure| failure.code),
+            expected
+        );
+        while client.limits.held() != [0, 0] {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// A client, and for each TLS version the settings of a server on `localhost` that it trusts.
+fn tls_pair() -> (Client, [Arc<rustls::ServerConfig>; 2]) {
     let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let ca_file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&ca_file, pem(certified.cert.der())).unwrap();
     let config = ClientConfig {
         ca_file: Some(ca_file.path().to_owned()),
         ..ClientConfig::default()
     };
-    let trusting = Client::new(&config).unwrap();
-    for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
+    std::fs::write(&ca_file, certified.cert.der()).unwrap();
+    assert!(Client::new(&config).unwrap_err().contains("must be PEM"));
+    std::fs::write(&ca_file, pem(certified.cert.der())).unwrap();
+    let server = |version| {
         let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
         let tls = rustls::ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
             .with_protocol_versions(&[version])
@@ -253,7 +310,51 @@ async fn https_verifies_the_issuer_and_the_name_in_both_tls_versions() {
             .with_no_client_auth()
             .with_single_cert(vec![certified.cert.der().clone()], key.into())
             .unwrap();
-        let server = Server::with_tls(Some(Arc::new(tls)), &[OK]);
+        Arc::new(tls)
+    };
+    let versions = [&rustls::version::TLS12, &rustls::version::TLS13];
+    (Client::new(&config).unwrap(), versions.map(server))
+}
+
+#[tokio::test]
+async fn without_close_notify_only_a_body_that_has_no_other_framing_is_complete() {
+    let ((client, servers), long) = (tls_pair(), "x".repeat(300_000));
+    for tls in servers {
+        for (framing, sent, expected) in [
+            ("", "done", Ok("done")),
+            ("", "", Ok("")),
+            ("", &long, Ok(&*long)),
+            ("content-length: 4\r\n", "done", Ok("done")),
+            ("content-length: 5\r\n", "done", Err(FailureCode::Unknown)),
+            ("transfer-encoding: chunked\r\n", "4\r\ndone\r\n0\r\n\r\n", Ok("done")),
+            (
+                "transfer-encoding: chunked\r\n",
+                "4\r\ndone\r\n",
+                Err(FailureCode::Unknown),
+            ),
+            (
+                "transfer-encoding: gzip, Chunked\r\n",
+                "4\r\ndo",
+                Err(FailureCode::Unknown),
+            ),
+        ] {
+            let response = format!("HTTP/1.1 200 OK\r\n{CLOSE}{framing}\r\n{sent}");
+            let url = format!(
+                "https://localhost:{}/",
+                Server::with_tls(Some(tls.clone()), &[&response]).port
+            );
+            let result = send_as(&client, true, &url, json!({"at_most_once": true})).await;
+            let result = result.map(|response| response.body).map_err(|failure| failure.code);
+            assert!(result == expected.map(Vec::from), "{framing} with {} bytes", sent.len());
+        }
+    }
+}
+
+#[tokio::test]
+async fn https_verifies_the_issuer_and_the_name_in_both_tls_versions() {
+    let (trusting, servers) = tls_pair();
+    for tls in servers {
+        let server = Server::with_tls(Some(tls), &[OK]);
         let url = |host: &str| format!("https://{host}:{}/", server.port);
         let response = send_as(&trusting, true, &url("localhost"), json!({})).await;
         assert_eq!(response.unwrap().body, b"ok");
@@ -265,8 +366,6 @@ async fn https_verifies_the_issuer_and_the_name_in_both_tls_versions() {
         assert!(untrusted.message.contains("--outgoing-ca-file"), "{untrusted}");
         assert_eq!(server.seen().len(), 1);
     }
-    std::fs::write(&ca_file, certified.cert.der()).unwrap();
-    assert!(Client::new(&config).unwrap_err().contains("must be PEM"));
 }
 
 fn pem(der: &[u8]) -> String {

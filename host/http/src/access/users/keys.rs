@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::text_file;
 use granary_core::api::Code;
-use granary_outgoing::{Client, ClientConfig, Grant, Labels, Request};
+use granary_core::id::GrainId;
+use granary_outgoing::{Attempts, Client, ClientConfig, Grant, Labels, Owner, Request, Step};
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
 use serde_json::{Value, json};
@@ -132,13 +133,20 @@ impl KeySet {
             idempotency_key: crate::access::request_id::fresh().to_string(),
             traceparent: None,
         };
-        let mut slot = client.slot(request.origin()).await;
-        let response = slot.send(request, &grant, &labels, || async { false }).await;
-        let keys = match response {
-            Some(Ok(response)) if response.status == 200 => jwks(&response.body),
-            Some(Ok(response)) => Err(format!("the response has status {}", response.status)),
-            Some(Err(failure)) => Err(failure.message),
-            None => Err("no response".to_owned()),
+        // No grain shares this client.
+        let owner = Owner {
+            origin: request.origin().clone(),
+            grain: GrainId([0; 16]),
+        };
+        let (slot, mut attempts) = (client.slot(&owner, Some(0)).await, Attempts::default());
+        let step = client.send(slot, request.clone(), (&grant, &labels), &mut attempts, |_| {});
+        let keys = match step.await {
+            Step::Done(outcome) => match outcome.result {
+                Ok(response) if response.status == 200 => jwks(&response.body),
+                Ok(response) => Err(format!("the response has status {}", response.status)),
+                Err(failure) => Err(failure.message),
+            },
+            Step::RetryAfter(_) => Err("no response".to_owned()),
         };
         keys.map_err(|why| format!("--users-jwks at {}: {why}", request.origin()))
     }
@@ -158,6 +166,7 @@ fn remote(url: &str, ca_file: Option<&Path>) -> Result<(Client, Request), String
     let config = ClientConfig {
         ca_file: ca_file.map(Path::to_owned),
         requests: 1,
+        ..ClientConfig::default()
     };
     Ok((Client::new(&config)?, request))
 }

@@ -143,6 +143,7 @@ impl DriverState {
     pub(super) fn commit(&mut self, grain: &Grain, order: CommitOrder) -> Input {
         let context = self.commit_context.as_mut();
         let context = context.expect("the grain was loaded before it commits");
+        grain.parts.outgoing.pending().note_commit(grain.id, &order);
         if matches!(order.makes, Makes::Vacancy | Makes::Deletion) {
             (self.changes, self.unsaved_changes) = (None, None);
             grain.revisions.failed_upgrades().forget(grain.id);

@@ -1,0 +1,206 @@
+//! Claims one request and makes its attempts.
+//!
+//! Every attempt starts from the grain: it repeats the claim, whose reply carries the request, and looks up the origin
+//! and the secrets again. So a request holds no memory between attempts, and a retry sees a cancellation, a revoked
+//! origin or a replaced secret.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use granary_base::spans::{OpenSpan, SpanKind};
+use granary_base::telemetry::Metrics;
+use granary_core::stream::Notice;
+use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message, Publication};
+use granary_outgoing::{Attempts, Failure, FailureCode, Grant, Labels, Outcome, Request, ResponseMemory, Slot, Step};
+
+use super::formats::{chunk_event, idempotency_key, with_result};
+use super::{RETRY_DELAY, Task};
+use crate::claims::Held;
+
+/// The state that a request keeps from one attempt to the next.
+pub(super) struct Sender<'a> {
+    task: &'a Task,
+    /// The same claim in every try, because one whose reply was lost may have been granted.
+    own: Option<Held>,
+    attempts: Attempts,
+    /// The request's size, once a claim has returned it.
+    bytes: Option<usize>,
+    /// Set by the first attempt.
+    labels: Option<Labels>,
+    span: Option<OpenSpan>,
+}
+
+/// A callback with its result, and the memory that accounts for it.
+type Callback = (Message, ResponseMemory);
+
+impl<'a> Sender<'a> {
+    pub(super) fn new(task: &'a Task) -> Sender<'a> {
+        Sender {
+            task,
+            own: None,
+            attempts: Attempts::default(),
+            bytes: None,
+            labels: None,
+            span: None,
+        }
+    }
+
+    /// Returns `None` if the request is gone or the host stops. The claim is held until `self` is dropped.
+    pub(super) async fn run(&mut self, mut replaces: Option<Claim>) -> Option<Callback> {
+        let (task, service) = (self.task, &self.task.service);
+        let (host, mut holder) = (&service.host, replaces);
+        while !host.calls.has_stopped_effects() {
+            if let Some(claim) = holder.take() {
+                service.claims.until_released(&host.parts, claim).await;
+            }
+            let slot = host.parts.outgoing.slot(&task.owner, self.bytes).await;
+            let claim = self.own.get_or_insert_with(|| service.claims.hold(host.id)).claim;
+            let id = task.id;
+            let claim = ClaimFetch { id, claim, replaces };
+            // Boxed, because most tasks are only waiting.
+            let delay = match Box::pin(task.claim(claim)).await {
+                Ok(Claimed::Gone) => break,
+                Ok(Claimed::Conflict(current)) => {
+                    (replaces, holder) = (current, current);
+                    continue;
+                }
+                Ok(Claimed::Granted(fetch)) => {
+                    self.bytes = Some(fetch.cost());
+                    let Some(slot) = slot.resize(fetch.cost()) else {
+                        continue;
+                    };
+                    match Box::pin(self.attempt(slot, claim, fetch)).await {
+                        Ok(callback) => return Some(callback),
+                        Err(delay) => delay,
+                    }
+                }
+                Err(failure) => {
+                    tracing::debug!(grain = %task.grain, %failure, "cannot claim an HTTP request; will retry");
+                    drop(slot);
+                    RETRY_DELAY
+                }
+            };
+            tokio::time::sleep(delay).await;
+        }
+        None
+    }
+
+    /// Fails with the delay before the next attempt.
+    async fn attempt(&mut self, slot: Slot<'_>, claim: ClaimFetch, fetch: Arc<Fetch>) -> Result<Callback, Duration> {
+        let Fetch {
+            head,
+            body,
+            callback,
+            result_param,
+            ..
+        } = Arc::unwrap_or_clone(fetch);
+        let outcome = match self.prepare(claim, &head, body.into()).await {
+            Ok((request, grant)) => match self.send(slot, claim, (request, &grant), &callback).await {
+                Step::Done(outcome) => outcome,
+                Step::RetryAfter(delay) => return Err(delay),
+            },
+            Err(failure) => Outcome::refused(slot, failure).await,
+        };
+        self.record(&outcome);
+        Ok((with_result(callback, &result_param, outcome.result), outcome.memory))
+    }
+
+    async fn prepare(&self, claim: ClaimFetch, head: &[u8], body: Bytes) -> Result<(Request, Grant), Failure> {
+        let request = Request::parse(head, body)?;
+        if request.is_at_most_once() && claim.replaces.is_some() {
+            let message = "the host that was sending the request stopped, so it may or may not have been sent";
+            return Err(FailureCode::Unknown.because(message));
+        }
+        let (configs, kind) = (&self.task.service.host.parts.configs, &self.task.grain.kind);
+        let grant = || configs.grant(kind, &configs.of(kind), &request);
+        let grant = match grant() {
+            Ok(grant) => grant,
+            // The turn's host allowed it, so this one may have missed a change.
+            Err(_) => {
+                configs.refresh().await;
+                grant()?
+            }
+        };
+        Ok((request, grant))
+    }
+
+    async fn send(
+        &mut self,
+        slot: Slot<'_>,
+        claim: ClaimFetch,
+        (request, grant): (Request, &Grant),
+        callback: &Message,
+    ) -> Step {
+        let (task, parts) = (self.task, &self.task.service.host.parts);
+        let labels = self.labels.get_or_insert_with(|| {
+            let (trace, mut parent, name) = (callback.request, callback.span, || request.method().to_owned());
+            self.span = parts.spans.begin(trace, &mut parent, SpanKind::Client, name);
+            Labels {
+                idempotency_key: idempotency_key(task.owner.grain, claim.id),
+                traceparent: parent.map(|span| format!("00-{trace}-{:016x}-01", u64::from_be_bytes(span.0))),
+            }
+        });
+        let topic = Arc::<str>::from(request.stream_to().unwrap_or_default());
+        let mut position = (self.attempts.count() + 1, 0);
+        // The hosts that follow a grain do so at all its replicas, of which this host is one.
+        let on_chunk = |chunk| {
+            let publication = Publication {
+                ephemeral: vec![(topic.clone(), chunk_event(claim, position, chunk))],
+                ..Publication::default()
+            };
+            position.1 += 1;
+            parts
+                .hub
+                .notify(task.owner.grain, &Notice::Published(Arc::new(publication)));
+            task.published.notify_one();
+        };
+        let _active = ActiveAttempt::begin(&parts.metrics);
+        let attempts = &mut self.attempts;
+        parts
+            .outgoing
+            .send(slot, request, (grant, labels), attempts, on_chunk)
+            .await
+    }
+
+    /// Counts the result and ends the span.
+    fn record(&mut self, outcome: &Outcome) {
+        let result = outcome.result.as_ref().map(|response| response.status);
+        let result = result.map_err(|failure| failure.code);
+        if let Some(mut span) = self.span.take() {
+            // Not the path or the query, which may identify a user.
+            span.set_attribute("granary.origin", self.task.owner.origin.as_str());
+            match result {
+                Ok(status) => span.set_attribute("http.response.status_code", u64::from(status)),
+                Err(code) => span.fail(code.as_str()),
+            }
+        }
+        let counters = &self.task.service.host.parts.metrics.outgoing_requests;
+        let counter = match result {
+            Ok(..400) => &counters.success,
+            Ok(_) => &counters.http_error,
+            Err(FailureCode::Timeout) => &counters.timeout,
+            Err(FailureCode::ConnectFailed) => &counters.connect_failed,
+            Err(FailureCode::Unknown) => &counters.unknown,
+            Err(_) => &counters.refused,
+        };
+        counter.inc();
+    }
+}
+
+/// Counts an attempt as active until it ends or is cancelled.
+struct ActiveAttempt<'a>(&'a Metrics);
+
+impl<'a> ActiveAttempt<'a> {
+    fn begin(metrics: &'a Metrics) -> ActiveAttempt<'a> {
+        metrics.outgoing_attempts.inc();
+        metrics.outgoing_active.inc();
+        ActiveAttempt(metrics)
+    }
+}
+
+impl Drop for ActiveAttempt<'_> {
+    fn drop(&mut self) {
+        self.0.outgoing_active.dec();
+    }
+}
