@@ -20,6 +20,8 @@ use crate::{Failure, Target, owner, tls};
 
 /// Longer than any deadline that a host allows: the host's own answer says more than giving up here would.
 const TIME_LIMIT: Duration = Duration::from_secs(90);
+/// How long a host with the default `--compile-deadline` lets a compilation take while other work has the CPUs.
+pub(crate) const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(600);
 /// The longest answer that is read.
 const ANSWER_LIMIT: u64 = 64 << 20;
 /// The longest stream that is read before the next one is begun.
@@ -37,7 +39,7 @@ pub(crate) struct Client {
     agent: Result<ureq::Agent, String>,
     /// Sends by the owner's socket, which the command line names, or a host that wants a token.
     as_owner: OnceCell<ureq::Agent>,
-    time_limit: Duration,
+    pub(crate) time_limit: Option<Duration>,
 }
 
 /// A host's answer.
@@ -58,13 +60,13 @@ impl Client {
                 ureq::Agent::with_parts(config(tls), connector, DefaultResolver::default())
             }),
             as_owner: target.data.as_ref().map(by_socket).unwrap_or_default(),
-            time_limit: TIME_LIMIT,
+            time_limit: Some(TIME_LIMIT),
         }
     }
 
     /// For requests that are known to take up to `extra`.
     pub(crate) fn waiting_longer(mut self, extra: Duration) -> Client {
-        self.time_limit = self.time_limit.saturating_add(extra);
+        self.time_limit = self.time_limit.map(|limit| limit.saturating_add(extra));
         self
     }
 
@@ -151,12 +153,7 @@ impl Client {
                 request = request.header("last-event-id", id);
             }
             let request = request.body(body.clone()).map_err(|error| no_url(host, &error))?;
-            Ok::<_, Failure>(
-                agent
-                    .configure_request(request)
-                    .timeout_global(Some(self.time_limit))
-                    .build(),
-            )
+            Ok::<_, Failure>(agent.configure_request(request).timeout_global(self.time_limit).build())
         };
         if let Some(agent) = self.as_owner.get() {
             let sent = agent.run(request(agent, owner::URL)?);

@@ -9,7 +9,7 @@ use granary_host::wasm::debug_remedy;
 use ureq::http::Method;
 
 use crate::address::segment;
-use crate::client::{Answer, Client};
+use crate::client::{Answer, COMPILE_TIME_LIMIT, Client};
 use crate::document::Document;
 use crate::output::{Format, note, out};
 use crate::progress::Progress;
@@ -112,6 +112,15 @@ impl Deploy {
         Ok(())
     }
 
+    /// The client for requests that compile the module. Only the host knows whether a compilation takes too long,
+    /// because its limit is on CPU time.
+    fn uploader(&self) -> Client {
+        let mut client = Client::new(&self.target).waiting_longer(COMPILE_TIME_LIMIT);
+        // That host is in this process, so it cannot become unreachable.
+        client.time_limit.take_if(|_| self.is_development);
+        client
+    }
+
     fn deploy_file(self, file: PathBuf) -> Result<(), Failure> {
         if file.is_dir() {
             let folder = file.display();
@@ -127,7 +136,7 @@ impl Deploy {
             ))
         })?;
         let bytes = init_hook::run(&file.display(), &bytes)?.unwrap_or(bytes);
-        let client = Client::new(&self.target);
+        let (client, uploader) = (Client::new(&self.target), self.uploader());
         if let Some(limit) = self.wait {
             client.wait(limit)?;
         }
@@ -147,7 +156,7 @@ impl Deploy {
                 .dry_run
                 .run(&self.target, (&kind, bytes), self.allow_breaking, self.format);
         }
-        dry_run::warn(&client, &kind, &bytes, self.allow_breaking)?;
+        dry_run::warn(&uploader, &kind, &bytes, self.allow_breaking)?;
         let query = if self.allow_breaking {
             "?allow_breaking=true"
         } else {
@@ -157,7 +166,7 @@ impl Deploy {
         let debug = debug_remedy(&bytes);
         let size = units::size(bytes.len() as u64);
         let progress = Progress::new(format!("uploading and compiling {kind}, {size}"));
-        let answer = client.answer(Method::PUT, &format!("/v1/modules/{}{query}", segment(&kind)), bytes)?;
+        let answer = uploader.answer(Method::PUT, &format!("/v1/modules/{}{query}", segment(&kind)), bytes)?;
         drop(progress);
         if !answer.status.is_success() {
             return Err(refusal(&answer, debug));
@@ -328,6 +337,15 @@ mod tests {
         assert!(!told("too large: debug information can be stripped", None).contains("of the 10"));
         assert!(!told("a function is too long", Some(counted)).contains(counted));
         assert_eq!(told(counted, Some(counted)).matches(counted).count(), 1);
+    }
+
+    #[test]
+    fn an_upload_outwaits_the_hosts_own_limit_on_compiling() {
+        let mut deploy = Deploy::in_development(PathBuf::new(), Target::of_folder(Path::new("data")));
+        assert_eq!(deploy.uploader().time_limit, None);
+        deploy.is_development = false;
+        let hosts_limit = granary_host::wasm::CompilerConfig::default().deadline * 10;
+        assert!(deploy.uploader().time_limit > Some(hosts_limit));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use granary_api::modules::{DroppedField, DryRunReport};
 use ureq::http::Method;
 
 use crate::address::segment;
-use crate::client::{Answer, Client};
+use crate::client::{Answer, COMPILE_TIME_LIMIT, Client};
 use crate::output::{Format, note};
 use crate::progress::Progress;
 use crate::{Failure, Target, escape, units};
@@ -43,7 +43,9 @@ impl DryRun {
         let timeout = self.timeout.unwrap_or(Duration::from_secs(60));
         let sample = self.sample.map(|count| format!("&sample={count}")).unwrap_or_default();
         let query = format!("timeout_ms={}{sample}", timeout.as_millis());
-        let client = Client::new(target).waiting_longer(timeout);
+        let client = Client::new(target)
+            .waiting_longer(timeout)
+            .waiting_longer(COMPILE_TIME_LIMIT);
         let answer = request(&client, kind, module, allow_breaking, &query)?;
         if !answer.status.is_success() {
             return Err(answer.refusal());
