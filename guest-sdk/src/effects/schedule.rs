@@ -26,7 +26,7 @@ pub struct Schedule {
     /// The interval in milliseconds, if the schedule has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
-    /// The cron expression, if it has one.
+    /// The cron expression, if it has one. A step from a start is spelled with a range: `5/20` becomes `5-59/20`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cron: Option<String>,
     /// The time zone of the cron expression.

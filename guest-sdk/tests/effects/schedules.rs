@@ -155,6 +155,12 @@ fn a_fixed_time_that_daylight_saving_repeats_runs_once() {
 }
 
 #[test]
+fn a_cron_step_may_have_a_start() {
+    assert_eq!(berlin("0 5/20 * * * ?", SPRING, 1), [5, 25, 45]);
+    assert_eq!(berlin("30 0/1 * * *", AUTUMN, 3), [30, 90, 150]);
+}
+
+#[test]
 fn a_run_can_reuse_its_name_and_deletion_ends_all_schedules() {
     let host = Host::new().with::<Clock>();
     host.grain::<Clock>("a").every(3_600_000).unwrap();

@@ -142,10 +142,11 @@ impl Buffer {
         }
         let call = StoredCall::new(&*self.catalog.description(&self.grain)?, call, 0)?;
         let mut known = self.catalog.known();
+        let timing = timing::stored(timing);
         let timer = Timer {
-            next_ms: timing::first_run(timing, known.now_ms())?,
+            next_ms: timing::first_run(&timing, known.now_ms())?,
             number: known.agenda.next_number(),
-            timing: timing.clone(),
+            timing,
             call,
         };
         self.owned.schedules.insert(name.to_owned(), timer);

@@ -11,6 +11,15 @@ const SHORTEST_INTERVAL_MS: u64 = 100;
 /// The start of the year 9999, as on a real host.
 const LATEST_MS: u64 = 253_370_764_800_000;
 
+/// The timing as a host stores it.
+pub(super) fn stored(timing: &Timing) -> Timing {
+    let mut timing = timing.clone();
+    if let Timing::Cron { expression, .. } = &mut timing {
+        *expression = expand_steps(expression).unwrap_or_else(|| expression.clone());
+    }
+    timing
+}
+
 pub(super) fn first_run(timing: &Timing, now: u64) -> Result<u64, EffectError> {
     let first = match timing {
         Timing::After(delay) => Ok(now.saturating_add(*delay)),
@@ -33,6 +42,38 @@ pub(super) fn next_run(timing: &Timing, due: u64, now: u64) -> Option<u64> {
         Timing::Every(interval) => (now - (now - due) % interval).checked_add(*interval),
         Timing::Cron { expression, zone } => next_match(expression, zone, now).ok(),
     }
+}
+
+/// Rewrites each step from a start as a step over a range, such as `5/20` as `5-59/20`. `None` if there is none.
+fn expand_steps(expression: &str) -> Option<String> {
+    let fields: Vec<&str> = expression.split_whitespace().collect();
+    // Seconds, minutes, hours, day of the month, month, day of the week and year.
+    let ends = [59, 59, 23, 31, 12, 6, croner::YEAR_UPPER_LIMIT];
+    let expand = |item: &str, field: usize| {
+        let (start, step) = item.split_once('/')?;
+        // A `+` before the days of the week requires both day fields to match.
+        let (plus, start) = start.split_at(usize::from(start.starts_with('+')));
+        let is_name = start.len() == 3 && start.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let range = match (field, start.parse::<u16>()) {
+            // With `*`, the times follow the clock through daylight saving even if the step is 1.
+            (0..=2, Ok(0)) => "*".to_owned(),
+            _ if start.is_empty() => "*".to_owned(),
+            (5, Ok(7)) => "0-6".to_owned(),
+            (_, Err(_)) if !is_name => return None,
+            _ => format!("{start}-{}", ends.get(field)?),
+        };
+        Some(format!("{plus}{range}/{step}"))
+    };
+    let (mut expanded, mut has_changed) = (Vec::new(), false);
+    for (field, text) in (usize::from(fields.len() == 5)..).zip(fields) {
+        let items = text
+            .split(',')
+            .map(|item| expand(item, field).unwrap_or_else(|| item.to_owned()));
+        let items = items.collect::<Vec<_>>().join(",");
+        has_changed |= items != text;
+        expanded.push(items);
+    }
+    has_changed.then(|| expanded.join(" "))
 }
 
 fn next_match(expression: &str, zone: &str, after: u64) -> Result<u64, String> {

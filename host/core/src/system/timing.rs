@@ -63,7 +63,16 @@ impl Timing {
                     )));
                 }
                 Repeat::Every(ms) => (now_ms.saturating_add(*ms), repeat),
-                Repeat::Cron { expression, zone } => (next_match(expression, zone, now_ms).map_err(bad)?, repeat),
+                Repeat::Cron { expression, zone } => {
+                    let expanded = (expression.len() <= TEXT_LIMIT)
+                        .then(|| expand_steps(expression))
+                        .flatten();
+                    let (expression, zone) = (expanded.map_or_else(|| expression.clone(), Arc::from), zone.clone());
+                    (
+                        next_match(&expression, &zone, now_ms).map_err(bad)?,
+                        Repeat::Cron { expression, zone },
+                    )
+                }
             },
         };
         if first_ms > TIME_LIMIT_MS {
@@ -83,6 +92,41 @@ impl Repeat {
             Repeat::Cron { expression, zone } => next_match(expression, zone, now_ms).ok(),
         }
     }
+}
+
+/// Rewrites each step from a start as a step over a range, such as `5/20` as `5-59/20`. `None` if there is none.
+///
+/// croner can parse such steps itself, but hosts of release b32cbec do not let it, and would end a stored schedule after
+/// its next run. The SDK's test kit has a copy of this function.
+fn expand_steps(expression: &str) -> Option<String> {
+    let fields: Vec<&str> = expression.split_whitespace().collect();
+    // Seconds, minutes, hours, day of the month, month, day of the week and year.
+    let ends = [59, 59, 23, 31, 12, 6, croner::YEAR_UPPER_LIMIT];
+    let expand = |item: &str, field: usize| {
+        let (start, step) = item.split_once('/')?;
+        // A `+` before the days of the week requires both day fields to match.
+        let (plus, start) = start.split_at(usize::from(start.starts_with('+')));
+        let is_name = start.len() == 3 && start.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let range = match (field, start.parse::<u16>()) {
+            // With `*`, the times follow the clock through daylight saving even if the step is 1.
+            (0..=2, Ok(0)) => "*".to_owned(),
+            _ if start.is_empty() => "*".to_owned(),
+            (5, Ok(7)) => "0-6".to_owned(),
+            (_, Err(_)) if !is_name => return None,
+            _ => format!("{start}-{}", ends.get(field)?),
+        };
+        Some(format!("{plus}{range}/{step}"))
+    };
+    let (mut expanded, mut has_changed) = (Vec::new(), false);
+    for (field, text) in (usize::from(fields.len() == 5)..).zip(fields) {
+        let items = text
+            .split(',')
+            .map(|item| expand(item, field).unwrap_or_else(|| item.to_owned()));
+        let items = items.collect::<Vec<_>>().join(",");
+        has_changed |= items != text;
+        expanded.push(items);
+    }
+    has_changed.then(|| expanded.join(" "))
 }
 
 /// The first time after `after_ms` that a cron expression matches.
@@ -127,6 +171,76 @@ impl Encoding for Repeat {
             1 => Encoding::take(reader).map(Repeat::Every),
             2 => Encoding::take(reader).map(|(expression, zone)| Repeat::Cron { expression, zone }),
             _ => Err(reader.error("a repetition from 0 to 2")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A Monday, 5 January 2026 at 00:00 UTC.
+    const NOW_MS: u64 = 1_767_571_200_000;
+
+    fn start(expression: &str) -> Result<(u64, Repeat), CallFailure> {
+        let (expression, zone) = (expression.into(), "UTC".into());
+        Timing::Repeat(Repeat::Cron { expression, zone }).start(NOW_MS)
+    }
+
+    fn runs(expression: &str) -> Vec<u64> {
+        let (first_ms, repeat) = start(expression).unwrap();
+        std::iter::successors(Some(first_ms), |due_ms| repeat.next(*due_ms, *due_ms))
+            .take(12)
+            .collect()
+    }
+
+    #[test]
+    fn a_step_from_a_start_matches_like_the_list_of_its_values() {
+        for (stepped, listed) in [
+            ("5/20 * * * * ?", "5,25,45 * * * * ?"),
+            ("0/15 * * * *", "0,15,30,45 * * * *"),
+            ("/15 * * * *", "0,15,30,45 * * * *"),
+            ("1,50/4,2-8/3 * * * *", "1,2,5,8,50,54,58 * * * *"),
+            ("0 7/8 * * *", "0 7,15,23 * * *"),
+            ("0 0 1/10 * *", "0 0 1,11,21,31 * *"),
+            ("0 0 1 feb/5 *", "0 0 1 2,7,12 *"),
+            ("0 0 * * MON/2", "0 0 * * 1,3,5"),
+            ("0 0 * * 7/3", "0 0 * * 0,3,6"),
+            ("0 0 1-7 * +1/4", "0 0 1-7 * +1,5"),
+            ("0 0 0 1 1 ? 2027/1000", "0 0 0 1 1 ? 2027,3027,4027"),
+        ] {
+            assert_eq!(runs(stepped), runs(listed), "{stepped}");
+        }
+    }
+
+    #[test]
+    fn only_steps_from_a_start_are_stored_in_another_spelling() {
+        let stored = |expression| match start(expression) {
+            Ok((_, Repeat::Cron { expression, .. })) => expression,
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(&*stored("0/1 5/6 1/1 * ?"), "*/1 5-23/6 1-31/1 * ?");
+        for expression in ["*/5  1-9/2 L * mon", "@daily"] {
+            assert_eq!(&*stored(expression), expression);
+        }
+    }
+
+    #[test]
+    fn an_invalid_step_is_refused() {
+        let long = format!("{}1 * * * *", "1/2,".repeat(100));
+        for expression in [
+            "60/5 * * * *",
+            "5/0 * * * *",
+            "5/ * * * *",
+            "1/2/3 * * * *",
+            "0 0 0/2 * *",
+            "0 0 * * 8/2",
+            "MON/2 * * * *",
+            "* * * * * * * 1/2",
+            "é/2",
+            &long,
+        ] {
+            assert_eq!(start(expression).unwrap_err().code, Code::BadSchedule, "{expression}");
         }
     }
 }
