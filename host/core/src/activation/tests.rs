@@ -28,6 +28,7 @@ struct World {
     durability: Durability,
     /// The grounds of each answer.
     rests_on: Vec<RestsOn>,
+    published: usize,
 }
 
 impl World {
@@ -46,6 +47,7 @@ impl World {
             revision: Revision(1),
             durability,
             rests_on: Vec::new(),
+            published: 0,
         }
     }
 
@@ -94,7 +96,9 @@ impl World {
                 self.log.push(format!("answer {} {word}", token.0));
             }
             Output::Upgrade => self.log.push("upgrade".into()),
-            Output::Send(_) | Output::Publish(_) => unreachable!("these grains have no effects"),
+            // Only a replacement publishes anything here.
+            Output::Publish(_) => self.published += 1,
+            Output::Send(_) => unreachable!("these grains have no effects"),
             Output::Keep => self.log.push("keep".into()),
             Output::Drop => self.log.push("drop".into()),
             Output::Return(request) => self.log.push(format!("return {}", request.token.0)),

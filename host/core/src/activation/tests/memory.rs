@@ -40,7 +40,9 @@ fn a_replacement_is_durable_before_its_reply_whatever_the_type_promises() {
         world.replace(2, false);
         world.replaced(false);
         world.expect(&["load", "run 1", "commit 1"]);
+        assert_eq!(world.published, 0, "subscribers hear of it only once it is durable");
         world.durable(1);
+        assert_eq!(world.published, 1);
         world.expect(&["answer 1 null", "answer 2 precondition_failed no"]);
         assert!(world.machine.exists());
     }
