@@ -56,7 +56,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::addresses::Addresses;
-use self::figures::{DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
+use self::figures::{BACKLOG_FIGURES, DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
@@ -451,6 +451,9 @@ async fn open_parts(
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
     let watched = storage.clone();
     metrics.watch(&DUE_FIGURES, move || watched.clone());
+    let stalls = granary_runtime::activation::Stalls::default();
+    let watched = (stalls.clone(), storage.clone(), clock);
+    metrics.watch(&BACKLOG_FIGURES, move || watched.clone());
     metrics.watch(&LOG_FIGURES, outlet::dropped);
     let watched = modules.clone();
     metrics.watch(&UPGRADE_FIGURES, move || watched.failed_upgrades());
@@ -484,6 +487,7 @@ async fn open_parts(
         handed_over: Arc::new(handed_over),
         records: Arc::new(Records::new()),
         hub: Default::default(),
+        stalls,
         spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),

@@ -1,4 +1,4 @@
-//! A grain's schedules, pending messages and dead letters, and `/v1/dead-letters`.
+//! A grain's schedules, pending messages and dead letters, `/v1/dead-letters` and `/v1/deliveries`.
 //!
 //! `args` is the sender's own text, so that numbers keep all their digits, or null for a caller who may not inspect the
 //! type. The command line therefore prints these bodies verbatim, and the order of the fields is part of its output.
@@ -6,6 +6,7 @@
 use serde_json::value::RawValue;
 
 use crate::grains::GrainAddress;
+use crate::states::GrainFailure;
 
 reports! {
     pub struct DeadLetterPage<D = DeadLetter> {
@@ -16,6 +17,36 @@ reports! {
     /// How many dead letters were retried or dropped.
     pub struct Resolved {
         pub count: u64,
+        /// Those that are partly applied, and were not retried because that was not forced.
+        #[serde(default)]
+        pub skipped: u64,
+    }
+
+    /// The same for one page of a type's grains.
+    pub struct ResolvedPage {
+        pub count: u64,
+        pub skipped: u64,
+        pub failures: Vec<GrainFailure>,
+        pub next: Option<String>,
+    }
+
+    pub struct Paused {
+        pub paused: bool,
+        pub was_paused: bool,
+    }
+
+    pub struct DroppedMessages {
+        pub count: u64,
+    }
+
+    pub struct StuckWork {
+        /// Counted up to 100.
+        pub dead_letter_grains: u64,
+        pub more_dead_letter_grains: bool,
+        /// The oldest first.
+        pub backlogs: Vec<Backlog>,
+        /// The hosts whose backlogs are missing.
+        pub silent: Vec<String>,
     }
 }
 
@@ -27,6 +58,62 @@ responses! {
         pub messages: Vec<Message>,
         pub dead_letter_count: u64,
         pub dead_letters: Vec<DeadLetter>,
+        pub paused_since_ms: Option<u64>,
+        pub retry_count: u64,
+        pub retries: Vec<Retry>,
+        pub request_count: u64,
+        pub requests: Vec<Request>,
+        pub topics: Vec<Topic>,
+    }
+
+    /// A message, schedule or callback that waits for another attempt.
+    pub struct Retry {
+        pub attempts: u32,
+        pub calls: Vec<Call>,
+        pub code: String,
+        pub detail: String,
+        pub method: String,
+        pub schedule: Option<String>,
+        pub sender: Option<GrainAddress>,
+        pub since_ms: u64,
+        pub args: Option<Box<RawValue>>,
+    }
+
+    /// A call that failed attempts have made, and that has changed its callee or may have.
+    pub struct Call {
+        /// 0 for a call of the turn itself, 1 for a call of its callee, and so on.
+        pub depth: u32,
+        pub key: String,
+        pub method: String,
+        /// `returned`, `failed`, `in_doubt`, or `more` for this call and others that are not listed.
+        pub outcome: String,
+        pub r#type: String,
+        /// For `failed`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub detail: Option<String>,
+    }
+
+    /// A pending HTTP request.
+    pub struct Request {
+        pub callback: String,
+        pub id: u64,
+        pub origin: String,
+        pub started: bool,
+    }
+
+    pub struct Topic {
+        pub cursor: String,
+        pub kept_events: u64,
+        pub name: String,
+    }
+
+    /// Messages from one grain to another that have been waiting for long, or without `key` and `sender` a type's due
+    /// grains.
+    pub struct Backlog {
+        pub age_ms: u64,
+        pub key: Option<String>,
+        pub sender: Option<GrainAddress>,
+        pub r#type: String,
     }
 
     pub struct Schedule {
@@ -55,6 +142,8 @@ responses! {
 
     pub struct DeadLetter {
         pub at_ms: u64,
+        /// Null unless the attempts have kept a record.
+        pub calls: Option<Vec<Call>>,
         pub code: String,
         pub detail: String,
         pub id: u64,

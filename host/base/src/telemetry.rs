@@ -72,6 +72,10 @@ metrics! {
     message_batches: IntCounter = "granary_message_batches_total";
     /// Batches that were sent again after a failure.
     message_retries: IntCounter = "granary_message_retries_total";
+    /// Messages, schedules and callbacks whose turn was committed with an error that no caller receives.
+    delivery_errors: IntCounter = "granary_delivery_errors_total";
+    /// Attempts of messages, schedules and callbacks that ended with an error and were undone.
+    deliveries_undone: IntCounter = "granary_deliveries_undone_total";
     /// Messages and scheduled runs that became dead letters.
     dead_letters: IntCounter = "granary_dead_letters_total";
     /// Requests by which this host woke a grain that was due.

@@ -97,6 +97,8 @@ struct Running {
     delete: bool,
     /// Whether the request is a [`Work::System`].
     is_system: bool,
+    /// Whether it is a delivery or a call below one, which have a backoff of their own that delays no other call.
+    is_retried: bool,
     once: Option<Once>,
 }
 
@@ -365,7 +367,9 @@ impl Activation {
                 }
                 return;
             }
-            let Some(request) = self.mailbox.pop() else { return };
+            let Some(request) = self.mailbox.next(now.time) else {
+                return;
+            };
             if self.repeat(now, &request, out) || self.answer_system(now, &request, out) {
                 self.forget_call(request.once);
                 continue;
@@ -409,6 +413,7 @@ impl Activation {
                 may_commit: request.may_commit(),
                 delete: matches!(request.work, Work::Delete | Work::DeleteIf(_) | Work::Expire),
                 is_system: false,
+                is_retried: request.record.is_some(),
                 once: request.once,
             };
             if !running.delete {
@@ -439,8 +444,8 @@ impl Activation {
         self.horizon = self.horizon.max(seen);
         match &end {
             TurnEnd::Done(_) => self.backoff.succeeded(),
-            TurnEnd::Failed(_) => self.backoff.failed(now.time, &self.limits),
-            TurnEnd::Refused(_) | TurnEnd::Undone(_) => {}
+            TurnEnd::Failed(_) if !running.is_retried => self.backoff.failed(now.time, &self.limits),
+            TurnEnd::Failed(_) | TurnEnd::Refused(_) | TurnEnd::Undone(_) => {}
         }
         let Some((running, end)) = self.end_effects(now, running, end, out) else {
             return;

@@ -6,6 +6,7 @@ mod traps;
 use std::fmt;
 
 use crate::codec::serde_as_text;
+use crate::system::Aftermath;
 
 /// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
 /// for [`Committed`], so the SDKs recognize such a failure by this prefix. It must never change.
@@ -139,6 +140,8 @@ codes! {
     UnknownSecret = "unknown_secret", 409, retry false;
     /// The grain has as many schedules as it may.
     TooManySchedules = "too_many_schedules", 409, retry false;
+    /// A retry of a message, schedule or callback was stopped, because it could have repeated a call that took effect.
+    PartlyApplied = "partly_applied", 409, retry false;
     /// There is no earlier revision to go back to.
     NoRevision = "no_revision", 409, retry false;
     /// Earlier states need an archive, and the host has none.
@@ -265,6 +268,8 @@ pub struct CallFailure {
     pub error: Option<Vec<u8>>,
     /// [`Code::GuestError`]: the HTTP status that the guest chose.
     pub status: Option<u16>,
+    /// Set only for a caller that keeps a record of its calls.
+    pub aftermath: Option<Box<Aftermath>>,
 }
 
 impl CallFailure {
@@ -276,6 +281,7 @@ impl CallFailure {
             committed: Committed::No,
             error: None,
             status: None,
+            aftermath: None,
         }
     }
 
@@ -348,6 +354,7 @@ impl CallFailure {
             committed,
             error: None,
             status: None,
+            aftermath: None,
         }
     }
 }

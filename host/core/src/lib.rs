@@ -4,7 +4,8 @@
 //! - the [`activation`] machine of a grain in memory;
 //! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
 //!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
-//! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]);
+//! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]), and how their turns
+//!   are retried without repeating calls ([`replay`]);
 //! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]);
 //! - how hosts follow grains for live reads and subscriptions ([`stream`]).
 //!
@@ -32,6 +33,7 @@ pub mod image;
 pub mod message;
 pub mod page;
 pub mod read_cache;
+pub mod replay;
 pub mod reply_table;
 pub mod resident;
 pub mod rng;

@@ -10,7 +10,7 @@ use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::identity::Identity;
 use crate::reply_table::Outcome;
-use crate::system::SystemWork;
+use crate::system::{CallRecord, SystemWork};
 use crate::time::Time;
 
 /// How deep calls may nest: a call that would go deeper fails. Stops recursion through many grains that never closes a
@@ -33,6 +33,9 @@ pub struct Envelope {
     pub work: Work,
     /// Set when a repeat of this call must not have a second effect.
     pub once: Option<Once>,
+    /// Set for a call below a message, schedule or callback that keeps a record: what the callee's earlier attempts
+    /// have called.
+    pub record: Option<Arc<CallRecord>>,
     /// The grains whose turns wait for this request, outermost first. Empty for a request from outside.
     pub chain: Arc<[GrainId]>,
     /// When the caller stops waiting.
@@ -91,6 +94,7 @@ impl Envelope {
             deadline: self.deadline,
             chain: self.chain,
             once: self.once,
+            record: self.record,
             span: self.span,
         };
         (self.grain, request)
@@ -116,6 +120,8 @@ pub struct Request {
     pub chain: Arc<[GrainId]>,
     /// Set when a repeat of this call must not have a second effect.
     pub once: Option<Once>,
+    /// See [`Envelope::record`]. For a message, schedule or callback, it is set only if an earlier attempt has kept one.
+    pub record: Option<Arc<CallRecord>>,
     /// What the request is a part of, if it's traced.
     pub span: Option<SpanId>,
 }
@@ -229,7 +235,7 @@ impl Request {
             Work::Memory(_) => 0,
             Work::Delete | Work::DeleteIf(Precondition::Exists) | Work::Expire | Work::Upgrade => 0,
         };
-        size_of::<Request>() + text + self.identity.cost()
+        size_of::<Request>() + text + self.identity.cost() + self.record.as_ref().map_or(0, |record| record.cost())
     }
 
     /// Whether it is a [`Work::Memory`].
@@ -303,6 +309,7 @@ impl Outcome {
                 committed: crate::api::Committed::Yes,
                 error,
                 status,
+                aftermath: None,
             }),
             Outcome::PassedOn {
                 code,
@@ -316,6 +323,7 @@ impl Outcome {
                 committed: crate::api::Committed::Yes,
                 error,
                 status,
+                aftermath: None,
             }),
         }
     }

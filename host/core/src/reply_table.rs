@@ -5,7 +5,8 @@
 //!
 //! A reply is kept for [`AGE_LIMIT_MS`] at least: **no reply is dropped for another one before that**. A table that has
 //! no room left says so ([`ReplyTable::room`]), and the call isn't begun. [`ENTRY_LIMIT`] and [`BYTE_LIMIT`] bound each
-//! grain's table, [`CLIENT_LIMIT`] the part of one client.
+//! grain's table, [`CLIENT_LIMIT`] the part of one client. The last quarter of the bytes is reserved for clients
+//! that have little in the table.
 //!
 //! A table is a pure function of the replies that were put in, in order: replay and replicas reach the same one.
 //!
@@ -43,6 +44,10 @@ pub const BYTE_LIMIT: usize = 32 * 1024 * 1024;
 /// A longer reply isn't stored, only the fact of the call: two thousand of them would fill the table.
 pub const REPLY_LIMIT: usize = 16 * 1024;
 
+/// Bytes of a table beyond which it takes only the replies of clients that have less than [`SMALL_CLIENT_BYTES`] in it.
+/// A few busy clients would otherwise lock all others out.
+const RESERVED_FROM: usize = BYTE_LIMIT / 4 * 3;
+const SMALL_CLIENT_BYTES: usize = 64 * 1024;
 /// Bytes that an entry counts for besides its reply.
 const ENTRY_COST: usize = 64;
 
@@ -303,13 +308,15 @@ impl ReplyTable {
         if !self.is_needed(now) {
             return Ok(());
         }
-        let (mut entries, mut bytes, mut of_client) = (self.len(), self.bytes, self.index().count_of(client));
+        let (mut entries, mut bytes, mut of_client) = (self.len(), self.bytes, self.index().usage_of(client));
         // Expired replies leave when the new one is put in.
         let mut expired = self.entries.summaries().take_while(|entry| is_over(entry.at, now));
         loop {
             let no_room = if entries >= ENTRY_LIMIT || bytes + REPLY_LIMIT > BYTE_LIMIT {
                 NoRoom::Table
-            } else if of_client >= CLIENT_LIMIT {
+            } else if of_client.entries >= CLIENT_LIMIT
+                || (bytes >= RESERVED_FROM && of_client.bytes >= SMALL_CLIENT_BYTES)
+            {
                 NoRoom::Client
             } else {
                 return Ok(());
@@ -317,7 +324,9 @@ impl ReplyTable {
             let entry = expired.next().ok_or(no_room)?;
             entries -= 1;
             bytes -= entry.cost;
-            of_client -= usize::from(entry.client == client);
+            if entry.client == client {
+                of_client.remove(&entry);
+            }
         }
     }
 

@@ -19,6 +19,7 @@
 //!
 //! **Not here:** when turns run and commits are made ([`activation`](crate::activation)).
 
+pub(crate) mod call_record;
 mod due;
 mod edit;
 mod effects;
@@ -29,6 +30,7 @@ mod fetches;
 mod lanes;
 mod ledger;
 mod presence;
+mod retries;
 pub(crate) mod rules;
 mod staged;
 #[cfg(test)]
@@ -38,6 +40,7 @@ mod work;
 
 use std::sync::Arc;
 
+pub use self::call_record::{Aftermath, CallRecord, CallState, RecordedCall, RecordedError, Verdict};
 pub use self::due::DueIndex;
 pub use self::edit::Edit;
 pub use self::effects::{
@@ -53,9 +56,10 @@ pub use self::fetches::{
 pub use self::lanes::{Lanes, Shipment};
 pub(crate) use self::ledger::{Ledger, Origin, Task};
 pub use self::presence::{Declaration, Hook};
+pub use self::retries::{Attempted, Retry, RetryKey};
 pub use self::staged::TurnEffects;
 pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
-pub use self::work::{Awake, Batch, Listing, Receipt, SystemWork};
+pub use self::work::{Awake, Batch, Details, FetchView, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView};
 use crate::codec::{DecodeError, Reader, put_varint};
 use crate::reply_table::{ReplyTable, StoredReply};
 

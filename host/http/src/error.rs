@@ -262,6 +262,7 @@ fn title(code: Code) -> &'static str {
         Code::BreakingChange => "Module has breaking changes",
         Code::EffectNotAllowed => "Effect is not allowed",
         Code::TooManySchedules => "Too many schedules",
+        Code::PartlyApplied => "Partly applied",
         Code::NoRevision => "No earlier revision",
         Code::NoArchive => "No archive",
         Code::PreconditionFailed => "Precondition failed",
@@ -317,6 +318,7 @@ mod tests {
             committed: Committed::Yes,
             error: Some(error.to_vec()),
             status,
+            aftermath: None,
         }
     }
 

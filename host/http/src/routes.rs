@@ -13,6 +13,7 @@ pub(crate) mod conditions;
 mod credentials;
 mod dead_letters;
 mod delete_type;
+mod deliveries;
 mod documents;
 mod dry_run;
 mod effects;
@@ -83,8 +84,16 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .route("/v1/events/{type}/{key}/{topic}", get(sse::get))
         .route("/v1/socket", get(socket::get))
         .route("/v1/dead-letters", get(dead_letters::list))
+        .route(
+            "/v1/dead-letters/{type}",
+            post(dead_letters::resolve_page).delete(dead_letters::resolve_page),
+        )
         .route("/v1/dead-letters/{type}/{key}", delete(dead_letters::resolve))
         .route("/v1/dead-letters/{type}/{key}/retry", post(dead_letters::resolve))
+        .route("/v1/deliveries", get(deliveries::stuck))
+        .route("/v1/deliveries/{type}/{key}", delete(deliveries::drop_messages))
+        .route("/v1/deliveries/{type}/{key}/pause", post(deliveries::set_paused))
+        .route("/v1/deliveries/{type}/{key}/resume", post(deliveries::set_paused))
         .route("/v1/tickets", post(credentials::ticket))
         .route("/v1/dev/token", post(credentials::dev_token))
         .route("/v1/states/{*rest}", any(images::answer))

@@ -25,8 +25,10 @@ impl FormatLevel {
     pub const FIRST: FormatLevel = FormatLevel(1);
     /// Commit format 2, the imports for effects, and configuration per type.
     pub const EFFECTS: FormatLevel = FormatLevel(2);
+    /// Modules of edition 2, the records of retried turns, and the controls of a grain's deliveries.
+    pub const EDITIONS: FormatLevel = FormatLevel(3);
     /// The highest level that this release supports. Standalone hosts and new clusters are at this level.
-    pub const NEWEST: FormatLevel = FormatLevel::EFFECTS;
+    pub const NEWEST: FormatLevel = FormatLevel::EDITIONS;
 
     /// Whether a host that supports up to `supported` may run in a cluster at this level.
     pub fn admits(self, supported: FormatLevel) -> bool {
@@ -35,13 +37,17 @@ impl FormatLevel {
 
     /// Refuses `what` with `code` below [`FormatLevel::EFFECTS`].
     pub fn require_effects(self, code: Code, what: &str) -> Result<(), CallFailure> {
-        if self >= FormatLevel::EFFECTS {
+        self.require(FormatLevel::EFFECTS, code, what)
+    }
+
+    /// Refuses `what` with `code` below the level `needed`.
+    pub fn require(self, needed: FormatLevel, code: Code, what: &str) -> Result<(), CallFailure> {
+        if self >= needed {
             return Ok(());
         }
         let detail = format!(
-            "{what} needs format level {}, but the cluster is at level {self}: upgrade every host, then check \
-             `granary status`",
-            FormatLevel::EFFECTS
+            "{what} needs format level {needed}, but the cluster is at level {self}: upgrade every host, then check \
+             `granary status`"
         );
         Err(CallFailure::before(code, detail))
     }

@@ -73,6 +73,7 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         handed_over: Arc::default(),
         records: Arc::new(Records::new()),
         hub: Default::default(),
+        stalls: Default::default(),
         spans: Spans::new(None, &metrics),
         waits: Arc::new(Mutex::new(WaitGraph::new())),
         clock,

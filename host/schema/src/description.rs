@@ -24,6 +24,9 @@ pub use self::meaning::is_decimal;
 pub use self::presence::Presence;
 pub use self::users::{Action, Topic, UserRule};
 
+/// The newest edition that this release supports.
+const EDITION: u32 = 2;
+
 /// A grain type's description.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Description {
@@ -32,6 +35,12 @@ pub struct Description {
     /// Documentation for people.
     #[serde(default)]
     pub doc: String,
+    /// Which rules the module was written for. See `docs/guides/editions.md`.
+    #[serde(default = "first_version", skip_serializing_if = "is_first")]
+    pub edition: u32,
+    /// How long a message, schedule or callback is retried after a transient failure, such as `24h`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_for: Option<String>,
     /// How sure a reply is: `committed`, `relaxed` or `volatile`.
     pub durability: String,
     /// How long replies are stored for retries, such as `1h`.
@@ -148,6 +157,10 @@ fn first_version() -> u32 {
     1
 }
 
+fn is_first(edition: &u32) -> bool {
+    *edition == 1
+}
+
 fn yes() -> bool {
     true
 }
@@ -161,6 +174,8 @@ pub struct Contract {
     pub durability: Durability,
     /// How long replies are stored for retries.
     pub window: Window,
+    /// How long a delivery is retried after a transient failure.
+    pub retry_for: Window,
     /// Where grains are activated.
     pub placement: Policy,
     by_name: BTreeMap<Arc<str>, usize>,
@@ -205,12 +220,13 @@ impl Contract {
                 description.placement
             )
         })?;
-        let window = match &description.idempotency_window {
-            None => Window::default(),
-            Some(text) => Window::from_text(text).ok_or_else(|| {
-                format!("invalid idempotency_window `{text:.60}`: expected 1s to 30d, such as 90s, 10m, 24h or 7d")
-            })?,
-        };
+        let window = duration("idempotency_window", &description.idempotency_window)?.unwrap_or_default();
+        let retry_for = duration("retry_for", &description.retry_for)?.unwrap_or(Window::HOUR);
+        match description.edition {
+            1 if description.retry_for.is_some() => return Err("`retry_for` needs edition 2".to_owned()),
+            1..=EDITION => {}
+            other => return Err(format!("unknown edition {other}: this release supports 1 to {EDITION}")),
+        }
         let mut by_name = BTreeMap::new();
         for (index, method) in description.methods.iter().enumerate() {
             if by_name.insert(method.name.as_str().into(), index).is_some() {
@@ -233,11 +249,17 @@ impl Contract {
             floats: description.methods.iter().map(has_floats).collect(),
             decimals: with_decimals.map(|method| method.name.clone()).collect(),
             window,
+            retry_for,
             description,
             durability,
             placement,
             by_name,
         })
+    }
+
+    /// Whether a delivery that ends with an error because of a failed call or effect is undone, as from edition 2 on.
+    pub fn undoes_failures(&self) -> bool {
+        self.description.edition >= 2
     }
 
     /// Finds a method by name. Returns the name, too, for callers to keep.
@@ -267,6 +289,12 @@ impl Contract {
         (self.floats[index] || sets.contains(&true))
             .then(|| fingerprint(method, &meaning::rewrite(params, sets, args), sets))
     }
+}
+
+fn duration(field: &str, text: &Option<String>) -> Result<Option<Window>, String> {
+    let invalid = |text| format!("invalid {field} `{text:.60}`: expected 1s to 30d, such as 90s, 10m, 24h or 7d");
+    let parse = |text| Window::from_text(text).ok_or_else(|| invalid(text));
+    text.as_deref().map(parse).transpose()
 }
 
 /// Whether any part of a schema has a property.

@@ -20,7 +20,7 @@ use granary_core::system::{Agenda, Claim, ClaimFetch, Claimed, CompleteFetch, Fe
 use granary_outgoing::{NotAdmitted, Origin, Owner, PendingRequest};
 use tokio::sync::Notify;
 
-use self::sender::Sender;
+use self::sender::{Callback, Sender};
 use crate::claims::Claims;
 use crate::local_host::LocalHost;
 
@@ -102,21 +102,14 @@ impl Task {
             () = self.until_cancelled() => None,
             callback = sender.run(holder) => callback,
         };
-        if let Some((callback, _memory)) = callback {
-            let (id, callback) = (self.id, Arc::new(callback));
-            Box::pin(self.complete(CompleteFetch { id, callback })).await;
+        if let Some(callback) = callback {
+            Box::pin(self.complete(callback)).await;
         }
         pending.dec();
     }
 
     /// Asks the grain only when there is a reason to, because a request that is just slow must not keep it in memory.
     async fn until_cancelled(&self) {
-        // Nobody holds this claim, so asking to replace it commits nothing, and the reply does not carry the request.
-        let claim = Claim {
-            host: self.service.host.id,
-            nonce: 0,
-        };
-        let (id, replaces) = (self.id, Some(claim));
         loop {
             let has_streamed = async {
                 self.published.notified().await;
@@ -127,7 +120,7 @@ impl Task {
                 () = has_streamed => {}
             }
             loop {
-                match Box::pin(self.claim(ClaimFetch { id, claim, replaces })).await {
+                match Box::pin(self.probe()).await {
                     Ok(Claimed::Gone) => return,
                     Ok(_) => break,
                     // No reason to stop, since the request is probably still wanted.
@@ -140,6 +133,16 @@ impl Task {
         }
     }
 
+    /// Nobody holds this claim, so asking to replace it commits nothing, and the reply does not carry the request.
+    async fn probe(&self) -> Result<Claimed, CallFailure> {
+        let claim = Claim {
+            host: self.service.host.id,
+            nonce: 0,
+        };
+        let (id, replaces) = (self.id, Some(claim));
+        self.claim(ClaimFetch { id, claim, replaces }).await
+    }
+
     async fn claim(&self, request: ClaimFetch) -> Result<Claimed, CallFailure> {
         let calls = &self.service.host.calls;
         if calls.has_stopped_effects() {
@@ -149,11 +152,21 @@ impl Task {
     }
 
     /// Retries until the callback has run or has become a dead letter.
-    async fn complete(&self, complete: CompleteFetch) {
+    async fn complete(&self, (mut callback, mut memory): Callback) {
         let (calls, grain, mut backoff) = (&self.service.host.calls, &self.grain, BACKOFF);
         while !calls.has_stopped_effects() {
-            match calls.system(grain, SystemWork::CompleteFetch(complete.clone())).await {
+            let complete = CompleteFetch {
+                id: self.id,
+                callback: callback.clone(),
+            };
+            match calls.system(grain, SystemWork::CompleteFetch(complete)).await {
                 Ok(true) => return,
+                // Retries may last for days, and other responses need the memory. A failed probe is repeated here.
+                Ok(false) if memory.is_some() => {
+                    if let Ok(Claimed::Stored(stored)) = self.probe().await {
+                        (callback, memory) = (stored, None);
+                    }
+                }
                 Ok(false) => {}
                 Err(failure) => tracing::debug!(%grain, %failure, "cannot run a request's callback; will retry"),
             }

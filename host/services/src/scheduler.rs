@@ -5,6 +5,7 @@
 //! **Not here:** the index (`granary_core::system`), and what is really due, which the grain's activation decides.
 
 mod dead_letters;
+mod deliveries;
 mod polling;
 
 use std::collections::HashMap;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
+use granary_base::fair_permits::FairPermits;
 use granary_cluster::Router;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
@@ -21,13 +23,16 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(crate) use self::dead_letters::ListDeadLetterGrains;
-pub use self::dead_letters::{DeadLetterFilter, DeadLetterPage};
+pub use self::dead_letters::{BulkPage, DeadLetterFilter, DeadLetterPage};
+pub(crate) use self::deliveries::ListBacklogs;
+pub use self::deliveries::{Backlog, StuckWork};
 use crate::fetch::FetchService;
 use crate::local_host::LocalHost;
 use crate::streams::Streams;
 
-/// Wake-ups in flight. A million schedules may be due at once, and calls must still be served.
-const PARALLEL: usize = 256;
+/// Wake-ups in flight. A million schedules may be due at once, and calls must still be served. One type gets at most
+/// half of them, so that its turns cannot overflow the mailbox of a grain that they all call.
+const PARALLEL: usize = 512;
 /// Probes in flight for one grain's marks.
 const PROBES: usize = 16;
 /// The longest sleep while anything is waiting. Timers do not notice when the wall clock is set.
@@ -58,6 +63,7 @@ impl Scheduler {
 
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
         router.add::<ListDeadLetterGrains>(self);
+        router.add::<ListBacklogs>(self);
     }
 
     /// Wakes due grains until the task is dropped. A cluster member must have joined its cluster before.
@@ -108,23 +114,34 @@ impl Scheduler {
         let mut tasks = JoinSet::new();
         // Grains with a wake-up in flight, and whether they have become due again since it was sent.
         let mut waking: HashMap<GrainName, bool> = HashMap::new();
+        let (permits, mut number) = (FairPermits::new(PARALLEL), 0_u64);
         while !self.host.calls.has_stopped_effects() {
-            let (mut wait_ms, mut grain) = (None, None);
-            if tasks.len() < PARALLEL {
-                let mut index = due.lock();
-                let now_ms = wall_millis();
-                grain = index.pop(now_ms, |grain| self.rank(grain));
-                wait_ms = index.wait_ms(now_ms);
-            }
-            if let Some(grain) = grain {
+            number += 1;
+            let (admitted, mut wait_ms) = {
+                let (mut index, now_ms) = (due.lock(), wall_millis());
+                let admit = |kind: &_| permits.try_acquire(kind, &number, 1);
+                let admitted = index.pop_admitted(now_ms, |grain| self.rank(grain), admit);
+                (admitted, index.wait_ms(now_ms))
+            };
+            if let Some((grain, permit)) = admitted {
+                // More grains may be waiting for admission.
+                wait_ms = Some(0);
                 if let Some(is_due_again) = waking.get_mut(&grain) {
                     *is_due_again = true;
                 } else {
                     waking.insert(grain.clone(), false);
-                    tasks.spawn(self.clone().wake(grain));
+                    let wake = self.clone().wake(grain);
+                    tasks.spawn(async move { (wake.await, permit) });
                 }
             }
+            let mut finish = |done: Result<(GrainName, _), _>| {
+                let (grain, _permit) = done.expect("a wake-up does not panic");
+                if waking.remove(&grain) == Some(true) {
+                    due.hint(&grain, Agenda::at(0));
+                }
+            };
             if wait_ms == Some(0) {
+                tasks.try_join_next().into_iter().for_each(finish);
                 tokio::task::consume_budget().await;
                 continue;
             }
@@ -132,12 +149,7 @@ impl Scheduler {
             tokio::select! {
                 () = bell.notified() => {}
                 () = sleep, if wait_ms.is_some() => {}
-                Some(done) = tasks.join_next() => {
-                    let grain = done.expect("a wake-up does not panic");
-                    if waking.remove(&grain) == Some(true) {
-                        due.hint(&grain, Agenda::at(0));
-                    }
-                }
+                Some(done) = tasks.join_next() => finish(done),
             }
         }
         // The host treats the end of one of its tasks as a fault.

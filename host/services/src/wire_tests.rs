@@ -65,6 +65,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             query::ListUnplanned,
             query::ReadPlanned,
             restart::GetBinaryStatus,
+            scheduler::ListBacklogs,
             scheduler::ListDeadLetterGrains,
             tickets::RedeemTicket,
             upgrade::GetUpgrades,

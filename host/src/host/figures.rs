@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use granary_base::clock::{Clock, wall_millis};
 use granary_base::telemetry::Figure;
 use granary_cluster::MemberCounts;
+use granary_runtime::activation::Stalls;
 use granary_storage::{Storage, StorageStats};
 
 /// Figures in `/metrics` of this process' own log.
@@ -26,6 +28,21 @@ pub(super) const DUE_FIGURES: [Figure<Arc<dyn Storage>>; 2] = [
         |storage| storage.due().lock().dead_letter_grains() as u64,
     ),
 ];
+
+/// Where messages and wake-ups wait, and the clock for their ages.
+type Waiting = (Stalls, Arc<dyn Storage>, Clock);
+
+/// Metrics of the messages and wake-ups that are waiting.
+pub(super) const BACKLOG_FIGURES: [Figure<Waiting>; 1] = [(
+    "granary_delivery_wait_seconds",
+    "How long this host's oldest undelivered messages or overdue wake-ups have been waiting.",
+    |(stalls, storage, clock)| {
+        let messages = stalls.oldest(1, clock.time()).into_iter().map(|(age_ms, ..)| age_ms);
+        let wakeups = storage.due().lock().held_ms(wall_millis());
+        let ages = messages.chain(wakeups.into_iter().map(|(_, age_ms)| age_ms));
+        ages.max().unwrap_or(0) / 1000
+    },
+)];
 
 /// Figures in `/metrics` of storage.
 pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [

@@ -158,6 +158,7 @@ impl<'a> GuestMemory<'a> {
             1 => FaultKind::UnknownMethod,
             2 => FaultKind::GuestError,
             3 => FaultKind::CallFailed,
+            4 => FaultKind::ActivationFailed,
             tag => return broken(format!("invalid fault kind {tag}")),
         };
         Ok(Fault {

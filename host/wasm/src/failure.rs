@@ -33,6 +33,8 @@ pub enum FaultKind {
     GuestError,
     /// A call that the method made failed, and the method passed the failure on.
     CallFailed,
+    /// The grain's `activate` failed, so the method did not run.
+    ActivationFailed,
 }
 
 /// Why a turn didn't end with an answer. Unless said otherwise the instance is unusable and must be dropped; the

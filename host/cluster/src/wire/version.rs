@@ -15,20 +15,23 @@ pub enum WireVersion {
     V4 = 4,
     /// The version of release 8bdc53f.
     V5,
-    /// This release's own. It adds kinds of messages, which older peers are not sent.
-    #[default]
+    /// The version of release b32cbec. It adds kinds of messages, which older peers are not sent.
     V6,
+    /// This release's own. It adds RPCs, and calls that carry the record of a retried turn.
+    #[default]
+    V7,
 }
 
 impl WireVersion {
     /// All versions that this release speaks, the newest first.
-    pub const ALL: [WireVersion; 3] = [WireVersion::V6, WireVersion::V5, WireVersion::V4];
+    pub const ALL: [WireVersion; 4] = [WireVersion::V7, WireVersion::V6, WireVersion::V5, WireVersion::V4];
 
     fn protocol(self) -> &'static [u8] {
         match self {
             WireVersion::V4 => b"granary/4",
             WireVersion::V5 => b"granary/5",
             WireVersion::V6 => b"granary/6",
+            WireVersion::V7 => b"granary/7",
         }
     }
 
@@ -37,6 +40,7 @@ impl WireVersion {
         match self {
             WireVersion::V4 | WireVersion::V5 => FormatLevel::FIRST,
             WireVersion::V6 => FormatLevel::EFFECTS,
+            WireVersion::V7 => FormatLevel::EDITIONS,
         }
     }
 

@@ -51,8 +51,8 @@ impl Activation {
                  stored for {window}): retry later, or without an idempotency-key"
             )),
             Err(NoRoom::Client) => full(format!(
-                "the grain's idempotency table is full for this caller ({CLIENT_LIMIT} replies, each \
-                 stored for {window}): retry later, or without an idempotency-key"
+                "the grain's idempotency table is full for this caller ({CLIENT_LIMIT} replies or its share of \
+                 {BYTE_LIMIT} bytes, each stored for {window}): retry later, or without an idempotency-key"
             )),
         }
     }

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::departing::departing;
+use super::mailbox::SLICE_NANOS;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
 use crate::api::{CallFailure, Code, Durability};
@@ -15,12 +16,11 @@ use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
 use crate::system::{
-    Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, SystemWork, Task, TurnEffects,
+    Aftermath, Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, Resolution, Shipment,
+    SystemWork, Task, TurnEffects, Verdict,
 };
 use crate::time::Time;
 
-/// How long one request may keep running turns before the requests behind it get theirs.
-const SLICE_NANOS: u64 = 5_000_000;
 /// How long one request runs turns before it reports its progress. A host that stops waits for this.
 const REQUEST_NANOS: u64 = 1_000_000_000;
 /// How long the turn of a message or schedule may wait for other grains.
@@ -53,6 +53,13 @@ impl Activation {
         let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
         turn.salt = self.seed ^ self.seq.0;
         turn
+    }
+
+    /// Whether a batch must not leave after its backoff. The driver then reports an unknown outcome.
+    pub fn is_recalled(&self, shipment: &Shipment) -> bool {
+        self.effects
+            .as_ref()
+            .is_some_and(|active| active.ledger.is_recalled(shipment))
     }
 
     /// Hands back the turn's effects, before [`Input::Ended`](super::Input::Ended).
@@ -96,7 +103,7 @@ impl Activation {
     /// Releases the messages whose commits are durable.
     pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
         if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
-            out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable)).map(Output::Send));
+            out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable, now.time)).map(Output::Send));
         }
     }
 
@@ -154,13 +161,19 @@ impl Activation {
                 None => return false,
             },
             SystemWork::CompleteFetch(complete) => match ledger.callback(complete) {
+                Some(task) if ledger.is_held(&task) => false.to_bytes(),
                 Some(_) => return false,
                 None => true.to_bytes(),
             },
             SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
-            SystemWork::Forget(_) | SystemWork::Post { .. } | SystemWork::Resolve { .. } | SystemWork::Declare(_) => {
-                return false;
-            }
+            SystemWork::Inspect(after) => (ledger.listing(*after), ledger.details(*after)).to_bytes(),
+            SystemWork::Forget(_)
+            | SystemWork::Post { .. }
+            | SystemWork::Resolve { .. }
+            | SystemWork::ResolveSome(_)
+            | SystemWork::Pause(_)
+            | SystemWork::DropMessages(_)
+            | SystemWork::Declare(_) => return false,
         };
         self.reply(now, Running::of(Some(request)), Ok(reply), RestsOn::State, 0, out);
         true
@@ -203,7 +216,14 @@ impl Activation {
                 ledger.accept(turn);
                 sent.map(|()| Vec::new())
             }
-            SystemWork::Resolve { id, retries } => ledger.resolve(*id, *retries).map(|count| count.to_bytes()),
+            &SystemWork::Resolve { id, retries } => {
+                let mut resolution = Resolution::default();
+                (resolution.id, resolution.retries) = (id, retries);
+                ledger.resolve(&resolution).map(|resolved| resolved.count.to_bytes())
+            }
+            SystemWork::ResolveSome(resolution) => ledger.resolve(resolution).map(|resolved| resolved.to_bytes()),
+            SystemWork::Pause(is_paused) => Ok(ledger.set_paused(*is_paused).to_bytes()),
+            SystemWork::DropMessages(method) => Ok(ledger.drop_messages(method.as_deref()).to_bytes()),
             SystemWork::ClaimFetch(claim) => Ok(ledger.claim(claim).to_bytes()),
             SystemWork::CompleteFetch(complete) => {
                 let task = ledger
@@ -212,7 +232,7 @@ impl Activation {
                 return self.run_task(now, task, request, out);
             }
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
-            SystemWork::Probe { .. } | SystemWork::List { .. } | SystemWork::ReadTopic(..) => {
+            SystemWork::Probe { .. } | SystemWork::List { .. } | SystemWork::Inspect(_) | SystemWork::ReadTopic(..) => {
                 unreachable!("these are always answered at once")
             }
         };
@@ -254,6 +274,7 @@ impl Activation {
                 alias: None,
                 exact: None,
             }),
+            record: task.record.clone(),
             span,
         }));
         self.phase = Phase::Running(Running::of(Some(&request)));
@@ -278,11 +299,13 @@ impl Activation {
         ledger.wall_ms = now.wall_ms;
         let (failure, has_run) = match end {
             TurnEnd::Done(outcome) if running.may_commit => {
+                // Before the turn's own edits, which would make the retry look cancelled.
+                task.iter().for_each(|(task, _)| drop(ledger.end_retry(&task.origin)));
                 running.delete = staged.is_some_and(|staged| ledger.accept(staged));
                 let Some((task, request)) = task else {
                     return Some((running, TurnEnd::Done(outcome)));
                 };
-                // Nobody waits for the method's own result, and an error counts as delivered.
+                // Nobody waits for the method's own result. The driver has logged an error.
                 if let Origin::Message(sender, number) = &task.origin {
                     ledger.advance_mark(sender, *number, 0);
                 }
@@ -301,6 +324,7 @@ impl Activation {
         if has_run {
             self.phase = Phase::Cold;
             out.push(Output::Drop);
+            self.mailbox.end_slice();
         }
         self.task_failed(now, running, task?, (failure, has_run), out);
         None
@@ -311,7 +335,7 @@ impl Activation {
         now: Now,
         running: Running,
         (task, request): (Task, Request),
-        (failure, has_run): (CallFailure, bool),
+        (mut failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
         let is_misfit = matches!(
@@ -320,19 +344,25 @@ impl Activation {
         );
         // A grain that is still waiting for its upgrade may have the method afterwards.
         let is_up_to_date = self.revision == now.target || self.refusal.is_some();
-        let counts = match is_misfit {
-            true => is_up_to_date,
-            false => has_run && failure.code != Code::Overloaded,
+        let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
+            Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
+            _ if is_misfit => (Some(Verdict::Final), None),
+            _ => (
+                (has_run && failure.code != Code::Overloaded).then_some(Verdict::Trap),
+                None,
+            ),
         };
+        let verdict = verdict.filter(|_| is_up_to_date || !is_misfit);
         let progress = match &task.origin {
             Origin::Message(_, number) => Some(Receipt::Through(number - 1).to_bytes()),
             Origin::Schedule(..) => None,
             Origin::Fetch(_) => Some(false.to_bytes()),
         };
-        if !counts {
+        if verdict.is_none() && calls.as_ref().is_none_or(Vec::is_empty) {
             return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
         }
-        let is_finished = self.ledger(now).fail(&task, &failure, is_misfit);
+        let verdict = verdict.unwrap_or(Verdict::Transient(u64::MAX));
+        let is_finished = self.ledger(now).fail(&task, &failure, (verdict, calls));
         let reply = match progress {
             Some(receipt) if !is_finished => receipt,
             _ => self.active().after(now, &task, request),
@@ -463,6 +493,7 @@ impl Running {
             may_commit: true,
             delete: false,
             is_system: true,
+            is_retried: true,
             once: request.and_then(|request| request.once),
         }
     }

@@ -3,11 +3,13 @@
 mod cancelling;
 mod departing;
 mod exactly_once;
+mod fairness;
 mod memory;
 mod messages;
 mod ousting;
 mod repeats;
 mod resting;
+mod retries;
 mod upgrade;
 
 use super::*;
@@ -143,6 +145,7 @@ fn request(token: u64) -> Request {
         caller: Caller::Outside,
         deadline: Time(1000),
         chain: Arc::new([]),
+        record: None,
         once: None,
         span: None,
     }

@@ -120,6 +120,7 @@ impl Activation {
             may_commit: true,
             delete: true,
             is_system: false,
+            is_retried: false,
             once: None,
         };
         // The reply's revision confirms that this host knew of the deletion.

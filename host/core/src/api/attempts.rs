@@ -20,6 +20,7 @@ use super::{CallFailure, Code, Committed};
 use crate::backoff::Backoff;
 use crate::id::Revision;
 use crate::message::{Envelope, Reply, RestsOn};
+use crate::system::Aftermath;
 use crate::time::Time;
 
 /// Bounds how long a call keeps waiting after its grain is available again.
@@ -66,6 +67,7 @@ pub struct Attempts {
     is_read: bool,
     is_stateless: bool,
     is_nested: bool,
+    is_recorded: bool,
     /// An attempt may have run. Never reset.
     is_in_doubt: bool,
     /// The last failure that explains why the call is not getting through.
@@ -83,6 +85,7 @@ impl Attempts {
             is_read: call.is_read(),
             is_stateless: call.stateless,
             is_nested: !call.chain.is_empty(),
+            is_recorded: call.record.is_some(),
             is_in_doubt: false,
             cause: None,
             retries: 0,
@@ -124,6 +127,10 @@ impl Attempts {
             if self.is_in_doubt && !self.is_read {
                 failure.in_doubt()
             } else if self.is_keyed_write && !is_verified {
+                // The record knows what earlier runs of the calling turn have sent.
+                if self.is_recorded && failure.committed == Committed::No {
+                    failure.aftermath.get_or_insert_with(|| Box::new(Aftermath::NotRun));
+                }
                 failure.of_a_repeat()
             } else {
                 failure
@@ -137,6 +144,8 @@ impl Attempts {
         let Err(failure) = &reply.result else { return false };
         let is_in_doubt = match failure.committed {
             Committed::Yes => return false,
+            // Another attempt would lack the record of the calls that this one has made.
+            _ if failure.aftermath.is_some() => return false,
             Committed::No => self.is_in_doubt,
             Committed::Unknown => true,
         };

@@ -84,10 +84,26 @@ fn a_client_that_never_stops_leaves_room_for_the_others() {
     while table.room(2, TableTime(0)).is_ok() {
         table.insert(reply(calls.next().unwrap(), 2, 0, 0));
     }
-    assert_eq!(
-        (table.len(), table.room(3, TableTime(0))),
-        (ENTRY_LIMIT, Err(NoRoom::Table))
-    );
+    assert_eq!(table.room(3, TableTime(0)), Ok(()));
+    while table.len() < ENTRY_LIMIT {
+        let call = calls.next().unwrap();
+        assert_eq!(table.room(call.into(), TableTime(0)), Ok(()));
+        table.insert(reply(call, call.into(), 0, 0));
+    }
+    assert_eq!(table.room(3, TableTime(0)), Err(NoRoom::Table));
+}
+
+#[test]
+fn clients_with_long_replies_leave_room_for_the_others() {
+    let (mut table, mut calls) = (ReplyTable::new(), 0..);
+    for client in 0..100 {
+        assert_eq!(table.room(client, TableTime(0)), Ok(()), "client {client}");
+        while table.room(client, TableTime(0)).is_ok() {
+            table.insert(reply(calls.next().unwrap(), client, 0, 15_000));
+        }
+        assert_eq!(table.room(client, TableTime(0)), Err(NoRoom::Client));
+    }
+    assert!(table.index().usage_of(0).bytes >= RESERVED_FROM);
 }
 
 #[test]
@@ -95,10 +111,10 @@ fn a_table_has_room_for_the_longest_reply_or_says_that_it_has_none() {
     let mut table = ReplyTable::new();
     let longest = REPLY_LIMIT - ENTRY_COST;
     for call in 0.. {
-        if table.room(1, TableTime(0)).is_err() {
+        if table.room(u64::from(call), TableTime(0)).is_err() {
             break;
         }
-        table.insert(reply(call, 1, 0, longest));
+        table.insert(reply(call, call.into(), 0, longest));
         assert!(table.bytes() <= BYTE_LIMIT);
     }
     assert_eq!(table.len(), BYTE_LIMIT / REPLY_LIMIT);
@@ -116,7 +132,7 @@ fn what_is_too_old_makes_room() {
     assert_eq!(table.len(), CLIENT_LIMIT, "the first has left, and is there anew");
     assert_eq!(table.find(id(0), TableTime(later)).unwrap().at, TableTime(later));
     table.insert(reply(u32::MAX, 2, later + AGE_LIMIT_MS, 0));
-    assert_eq!((table.len(), table.index().count_of(1)), (2, 1));
+    assert_eq!((table.len(), table.index().usage_of(1).entries), (2, 1));
 }
 
 #[test]
@@ -202,7 +218,7 @@ fn a_table_behaves_like_a_plain_list() {
             assert_eq!(table.find(call, TableTime(now)), newest, "seed {seed}");
             let of_client = list.iter().filter(|entry| entry.client == 1).count();
             let bytes: usize = list.iter().map(|entry| entry.cost()).sum();
-            assert_eq!((table.index().count_of(1), table.bytes()), (of_client, bytes));
+            assert_eq!((table.index().usage_of(1).entries, table.bytes()), (of_client, bytes));
         }
     }
 }

@@ -10,7 +10,7 @@ use super::AGE_LIMIT_MS;
 /// Units with their seconds, the longest first.
 const UNITS: [(char, u32); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
-/// The time for which a repeat gets the stored reply.
+/// The time for which a repeat gets the stored reply, or for which a delivery is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Window {
     seconds: u32,
@@ -36,6 +36,14 @@ impl Window {
         (1..=Window::LONGEST.seconds)
             .contains(&seconds)
             .then_some(Window { seconds })
+    }
+
+    /// One hour.
+    pub const HOUR: Window = Window { seconds: 3_600 };
+
+    /// The length in milliseconds.
+    pub fn as_millis(self) -> u64 {
+        u64::from(self.seconds) * 1000
     }
 
     /// How far a table's clock advances in `nanos`, rounded down.

@@ -116,6 +116,7 @@ impl World {
             caller: Caller::Outside,
             deadline: Time(u64::MAX),
             chain: Arc::default(),
+            record: None,
             once: None,
             identity: Default::default(),
             span: None,

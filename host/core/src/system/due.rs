@@ -24,11 +24,21 @@ pub struct DueIndex {
     by_time: BTreeSet<(u64, Arc<str>)>,
     /// Grains whose time has come, but that another replica should wake first.
     deferred: BTreeSet<Arc<str>>,
+    /// Due grains that were not admitted. They are in `by_grain`, so that a newer agenda still replaces them.
+    held: BTreeMap<GrainType, Held>,
     dead_letters: BTreeSet<GrainName>,
     /// The index counts in wall time plus the sum of all backward jumps. After a jump, entries that stand for a
     /// duration are still on time, and the others are early.
     jumps_ms: u64,
     last_wall_ms: u64,
+}
+
+/// The grains of one type that wait for admission.
+#[derive(Debug)]
+struct Held {
+    /// Since when there have been some without a break, in the index's time.
+    since_ms: u64,
+    by_time: BTreeSet<(u64, Arc<str>)>,
 }
 
 impl DueIndex {
@@ -51,20 +61,49 @@ impl DueIndex {
     /// `rank` counts the replicas that go first. Each gets half a second, and normally the commit that it causes
     /// replaces the entry here before that time is up.
     pub fn pop(&mut self, wall_ms: u64, rank: impl FnOnce(&GrainName) -> u64) -> Option<GrainName> {
+        self.pop_admitted(wall_ms, rank, |_| Some(())).map(|(grain, ())| grain)
+    }
+
+    /// Like [`DueIndex::pop`], but only for a grain whose type `admit` gives a permit. The others wait in order, without
+    /// standing in the way of other types.
+    pub fn pop_admitted<P>(
+        &mut self,
+        wall_ms: u64,
+        rank: impl FnOnce(&GrainName) -> u64,
+        mut admit: impl FnMut(&GrainType) -> Option<P>,
+    ) -> Option<(GrainName, P)> {
+        let mut held = self.held.iter();
+        if let Some((name, permit)) = held.find_map(|(kind, held)| Some((&held.by_time.first()?.1, admit(kind)?))) {
+            let grain = parse(name)?;
+            self.remove(&grain);
+            return Some((grain, permit));
+        }
         if self.wait_ms(wall_ms)? > 0 {
             return None;
         }
-        let (_, name) = self.by_time.pop_first()?;
+        let (due, name) = self.by_time.pop_first()?;
         self.by_grain.remove(&name);
-        let (kind, key) = name.split_once('/')?;
-        let grain = GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?);
+        let grain = parse(&name)?;
         let rank = if self.deferred.remove(&name) { 0 } else { rank(&grain) };
-        if rank == 0 {
-            return Some(grain);
+        if rank > 0 {
+            self.merge(&grain, name.clone(), Agenda::at(wall_ms + rank * STAGGER_MS), wall_ms);
+            self.deferred.insert(name);
+            return None;
         }
-        self.merge(&grain, name.clone(), Agenda::at(wall_ms + rank * STAGGER_MS), wall_ms);
-        self.deferred.insert(name);
+        if let Some(permit) = admit(&grain.kind) {
+            return Some((grain, permit));
+        }
+        let (since_ms, by_time) = (self.observe(wall_ms), BTreeSet::new());
+        let held = self.held.entry(grain.kind).or_insert(Held { since_ms, by_time });
+        held.by_time.insert((due, name.clone()));
+        self.by_grain.insert(name, due);
         None
+    }
+
+    /// The types that have due grains waiting for admission, and for how many milliseconds they have had some.
+    pub fn held_ms(&mut self, wall_ms: u64) -> Vec<(GrainType, u64)> {
+        let (now, held) = (self.observe(wall_ms), self.held.iter());
+        held.map(|(kind, held)| (kind.clone(), now - held.since_ms)).collect()
     }
 
     /// The time until the first grain is due.
@@ -113,6 +152,12 @@ impl DueIndex {
         if let Some(due) = self.by_grain.remove(&name) {
             self.by_time.remove(&(due, name.clone()));
             self.deferred.remove(&name);
+            if let Some(held) = self.held.get_mut(&grain.kind) {
+                held.by_time.remove(&(due, name.clone()));
+                if held.by_time.is_empty() {
+                    self.held.remove(&grain.kind);
+                }
+            }
         }
         name
     }
@@ -123,6 +168,11 @@ impl DueIndex {
         self.last_wall_ms = wall_ms;
         wall_ms + self.jumps_ms
     }
+}
+
+fn parse(name: &str) -> Option<GrainName> {
+    let (kind, key) = name.split_once('/')?;
+    Some(GrainName::new(GrainType::new(kind).ok()?, GrainKey::new(key).ok()?))
 }
 
 impl Agenda {

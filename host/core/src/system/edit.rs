@@ -13,6 +13,7 @@ use super::encoding::Encoding;
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Cursor;
 use super::fetches::{Claim, Fetch, FetchProgress};
+use super::retries::{Attempted, Retry, RetryKey};
 use crate::codec::{DecodeError, Reader, put_bytes};
 
 /// A section's tag and an encoded key.
@@ -45,6 +46,12 @@ pub enum Edit {
     Lease(Claim, Option<u64>),
     /// A user that is present under a claim. The value is always `true`.
     Present((Claim, Arc<str>), Option<bool>),
+    /// A message, schedule or callback that waits for another attempt. Written only at format level 3, as are the next two.
+    Retry(RetryKey, Option<Arc<Retry>>),
+    /// What the attempts of a dead letter have done, by its id.
+    DeadCalls(u64, Option<Attempted>),
+    /// Since when an operator has paused the grain's deliveries, in Unix milliseconds.
+    Paused(Option<u64>),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),
 }
@@ -63,6 +70,9 @@ mod section {
     pub(super) const EVENTS: u8 = 9;
     pub(super) const LEASES: u8 = 10;
     pub(super) const PRESENT: u8 = 11;
+    pub(super) const RETRIES: u8 = 12;
+    pub(super) const DEAD_CALLS: u8 = 13;
+    pub(super) const PAUSED: u8 = 14;
 }
 
 impl Encoding for Edit {
@@ -80,6 +90,9 @@ impl Encoding for Edit {
             Edit::Event(key, value) => put_typed(out, section::EVENTS, key, value.as_ref()),
             Edit::Lease(key, value) => put_typed(out, section::LEASES, key, value.as_ref()),
             Edit::Present(key, value) => put_typed(out, section::PRESENT, key, value.as_ref()),
+            Edit::Retry(key, value) => put_typed(out, section::RETRIES, key, value.as_ref()),
+            Edit::DeadCalls(key, value) => put_typed(out, section::DEAD_CALLS, key, value.as_ref()),
+            Edit::Paused(value) => put_typed(out, section::PAUSED, &0_u32, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -100,6 +113,9 @@ impl Encoding for Edit {
             section::EVENTS => typed(key, value, Edit::Event),
             section::LEASES => typed(key, value, Edit::Lease),
             section::PRESENT => typed(key, value, Edit::Present),
+            section::RETRIES => typed(key, value, Edit::Retry),
+            section::DEAD_CALLS => typed(key, value, Edit::DeadCalls),
+            section::PAUSED if key == [0] => typed(key, value, |_: u32, since_ms| Edit::Paused(since_ms)),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }

@@ -9,6 +9,7 @@ use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Topics;
 use super::fetches::{Claim, Fetch, FetchProgress};
+use super::retries::{Attempted, Retry, RetryKey};
 use crate::codec::{DecodeError, Reader};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
@@ -75,12 +76,16 @@ pub struct Effects {
     pub(super) topics: Topics,
     pub(super) leases: BTreeMap<Claim, u64>,
     pub(super) present: BTreeMap<(Claim, Arc<str>), bool>,
+    pub(super) retries: BTreeMap<RetryKey, Arc<Retry>>,
+    pub(super) dead_calls: BTreeMap<u64, Attempted>,
+    pub(super) paused_ms: Option<u64>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
     /// The cost of messages, schedules and HTTP requests.
     pub(super) bytes: usize,
     pub(super) dead_letter_bytes: usize,
+    pub(super) retry_bytes: usize,
 }
 
 impl Effects {
@@ -103,6 +108,8 @@ impl Effects {
             && self.fetches.is_empty()
             && self.topics.rings.is_empty()
             && self.leases.is_empty()
+            && self.retries.is_empty()
+            && self.paused_ms.is_none()
             && self.unknown.is_empty()
     }
 
@@ -130,6 +137,12 @@ impl Effects {
             Edit::Event(key, value) => self.topics.set_event(key, value),
             Edit::Lease(key, value) => set(&mut self.leases, key, value, &mut 0, |_| 0),
             Edit::Present(key, value) => set(&mut self.present, key, value, &mut 0, |_| 0),
+            Edit::Retry(key, value) => set(&mut self.retries, key, value, &mut self.retry_bytes, |it| it.cost()),
+            Edit::DeadCalls(key, value) => {
+                let bytes = &mut self.dead_letter_bytes;
+                set(&mut self.dead_calls, key, value, bytes, |calls| calls.record.cost());
+            }
+            Edit::Paused(since_ms) => self.paused_ms = since_ms,
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -138,9 +151,10 @@ impl Effects {
     pub(super) fn agenda(&self) -> Agenda {
         let schedule = self.by_time.first().map(|(due_ms, _)| *due_ms);
         let delayed = self.delayed.keys().next().map(|(due_ms, _)| *due_ms);
+        let (due_ms, is_running) = ([schedule, delayed, self.counters.sweep_ms], self.paused_ms.is_none());
         Agenda {
-            next_due_ms: [schedule, delayed, self.counters.sweep_ms].into_iter().flatten().min(),
-            is_sending: !self.outbox.is_empty(),
+            next_due_ms: due_ms.into_iter().flatten().min().filter(|_| is_running),
+            is_sending: is_running && !self.outbox.is_empty(),
             has_dead_letters: !self.dead_letters.is_empty(),
         }
     }
@@ -164,6 +178,9 @@ impl Effects {
             .chain(topics)
             .chain(edits(&self.leases, Edit::Lease))
             .chain(edits(&self.present, Edit::Present))
+            .chain(edits(&self.retries, Edit::Retry))
+            .chain(edits(&self.dead_calls, Edit::DeadCalls))
+            .chain(self.paused_ms.map(|since_ms| Edit::Paused(Some(since_ms))))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

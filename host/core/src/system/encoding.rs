@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::codec::{DecodeError, Reader, put_bytes, put_varint};
-use crate::id::{GrainName, RequestId, Revision, SpanId};
+use crate::id::{CallId, GrainName, RequestId, Revision, SpanId};
 
 /// A value with a stable binary encoding.
 pub trait Encoding: Sized {
@@ -67,6 +67,7 @@ primitives! {
     GrainName: |value, out| value.encode(out), |reader| GrainName::decode(reader);
     Revision: |value, out| put_varint(out, value.0), |reader| reader.varint().map(Revision);
     RequestId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(RequestId);
+    CallId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(CallId);
     SpanId: |value, out| out.extend_from_slice(&value.0), |reader| reader.array().map(SpanId);
     bool: |value, out| out.push(u8::from(*value)), |reader| match reader.byte()? {
         byte @ (0 | 1) => Ok(byte == 1),

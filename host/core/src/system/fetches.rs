@@ -107,6 +107,9 @@ pub enum Claimed {
     Conflict(Option<Claim>),
     /// The request is finished or cancelled.
     Gone,
+    /// The callback has failed, and the grain has stored it with the response. This message, which has no arguments,
+    /// stands for it in a [`CompleteFetch`]. Only at format level 3.
+    Stored(Arc<Message>),
 }
 
 /// Runs a request's callback. The reply is `true` once the request is gone, or `false` if the callback has to be retried.
@@ -133,6 +136,7 @@ impl Encoding for Claimed {
             Claimed::Granted(fetch) => (0_u32, fetch.clone()).put(out),
             Claimed::Conflict(claim) => (1_u32, *claim).put(out),
             Claimed::Gone => 2_u32.put(out),
+            Claimed::Stored(callback) => (3_u32, callback.clone()).put(out),
         }
     }
 
@@ -141,7 +145,8 @@ impl Encoding for Claimed {
             0 => Encoding::take(reader).map(Claimed::Granted),
             1 => Encoding::take(reader).map(Claimed::Conflict),
             2 => Ok(Claimed::Gone),
-            _ => Err(reader.error("a claim's result from 0 to 2")),
+            3 => Encoding::take(reader).map(Claimed::Stored),
+            _ => Err(reader.error("a claim's result from 0 to 3")),
         }
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! This is soft state. A new activation rebuilds it from the outbox, and receivers skip what they have already run.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::entries::{Message, Sender};
 use super::work::{Batch, Receipt};
 use crate::backoff::doubled;
 use crate::id::GrainName;
+use crate::time::Time;
 
 /// Batches that one grain has in flight, not counting retries. Keeps a fan-out from starving other senders.
 const WINDOW: usize = 128;
@@ -34,12 +35,19 @@ pub struct Shipment {
     pub backoff_ms: u64,
     /// If set, the driver must first confirm with a quorum that the activation still owns its grain.
     pub ticket: Option<u64>,
+    /// Since when this activation has had the first of the messages.
+    pub since: Time,
     generation: u64,
     clock: u64,
-    messages: Vec<(u64, Arc<Message>)>,
+    pub(super) messages: Vec<(u64, Arc<Message>)>,
 }
 
 impl Shipment {
+    /// The method of the first message.
+    pub fn method(&self) -> Option<&Arc<str>> {
+        self.messages.first().map(|(_, message)| &message.method)
+    }
+
     /// The batch, as sent by `grain`.
     pub fn into_batch(self, grain: GrainName) -> Batch {
         Batch {
@@ -72,7 +80,8 @@ pub struct Lanes {
 
 #[derive(Debug, Default)]
 struct Lane {
-    queue: VecDeque<(u64, Arc<Message>)>,
+    /// Each message with its number, and when it became sendable.
+    queue: VecDeque<(u64, Arc<Message>, Time)>,
     /// Whether the batch in flight counts against the window.
     is_counted: bool,
     /// Failed attempts to deliver the first message.
@@ -90,12 +99,26 @@ impl Lanes {
     }
 
     /// Adds a message whose commit is durable. Numbers must ascend.
-    pub(super) fn push(&mut self, number: u64, message: Arc<Message>) {
+    pub(super) fn push(&mut self, number: u64, message: Arc<Message>, now: Time) {
         let lane = self.lanes.entry(message.target.clone()).or_insert_with(|| {
             self.ready.push_back(message.target.clone());
             Lane::default()
         });
-        lane.queue.push_back((number, message));
+        lane.queue.push_back((number, message, now));
+    }
+
+    /// Takes messages out. A batch in flight may still deliver them.
+    pub(super) fn remove(&mut self, numbers: &BTreeSet<u64>) {
+        for lane in self.lanes.values_mut() {
+            lane.queue.retain(|(number, ..)| !numbers.contains(number));
+        }
+        // An empty lane with a batch in flight goes when that ends.
+        let mut keeps = |target: &GrainName| {
+            let is_empty = self.lanes.get(target).is_some_and(|lane| lane.queue.is_empty());
+            !is_empty || self.lanes.remove(target).is_none()
+        };
+        self.ready.retain(&mut keeps);
+        self.retries.retain(keeps);
     }
 
     /// The next batch that may leave.
@@ -103,8 +126,8 @@ impl Lanes {
         let has_room = self.in_flight < WINDOW;
         let target = self.retries.pop().or_else(|| self.ready.pop_front_if(|_| has_room))?;
         let lane = self.lanes.get_mut(&target)?;
-        let mut bytes = 0;
-        let fits = |(_, message): &&(u64, Arc<Message>)| {
+        let (mut bytes, since) = (0, lane.queue.front()?.2);
+        let fits = |(_, message, _): &&(u64, Arc<Message>, Time)| {
             let has_room = bytes < BATCH_BYTES;
             bytes += message.cost();
             has_room
@@ -114,7 +137,7 @@ impl Lanes {
             .iter()
             .take(BATCH_MESSAGES)
             .take_while(fits)
-            .cloned()
+            .map(|(number, message, _)| (*number, message.clone()))
             .collect();
         let ticket = lane.ticket.take();
         // A failing receiver must not keep the others waiting, so retries are outside the window.
@@ -124,6 +147,7 @@ impl Lanes {
             target,
             backoff_ms: if ticket.is_some() { 0 } else { backoff_ms(lane.failures) },
             ticket,
+            since,
             generation,
             clock,
             messages,
@@ -140,7 +164,7 @@ impl Lanes {
             Some(Receipt::Ticket(ticket)) => lane.ticket = Some(ticket),
             Some(Receipt::Through(through)) => {
                 lane.failures = lane.failures.saturating_add(1);
-                while let Some((number, message)) = lane.queue.pop_front_if(|(number, _)| *number <= through) {
+                while let Some((number, message, _)) = lane.queue.pop_front_if(|(number, ..)| *number <= through) {
                     self.acknowledged.push(number);
                     self.acknowledged_bytes += message.cost();
                     lane.failures = 0;

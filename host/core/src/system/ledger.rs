@@ -3,9 +3,11 @@
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
 mod events;
+mod failures;
 mod fetches;
 mod listing;
 mod presence;
+mod repairs;
 #[cfg(test)]
 mod stream_tests;
 
@@ -13,19 +15,20 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::EffectsChange;
+use super::call_record::CallRecord;
 use super::edit::Edit;
-use super::effects::{DEAD_LETTER_LIMIT, Effects, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
+use super::effects::Effects;
 use super::encoding::Encoding;
-use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
+use super::entries::{Counters, Mark, Message, Schedule, Sender};
 use super::events::Publication;
-use super::lanes::{Lanes, Shipment, backoff_ms};
+use super::lanes::{Lanes, Shipment};
 use super::rules::Rule;
 use super::staged::TurnEffects;
 use super::work::{Awake, Batch, Receipt};
-use crate::api::CallFailure;
 use crate::id::{CallId, GrainName, Lsn};
 use crate::identity::Identity;
 use crate::rng::Rng;
+use crate::time::Time;
 
 /// A grain that exists keeps this many marks without ever checking them. That makes fan-out cheap.
 const MARKS_KEPT: usize = 256;
@@ -37,8 +40,6 @@ const SWEEP_MARKS: usize = 2048;
 const SWEEP_AGAIN_MS: u64 = 2000;
 /// Delayed messages that one commit makes sendable.
 const PROMOTIONS: usize = 1024;
-/// Characters kept of a dead letter's failure.
-const DETAIL_LIMIT: usize = 1024;
 
 /// A turn that runs because of an effect.
 #[derive(Debug)]
@@ -47,6 +48,8 @@ pub(crate) struct Task {
     pub(crate) message: Arc<Message>,
     /// The same in every attempt, so that a retried turn does not repeat its synchronous calls.
     pub(crate) call: CallId,
+    /// The calls of earlier attempts, if they have kept a record.
+    pub(crate) record: Option<Arc<CallRecord>>,
 }
 
 impl Task {
@@ -127,7 +130,7 @@ impl Ledger {
     }
 
     /// The next batch whose messages are all durable.
-    pub(crate) fn next_shipment(&mut self, durable: Lsn) -> Option<Shipment> {
+    pub(crate) fn next_shipment(&mut self, durable: Lsn, now: Time) -> Option<Shipment> {
         let state = self.state.as_ref()?;
         while let Some((_, last)) = self
             .gate
@@ -135,9 +138,12 @@ impl Ledger {
         {
             let released = state.outbox.range(self.released + 1..);
             for (number, message) in released.take_while(|(number, _)| **number <= last) {
-                self.lanes.push(*number, message.clone());
+                self.lanes.push(*number, message.clone(), now);
             }
             self.released = last;
+        }
+        if state.paused_ms.is_some() {
+            return None;
         }
         self.lanes.next(state.header.generation, state.header.stamp.clock)
     }
@@ -170,25 +176,32 @@ impl Ledger {
         }
         let mark = mark.unwrap_or(0);
         let is_first_copy = |number: &u64| *number > mark || (*number < mark && !Rule::SkipDuplicates.holds());
-        let next = batch.messages.iter().find(|(number, _)| is_first_copy(number));
+        let mut first_copies = batch.messages.iter().filter(|(number, _)| is_first_copy(number));
+        let next = first_copies.find(|(number, message)| !self.is_dropped(&batch.sender, *number, message));
         let (number, message) = next.ok_or(Receipt::Through(mark))?;
-        Ok(Task {
+        let task = self.resumed(Task {
             call: call_id(&(batch.sender.clone(), *number)),
             origin: Origin::Message(batch.sender.clone(), *number),
             message: message.clone(),
-        })
+            record: None,
+        });
+        match self.is_held(&task) {
+            true => Err(Receipt::Through(mark)),
+            false => Ok(task),
+        }
     }
 
     /// The schedule that has been due for longest.
     pub(crate) fn next_schedule(&self) -> Option<Task> {
-        let state = self.state.as_ref()?;
+        let state = self.state.as_ref().filter(|_| !self.is_paused())?;
         let (_, name) = state.by_time.first().filter(|(due_ms, _)| *due_ms <= self.wall_ms)?;
         let schedule = state.schedules.get(name)?;
-        Some(Task {
+        Some(self.resumed(Task {
             call: call_id(&(state.header.generation, (schedule.number, schedule.next_ms))),
             origin: Origin::Schedule(name.clone(), schedule.clone()),
             message: schedule.message.clone(),
-        })
+            record: None,
+        }))
     }
 
     /// The reply to a wake-up, unless something is due or acknowledgements wait for a commit.
@@ -263,59 +276,6 @@ impl Ledger {
         stamp.clock = stamp.clock.max(clock);
     }
 
-    /// Records a failed attempt, or a dead letter if `is_final` or the attempts are used up. Returns whether the task
-    /// is finished.
-    pub(crate) fn fail(&mut self, task: &Task, failure: &CallFailure, is_final: bool) -> bool {
-        let traps = match &task.origin {
-            Origin::Message(sender, _) => self.mark(sender).map_or(0, |mark| mark.traps),
-            Origin::Schedule(_, schedule) => schedule.traps,
-            Origin::Fetch(number) => self.callback_traps(*number),
-        };
-        let (traps, state) = (traps.saturating_add(1), self.state_mut());
-        let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
-            && state.dead_letter_bytes + task.message.cost() <= OUTBOX_BYTE_LIMIT;
-        let gives_up = has_room && (is_final || traps >= TRAP_LIMIT);
-        let (sender, schedule) = match &task.origin {
-            Origin::Message(sender, number) => {
-                // Batches have no gaps, so every earlier message of this sender is done.
-                let (number, traps) = if gives_up { (*number, 0) } else { (number - 1, traps) };
-                self.advance_mark(sender, number, traps);
-                (Some(sender.grain.clone()), None)
-            }
-            Origin::Schedule(name, schedule) => {
-                let retry = Schedule {
-                    traps,
-                    retry_ms: Some(self.wall_ms + backoff_ms(traps)),
-                    ..Schedule::clone(schedule)
-                };
-                let next = if gives_up {
-                    schedule.advanced(self.wall_ms)
-                } else {
-                    Some(retry)
-                };
-                self.edit(Edit::Schedule(name.clone(), next.map(Arc::new)));
-                (None, Some(name.clone()))
-            }
-            Origin::Fetch(number) => {
-                self.fail_callback(*number, traps, gives_up);
-                (None, None)
-            }
-        };
-        if gives_up {
-            let dead = DeadLetter {
-                message: task.message.clone(),
-                sender,
-                schedule,
-                code: failure.code.as_str().into(),
-                detail: failure.detail.chars().take(DETAIL_LIMIT).collect::<String>().into(),
-                at_ms: self.wall_ms,
-            };
-            let id = self.next_number();
-            self.edit(Edit::DeadLetter(id, Some(Arc::new(dead))));
-        }
-        gives_up
-    }
-
     /// Makes delayed messages sendable if they are due. Only now do they get their place in the order.
     pub(crate) fn promote(&mut self) {
         let delayed = self
@@ -359,25 +319,6 @@ impl Ledger {
                 }
             }
         }
-    }
-
-    /// Removes dead letters and, if `retries`, sends them to the grain again. Returns their count.
-    pub(crate) fn resolve(&mut self, id: Option<u64>, retries: bool) -> Result<u64, CallFailure> {
-        let range = id.unwrap_or(0)..=id.unwrap_or(u64::MAX);
-        let (mut turn, mut ids) = (self.begin_turn(None), Vec::new());
-        for (id, dead) in self
-            .state
-            .iter()
-            .flat_map(|state| state.dead_letters.range(range.clone()))
-        {
-            if retries {
-                turn.send(Arc::new(dead.retry()), 0, self.wall_ms)?;
-            }
-            ids.push(*id);
-        }
-        self.accept(turn);
-        ids.iter().for_each(|id| self.edit(Edit::DeadLetter(*id, None)));
-        Ok(ids.len() as u64)
     }
 
     /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
@@ -465,8 +406,10 @@ impl Ledger {
     }
 
     fn edit(&mut self, edit: Edit) {
+        let ended = self.retries_ended_by(&edit);
         self.state_mut().apply(edit.clone());
         self.edits.push(edit);
+        ended.into_iter().for_each(|key| self.abandon(key));
     }
 
     fn state_mut(&mut self) -> &mut Effects {

@@ -1,4 +1,4 @@
-//! Rules that the models in `activation/tests/messages.rs` and `stream/model.rs` break, to show that they notice.
+//! Rules that the models in `activation/tests` and `stream/model.rs` break, to show that they notice.
 
 /// A rule that a test can break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,14 @@ pub(crate) enum Rule {
     NewGeneration,
     /// Deletion keeps pending messages and marks.
     KeepOnDeletion,
+    /// A turn below an effect is undone if it ends with an error because one of its calls has failed.
+    UndoOnFailedCall,
+    /// A retry is answered from the record of its earlier attempts' calls.
+    FollowRecord,
+    /// A retry stops if it departs from that record.
+    MatchRecord,
+    /// A call in doubt is not sent again once its callee's stored reply may have expired.
+    ExpireDoubts,
     /// A follower that doubts during a read reads again.
     ReadAgain,
     /// A follower reports the events that the history no longer has.

@@ -141,15 +141,20 @@ impl TurnEffects {
     }
 
     fn check_size(&self, message: &Message, freed: usize) -> Result<(), CallFailure> {
-        if message.args.len() > ARGUMENT_LIMIT {
-            let bytes = message.args.len();
-            let detail = format!("the arguments have {bytes} bytes: a message may carry at most {ARGUMENT_LIMIT}");
-            return Err(CallFailure::before(Code::TooLarge, detail));
-        }
+        check_arguments(message)?;
         if self.bytes - freed + message.cost() > OUTBOX_BYTE_LIMIT {
             let detail = format!("the grain's outbox is full ({OUTBOX_BYTE_LIMIT} bytes of messages and schedules)");
             return Err(CallFailure::before(Code::OutboxFull, detail));
         }
         Ok(())
     }
+}
+
+pub(super) fn check_arguments(message: &Message) -> Result<(), CallFailure> {
+    if message.args.len() > ARGUMENT_LIMIT {
+        let bytes = message.args.len();
+        let detail = format!("the arguments have {bytes} bytes: a message may carry at most {ARGUMENT_LIMIT}");
+        return Err(CallFailure::before(Code::TooLarge, detail));
+    }
+    Ok(())
 }

@@ -43,7 +43,7 @@ fn every_section() -> SystemChange {
         .unwrap();
     ledger.accept(turn);
     let failure = crate::api::CallFailure::before(Code::UnknownMethod, "gone");
-    assert!(ledger.fail(&ledger.next_schedule().unwrap(), &failure, true));
+    assert!(ledger.fail(&ledger.next_schedule().unwrap(), &failure, (Verdict::Final, None)));
     let sender = Sender {
         grain: grain("s"),
         generation: 9,
@@ -89,6 +89,70 @@ fn images_and_copies_keep_every_section_including_unknown_ones() {
     state.encode(&mut image);
     assert_eq!(SystemState::decode(&mut Reader::new(&image)), Ok(state));
     assert!(image.ends_with(&[200, 1, 1, 1, 2, 2, 3]));
+}
+
+#[test]
+fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_calls() {
+    let (mut ledger, failure) = (Ledger::new(None, Lsn(0), 7), crate::api::CallFailure::stopped());
+    let mut turn = ledger.begin_turn(None);
+    for name in ["a", "b"] {
+        turn.schedule(name, Timing::At(0), message(2), 0).unwrap();
+    }
+    ledger.accept(turn);
+    let failed = CallState::Failed(Arc::new(RecordedError {
+        code: "guest_error".into(),
+        detail: "no".into(),
+        error: Some([b'0'].into()),
+        status: Some(409),
+    }));
+    let states = [CallState::InDoubt(5), CallState::Returned(Some([b'1'].into())), failed];
+    let calls = states.map(|state| RecordedCall {
+        id: crate::id::CallId([1; 16]),
+        depth: 0,
+        callee: grain("c"),
+        method: "charge".into(),
+        repeats: 0,
+        state,
+        handled: None,
+    });
+    for _ in 0..2 {
+        let attempt = (Verdict::Transient(1000), Some(calls.to_vec()));
+        assert!(!ledger.fail(&ledger.next_schedule().unwrap(), &failure, attempt));
+    }
+    let mut turn = ledger.begin_turn(None);
+    assert!(turn.cancel("a"));
+    ledger.accept(turn);
+    ledger.set_paused(true);
+    let (listing, details) = (ledger.listing(0), ledger.details(0));
+    assert_eq!(&*listing.dead_letters[0].1.code, "partly_applied");
+    assert_eq!(
+        (details.retry_count, details.dead_calls[0].1.record.calls.len()),
+        (1, 3)
+    );
+
+    let effects = ledger.state().unwrap();
+    assert_eq!(effects.agenda().next_due_ms, None, "a paused grain is not woken");
+    assert_eq!(Effects::from_bytes(&effects.to_bytes()).as_ref(), Ok(&**effects));
+}
+
+#[test]
+fn due_grains_that_are_not_admitted_hold_up_no_other_type() {
+    let (mut index, other) = (DueIndex::default(), GrainType::new("other").unwrap());
+    let late = GrainName::new(other.clone(), GrainKey::new("late").unwrap());
+    for (due_ms, grain) in (1..).zip([grain("c"), grain("b"), grain("a"), late.clone()]) {
+        index.set(&grain, Agenda::at(due_ms), 0);
+    }
+    let mut pop = |only: Option<&GrainType>| {
+        let admit = |kind: &GrainType| only.is_none_or(|only| kind == only).then_some(());
+        index.pop_admitted(10, |_| 0, admit).map(|(grain, ())| grain)
+    };
+    assert_eq!([(); 4].map(|()| pop(Some(&other))), [None, None, None, Some(late)]);
+    assert_eq!(pop(None), Some(grain("c")));
+    assert_eq!(index.held_ms(25), [(grain("a").kind, 15)]);
+    // Another replica has woken this one meanwhile.
+    index.set(&grain("b"), Agenda::default(), 25);
+    assert_eq!([(); 2].map(|()| index.pop(25, |_| 0)), [Some(grain("a")), None]);
+    assert_eq!((index.held_ms(25), index.sleeping()), (Vec::new(), 0));
 }
 
 #[test]
@@ -219,7 +283,7 @@ fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
         ledger.accept(turn);
         ledger.take_change(false);
         ledger.appended(Lsn(1));
-        let target = ledger.next_shipment(Lsn(1)).unwrap().target;
+        let target = ledger.next_shipment(Lsn(1), crate::time::Time(0)).unwrap().target;
         assert!(ledger.asleep().is_some());
 
         ledger.delivered(target, Some(Receipt::Through(count)));
@@ -229,7 +293,7 @@ fn a_few_small_acknowledgements_wait_for_the_next_turn_or_wake_up() {
         assert_eq!(ledger.listing(0).message_count, 0);
 
         let mut next = Ledger::new(ledger.state().cloned(), Lsn(1), 8);
-        let target = next.next_shipment(Lsn(1)).unwrap().target;
+        let target = next.next_shipment(Lsn(1), crate::time::Time(0)).unwrap().target;
         next.delivered(target, Some(Receipt::Through(count)));
         assert!(
             next.wants_commit(false, true),
@@ -269,6 +333,7 @@ fn a_retried_dead_letter_keeps_its_caller() {
             origin: Origin::Message(own, 1),
             message: Arc::new(dead.retry()),
             call: crate::id::CallId([0; 16]),
+            record: None,
         };
         assert_eq!(task.identity(), expected);
     }

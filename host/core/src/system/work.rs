@@ -7,6 +7,7 @@ use super::entries::{DeadLetter, Message, Schedule, Sender};
 use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, PendingFetch};
 use super::presence::Declaration;
+use super::retries::{Attempted, Retry};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -55,7 +56,43 @@ pub enum SystemWork {
     ReadTopic(Arc<str>, Option<Cursor>),
     /// Record which users are connected to a host. Replies with a `bool`.
     Declare(Declaration),
+    /// Like `Resolve`, with more choices. Replies with [`Resolved`]. Sent only at format level 3, as are the next three.
+    ResolveSome(Resolution),
+    /// Like `List` with this `after`. Replies with a [`Listing`] and [`Details`].
+    Inspect(u64),
+    /// Pause the grain's deliveries, or resume them. Replies whether they were paused, a `bool`.
+    Pause(bool),
+    /// Drop the grain's pending messages for this method, or all of them. Replies with their count, a `u64`.
+    DropMessages(Option<Arc<str>>),
 }
+
+/// Which of a grain's dead letters to remove, and what becomes of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resolution {
+    /// Only this one.
+    pub id: Option<u64>,
+    /// Only those for this method.
+    pub method: Option<Arc<str>>,
+    /// Only those that failed with this code.
+    pub code: Option<Arc<str>>,
+    /// Whether to deliver them again.
+    pub retries: bool,
+    /// Also retry those that are partly applied, and let them depart from their recorded calls.
+    pub is_forced: bool,
+    /// Call again the callees that returned an error, instead of replaying that.
+    pub repeats_failed: bool,
+}
+fields!(Resolution: id, method, code, retries, is_forced, repeats_failed);
+
+/// The reply to a [`Resolution`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Resolved {
+    /// Dead letters that were retried or dropped.
+    pub count: u64,
+    /// Those that stay, because they are partly applied and the retry was not forced.
+    pub skipped: u64,
+}
+fields!(Resolved: count, skipped);
 
 /// Consecutive messages from one sender to one target, starting at the oldest unacknowledged one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +157,52 @@ pub struct Listing {
 }
 fields!(Listing: schedules, message_count, messages, dead_letter_count, dead_letters);
 
+/// What a [`Listing`] does not show. Records have no replies, and long ones are cut.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Details {
+    /// Since when the grain's deliveries are paused.
+    pub paused_ms: Option<u64>,
+    /// The number of messages, schedules and callbacks that wait for another attempt.
+    pub retry_count: u64,
+    /// The first of them.
+    pub retries: Vec<Retry>,
+    /// The attempts of the listed dead letters that have a record, by id.
+    pub dead_calls: Vec<(u64, Attempted)>,
+    /// The number of pending HTTP requests.
+    pub fetch_count: u64,
+    /// The first of them.
+    pub fetches: Vec<FetchView>,
+    /// The topics that have had durable events.
+    pub topics: Vec<TopicView>,
+}
+fields!(Details: paused_ms, retry_count, retries, dead_calls, fetch_count, fetches, topics);
+
+/// A pending HTTP request, without its path, headers and body.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FetchView {
+    /// The id that the guest knows.
+    pub number: u64,
+    /// Where it goes.
+    pub origin: Arc<str>,
+    /// The method that gets the result.
+    pub callback: Arc<str>,
+    /// Whether a host has begun to send it.
+    pub is_claimed: bool,
+}
+fields!(FetchView: number, origin, callback, is_claimed);
+
+/// A topic's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicView {
+    /// The topic.
+    pub name: Arc<str>,
+    /// The position after its last event.
+    pub head: Cursor,
+    /// How many events it keeps.
+    pub kept: u64,
+}
+fields!(TopicView: name, head, kept);
+
 impl SystemWork {
     /// Bytes that the request counts for in a mailbox.
     pub fn cost(&self) -> usize {
@@ -135,7 +218,8 @@ impl SystemWork {
 
     /// Whether a second copy of the request has the same effect and the same reply.
     pub fn is_idempotent(&self) -> bool {
-        !matches!(self, SystemWork::Post { .. } | SystemWork::Resolve { .. })
+        use SystemWork::{DropMessages, Post, Resolve, ResolveSome};
+        !matches!(self, Post { .. } | Resolve { .. } | ResolveSome(_) | DropMessages(_))
     }
 
     /// Whether the request may run guest code.
@@ -185,6 +269,10 @@ impl Encoding for SystemWork {
             SystemWork::CompleteFetch(complete) => tagged(out, 8, complete),
             SystemWork::ReadTopic(topic, cursor) => tagged(out, 9, &(topic.clone(), *cursor)),
             SystemWork::Declare(declared) => tagged(out, 10, declared),
+            SystemWork::ResolveSome(resolution) => tagged(out, 11, resolution),
+            SystemWork::Inspect(after) => tagged(out, 12, after),
+            SystemWork::Pause(is_paused) => tagged(out, 13, is_paused),
+            SystemWork::DropMessages(method) => tagged(out, 14, method),
         }
     }
 
@@ -205,7 +293,11 @@ impl Encoding for SystemWork {
             8 => Encoding::take(reader).map(SystemWork::CompleteFetch),
             9 => Encoding::take(reader).map(|(topic, cursor)| SystemWork::ReadTopic(topic, cursor)),
             10 => Encoding::take(reader).map(SystemWork::Declare),
-            _ => Err(reader.error("a system request from 0 to 10")),
+            11 => Encoding::take(reader).map(SystemWork::ResolveSome),
+            12 => Encoding::take(reader).map(SystemWork::Inspect),
+            13 => Encoding::take(reader).map(SystemWork::Pause),
+            14 => Encoding::take(reader).map(SystemWork::DropMessages),
+            _ => Err(reader.error("a system request from 0 to 14")),
         }
     }
 }

@@ -52,7 +52,10 @@ impl Need {
             return if sees { Need::Nothing } else { Need::Administer };
         }
         // A retry may run an internal method, and a drop discards data, so both are for whoever owns the code.
-        if let Some(kind) = path.strip_prefix("/v1/dead-letters/").and_then(type_of) {
+        let of_work = path
+            .strip_prefix("/v1/dead-letters/")
+            .or(path.strip_prefix("/v1/deliveries/"));
+        if let Some(kind) = of_work.and_then(type_of) {
             return Need::Deploy(kind);
         }
         // Whoever deploys a type's code could have it write any state. Handlers check the right to see states.
@@ -133,6 +136,10 @@ mod tests {
             ("POST", "/v1/modules/cart/dry-run", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),
+            ("POST", "/v1/dead-letters/cart", Need::Deploy(cart())),
+            ("GET", "/v1/deliveries", Need::Watch),
+            ("DELETE", "/v1/deliveries/cart/a", Need::Deploy(cart())),
+            ("POST", "/v1/deliveries/cart/a/pause", Need::Deploy(cart())),
             ("GET", "/v1/states/cart/a", Need::Nothing),
             ("POST", "/v1/states/cart", Need::Deploy(cart())),
             ("PUT", "/v1/states/cart/a/image", Need::Deploy(cart())),

@@ -76,8 +76,8 @@ async fn status(
         document.turns = Some(turns.into_iter().map(turn).collect());
     }
     if with_effects {
-        let listing = api.services.scheduler.effects(&grain, 0).await?;
-        document.effects = Some(effects::listing(caller, &grain, &listing));
+        let (listing, details) = api.services.scheduler.effects(&grain, 0).await?;
+        document.effects = Some(effects::listing(caller, &grain, &listing, &details));
     }
     if with_state {
         let state = api.services.inspect.state(&grain).await?;

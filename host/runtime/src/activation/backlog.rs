@@ -110,6 +110,7 @@ mod tests {
             caller: Caller::Outside,
             deadline: Time(1),
             chain: Arc::new([]),
+            record: None,
             once: None,
             span: None,
         }

@@ -12,6 +12,7 @@ mod parking;
 mod record;
 mod replace;
 mod state;
+mod status;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -21,17 +22,16 @@ use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
 use granary_core::activation::{Input, Now, Output, UpgradeEnd, Upgraded};
 use granary_core::api::{Code, Durability};
-use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Revision, Seq};
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
 use granary_core::system::Shipment;
 use granary_core::time::Time;
-use granary_protocol::balance::GrainWork;
 use granary_wasm::LogLevel;
-use serde::{Deserialize, Serialize};
 
 pub use self::record::Recorded;
 use self::state::DriverState;
+pub use self::status::{DriverStatus, GrainActivity};
 use super::commit_path::LastCommit;
 use super::commit_path::replicated::{ReplicaStatus, Replicas};
 use super::grain::Grain;
@@ -39,8 +39,8 @@ use super::jobs::load::{Before, Restored, Unsaved, load};
 use super::jobs::turn::{self, Turn};
 use super::jobs::upgrade::{UpgradeOutcome, upgrade};
 use super::release::AwaitsDurable;
-use super::resident_instance::{ParkedInstance, ResidentInstance};
-use super::turn_history::{Asked, TurnRecord};
+use super::resident_instance::ResidentInstance;
+use super::turn_history::Asked;
 use super::{Catalog, Parts, Waiter, cohort, work_meter};
 use crate::modules::{TypeRevisions, UpgradeFailure};
 
@@ -75,38 +75,6 @@ struct After {
     gone: bool,
     register: Option<Lsn>,
     alarm: Option<Time>,
-}
-
-/// The state of a driver at one moment.
-#[derive(Debug)]
-pub struct DriverStatus {
-    /// Whether the state has been loaded, and so the other fields are known.
-    pub is_loaded: bool,
-    pub exists: bool,
-    pub revision: Revision,
-    pub seq: Seq,
-    pub ballot: u64,
-    pub memory_bytes: u64,
-    pub parked_bytes: Option<u64>,
-    pub idle_ms: u64,
-    pub durability: Durability,
-    pub queued: usize,
-    pub last_error: Option<String>,
-}
-
-/// What a grain in memory does.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct GrainActivity {
-    /// Turns a second, over the last half minute at most.
-    pub turns_per_s: f64,
-    /// Microseconds of each second in which a turn ran.
-    pub running_us_per_s: u64,
-    /// Bytes of the grain's memory.
-    pub memory_bytes: u64,
-    /// Microseconds that the longest took, of the grain's last turns that changed it, failed or took long.
-    pub slowest_us: u64,
-    /// How many of these turns have failed.
-    pub failed: u64,
 }
 
 impl Driver {
@@ -175,73 +143,9 @@ impl Driver {
         }
     }
 
-    /// Milliseconds since the last turn, if the grain is idle.
-    pub fn idle_ms(&self) -> Option<u64> {
-        let state = self.lock();
-        state.is_at_rest().then(|| self.unused_ms(&state))
-    }
-
-    /// What the grain takes of this host, if it was called lately.
-    pub fn measured_work(&self) -> Option<GrainWork> {
-        let mut state = self.lock();
-        // Moving a parked grain frees its differences from the base image, not the length of its memory.
-        let memory = state
-            .parked
-            .as_ref()
-            .map_or(state.memory_bytes, ParkedInstance::heap_bytes);
-        state.work.work(self.grain.parts.clock.time(), self.grain.id, memory)
-    }
-
-    pub fn activity(&self) -> GrainActivity {
-        let mut state = self.lock();
-        let memory_bytes = state.memory_bytes;
-        let work = state
-            .work
-            .work(self.grain.parts.clock.time(), self.grain.id, memory_bytes);
-        let (slowest, failed) = state.history.slowest_and_failed();
-        GrainActivity {
-            turns_per_s: work.map_or(0.0, |work| work.turns),
-            running_us_per_s: work.map_or(0, |work| work.micros as u64),
-            memory_bytes,
-            slowest_us: slowest.as_micros() as u64,
-            failed: failed as u64,
-        }
-    }
-
     /// Tells those who look at the grain what happened to it.
     pub fn note(&self, message: String) {
         self.grain.note(LogLevel::Info, message);
-    }
-
-    /// The grain's last notable turns, the latest first.
-    pub fn last_turns(&self) -> Vec<TurnRecord> {
-        self.lock().history.records(self.grain.parts.clock.time())
-    }
-
-    pub fn status(&self) -> DriverStatus {
-        let state = self.lock();
-        DriverStatus {
-            is_loaded: state.commit_context.is_some(),
-            exists: state.machine.exists(),
-            revision: state.machine.revision(),
-            seq: state.machine.seq(),
-            durability: state.machine.durability(),
-            ballot: state.ballot().map_or(0, |ballot| ballot.counter),
-            memory_bytes: state.memory_bytes,
-            parked_bytes: state.parked.as_ref().map(ParkedInstance::heap_bytes),
-            idle_ms: self.unused_ms(&state),
-            queued: state.machine.queued(),
-            last_error: state.last_error.clone(),
-        }
-    }
-
-    /// The claims under which users are present in the grain.
-    pub fn leases(&self) -> Vec<granary_core::system::Claim> {
-        self.lock()
-            .machine
-            .effects()
-            .map(|effects| effects.leases())
-            .unwrap_or_default()
     }
 
     /// The activation's ballot, once the grain has been loaded.

@@ -23,6 +23,7 @@ pub(super) mod stateless;
 pub(super) mod translate;
 pub(super) mod turn;
 mod turn_calls;
+mod unheard;
 pub(super) mod unrepresentable;
 pub(super) mod upgrade;
 

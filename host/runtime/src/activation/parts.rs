@@ -21,7 +21,7 @@ use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Hub, Records, ResidentLimit, WriteStall};
+use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Hub, Records, ResidentLimit, Stalls, WriteStall};
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
 
@@ -71,6 +71,8 @@ pub struct Parts {
     pub records: Arc<Records>,
     /// The hosts that follow grains for their clients' streams.
     pub hub: Hub,
+    /// Messages that have been waiting for long.
+    pub stalls: Stalls,
     /// What traced requests have led to here.
     pub spans: Arc<Spans>,
     pub metrics: Arc<Metrics>,

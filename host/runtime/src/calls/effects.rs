@@ -6,35 +6,39 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use granary_base::fair_permits::FairPermits;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainName, RequestId};
+use granary_core::id::{GrainName, GrainType, RequestId};
 use granary_core::message::{Principal, Reply, Work};
 use granary_core::system::{Encoding, Receipt, SystemWork};
-use tokio::sync::Semaphore;
 
 use super::{Calls, Invocation};
 use crate::activation::{Delivery, message_to};
 
-/// Batches in flight from this host. Leaves most of a peer's 1,024 concurrent requests to calls.
-const BATCHES: usize = 256;
+/// Batches in flight from this host. Leaves half of a peer's 1,024 concurrent requests to calls. One method of one type
+/// gets at most half of them, so that its turns cannot overflow the mailbox of a grain that they all call.
+const BATCHES: usize = 512;
 /// Retries in flight. They have their own limit, so that unreachable targets do not delay the others.
-const RETRIES: usize = 64;
+const RETRIES: usize = 128;
 /// How long a system request may take. A receiver keeps what it has committed by then.
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Shared among the methods of types, and then among targets. Turns of one method tend to wait for the same thing.
+type Permits = FairPermits<(GrainType, Option<Arc<str>>), GrainName>;
 
 /// Bounds the batches that this host sends.
 #[derive(Debug)]
 pub(super) struct Deliveries {
-    batches: Semaphore,
-    retries: Semaphore,
+    batches: Permits,
+    retries: Permits,
     is_stopped: AtomicBool,
 }
 
 impl Deliveries {
     pub(super) fn new() -> Deliveries {
         Deliveries {
-            batches: Semaphore::new(BATCHES),
-            retries: Semaphore::new(RETRIES),
+            batches: Permits::new(BATCHES),
+            retries: Permits::new(RETRIES),
             is_stopped: AtomicBool::new(false),
         }
     }
@@ -129,7 +133,11 @@ impl Calls {
             true => &self.deliveries.retries,
             false => &self.deliveries.batches,
         };
-        let _permit = limit.acquire().await.ok().filter(|_| !self.has_stopped_effects())?;
+        let method = (shipment.target.kind.clone(), shipment.method().cloned());
+        let _permit = limit.acquire(&method, &shipment.target, 1).await;
+        if self.has_stopped_effects() {
+            return None;
+        }
         // A host that was frozen may hold messages that the grain's new host has delivered long ago.
         if let Some(cluster) = self.parts().cluster().filter(|_| shipment.ticket.is_some()) {
             let is_owner = tokio::time::timeout(TIMEOUT, cluster.read(sender.id(), ballot, seq)).await;

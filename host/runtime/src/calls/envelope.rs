@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use granary_base::spans;
-use granary_cluster::{Topic, encode_request};
+use granary_cluster::{Topic, decode, encode, encode_request};
 use granary_core::api::{CallFailure, Code, Committed, Durability};
 use granary_core::id::{Ballot, CallId, GrainId, GrainKey, GrainName, GrainType, HostId, RequestId, Revision, Seq};
 use granary_core::idempotency::{SHARED_SCOPE, client_of};
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, MemoryWork, Once, Precondition, Reply, RestsOn, Token, Work};
-use granary_core::system::{Encoding, SystemWork};
+use granary_core::system::{CallRecord, Encoding, SystemWork};
 use granary_core::time::Time;
 use granary_protocol::routing::ForwardState;
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,9 @@ pub(super) enum GrainRequest<T> {
     InvokeAs(T, u64, Vec<u8>),
     /// Send the chunk of this held image that starts at this offset. Sent only at format level 2.
     ImageChunk(u64, u64),
+    /// Serve this request, which has this encoded [`Identity`] and [`CallRecord`]. The response is followed by the
+    /// encoded aftermath of a failure. Sent only at format level 3.
+    InvokeRecorded(T, Vec<u8>, Vec<u8>),
 }
 
 impl GrainRequest<&SentEnvelope> {
@@ -43,6 +46,12 @@ impl GrainRequest<&SentEnvelope> {
         }
         let with_alias = |alias: NonZeroU64| GrainRequest::InvokeWithAlias(sent, alias.get());
         encode_request(Topic::Grains, &alias.map_or(GrainRequest::Invoke(sent), with_alias))
+    }
+
+    /// Encodes a turn's call that carries a record.
+    pub(super) fn invoke_recorded(sent: &SentEnvelope, identity: &Identity, record: &CallRecord) -> Bytes {
+        let request = GrainRequest::InvokeRecorded(sent, identity.to_bytes(), record.to_bytes());
+        encode_request(Topic::Grains, &request)
     }
 }
 
@@ -74,6 +83,14 @@ pub(super) struct SentEnvelope {
     forward_state: ForwardState,
     /// The sender's number for the request, with the flags [`TRACED`] and [`LEGACY_ID`].
     number: u64,
+}
+
+/// What the variants of [`GrainRequest`] add to a [`SentEnvelope`].
+#[derive(Default)]
+pub(super) struct Extras {
+    pub(super) alias: Option<NonZeroU64>,
+    pub(super) identity: Identity,
+    pub(super) record: Option<Arc<CallRecord>>,
 }
 
 /// Set in the number of a traced request. The id of the sender's span follows from the number, so that a trace needs no
@@ -163,7 +180,11 @@ impl SentEnvelope {
     pub(super) fn open(
         self,
         from: HostId,
-        (alias, identity): (Option<NonZeroU64>, Identity),
+        Extras {
+            alias,
+            identity,
+            record,
+        }: Extras,
         now: Time,
     ) -> Option<(Envelope, ForwardState)> {
         let grain = GrainName::new(GrainType::new(&self.kind).ok()?, GrainKey::new(&self.key).ok()?);
@@ -205,6 +226,7 @@ impl SentEnvelope {
             grain,
             work,
             once,
+            record,
             chain: self.chain.into(),
             deadline: now.plus_nanos(self.left_nanos),
             caller: None,
@@ -241,7 +263,29 @@ struct SentFailure {
 const VERIFIED_NO: u8 = 3;
 
 impl SentReply {
-    pub(super) fn new(reply: Reply) -> SentReply {
+    /// Encodes the response to a request, which `is_recorded` if it has carried a record.
+    pub(super) fn encode(reply: Reply, is_recorded: bool) -> Bytes {
+        if !is_recorded {
+            return encode(&SentReply::new(reply));
+        }
+        let aftermath = reply.result.as_ref().err().and_then(|it| it.aftermath.as_deref());
+        let aftermath = aftermath.map(Encoding::to_bytes);
+        encode(&(SentReply::new(reply), aftermath))
+    }
+
+    pub(super) fn decode(bytes: &[u8], is_recorded: bool) -> Option<Reply> {
+        if !is_recorded {
+            return decode(bytes).map(SentReply::open);
+        }
+        let (sent, aftermath) = decode::<(SentReply, Option<Vec<u8>>)>(bytes)?;
+        let mut reply = sent.open();
+        if let (Err(failure), Some(aftermath)) = (&mut reply.result, aftermath) {
+            failure.aftermath = Some(Box::new(Encoding::from_bytes(&aftermath).ok()?));
+        }
+        Some(reply)
+    }
+
+    fn new(reply: Reply) -> SentReply {
         let is_verified = reply.rests_on == RestsOn::State;
         SentReply {
             result: reply.result.map_err(|failure| SentFailure {
@@ -267,7 +311,7 @@ impl SentReply {
         }
     }
 
-    pub(super) fn open(self) -> Reply {
+    fn open(self) -> Reply {
         let is_verified = matches!(&self.result, Err(failure) if failure.committed == VERIFIED_NO);
         Reply {
             result: self.result.map_err(|failure| CallFailure {
@@ -281,6 +325,7 @@ impl SentReply {
                 },
                 error: failure.error,
                 status: failure.status,
+                aftermath: None,
             }),
             seq: Seq(self.seq),
             revision: Revision(self.revision),
@@ -313,6 +358,7 @@ mod tests {
                 grain: grain.clone(),
                 work: Work::Delete,
                 once: Some(once),
+                record: None,
                 chain: [].into(),
                 deadline: Time(9),
                 caller: None,
@@ -324,7 +370,14 @@ mod tests {
             let number = number_of(&envelope, Token(3));
             let sent = SentEnvelope::new(&envelope, ForwardState::default(), number, Time(0));
             let (opened, _) = sent
-                .open(HostId([4; 16]), (once.alias, Identity::default()), Time(0))
+                .open(
+                    HostId([4; 16]),
+                    Extras {
+                        alias: once.alias,
+                        ..Extras::default()
+                    },
+                    Time(0),
+                )
                 .unwrap();
             assert_eq!((opened.once, opened.span), (Some(once), None));
         }

@@ -6,7 +6,7 @@
 //! **Not here:** finding a grain's host (`granary_protocol::routing`), carrying bytes (`cluster::transport`).
 
 use granary_base::timeout;
-use granary_cluster::{CallError, Handle, Route, WireVersion, decode};
+use granary_cluster::{CallError, Handle, Route, WireVersion};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainType, HostId};
@@ -212,20 +212,20 @@ impl Calls {
         // `moved` would make the first host run the call again. Its failed turn may have called other grains, and
         // without a key those calls would take effect twice.
         let may_run_again = envelope.is_repeatable() || !matches!(envelope.work, Work::Call { .. });
-        let own_deadline = reply
-            .result
-            .as_ref()
-            .err()
-            .filter(|it| it.code == Code::Deadline)
-            .cloned();
+        let own = reply.result.as_ref().err();
+        let own_deadline = own.filter(|it| it.code == Code::Deadline).cloned();
+        // Whatever the state, the turn has made these calls, and its caller has to record them.
+        let aftermath = own.and_then(|it| it.aftermath.clone());
         match tokio::time::timeout(self.time_left(envelope.deadline), fresh).await {
             Ok(true) => reply,
-            Ok(false) if may_run_again => Reply::refused(CallFailure::moved()),
+            Ok(false) if may_run_again && aftermath.is_none() => Reply::refused(CallFailure::moved()),
             // The turn itself has used up the time, which says nothing about the quorum.
             Err(_) if let Some(failure) = own_deadline => Reply::refused(failure),
             Ok(false) | Err(_) => {
                 let detail = "too few of the grain's replicas confirmed its state: check `granary status`";
-                Reply::refused(cluster.no_quorum(detail))
+                let mut failure = cluster.no_quorum(detail);
+                failure.aftermath = aftermath.map(|aftermath| Box::new(aftermath.unconfirmed()));
+                Reply::refused(failure)
             }
         }
     }
@@ -301,11 +301,11 @@ impl Calls {
             .parts()
             .spans
             .begin_message(envelope.id, envelope.span, (here, number), name);
-        let answer = cluster.call(
-            to,
-            GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
-            self.time_left(envelope.deadline),
-        );
+        let request = match &envelope.record {
+            Some(record) => GrainRequest::invoke_recorded(&sent, &envelope.identity, record),
+            None => GrainRequest::invoke(&sent, alias, self.identity_to_send(envelope)),
+        };
+        let answer = cluster.call(to, request, self.time_left(envelope.deadline));
         // The search for a circle begins where the call was sent to first.
         let within_a_turn = sender.filter(|_| !envelope.chain.is_empty());
         let _passed = within_a_turn.map(|call| self.remote_calls.pass_on(call, callee, (to, number)));
@@ -316,7 +316,7 @@ impl Calls {
             }
             None => answer.await,
         };
-        let Some(reply) = decode::<SentReply>(&answer?).map(SentReply::open) else {
+        let Some(reply) = SentReply::decode(&answer?, envelope.record.is_some()) else {
             return Ok(lost(
                 "cannot decode the response; that host may be running an incompatible release",
             ));

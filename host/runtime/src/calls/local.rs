@@ -101,6 +101,7 @@ impl Calls {
             identity: Identity::default(),
             deadline,
             chain: Arc::new([]),
+            record: None,
             once: None,
             span: None,
         };

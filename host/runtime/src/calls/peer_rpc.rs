@@ -14,7 +14,7 @@ use granary_core::system::Encoding;
 use super::Calls;
 use super::admission::is_from_outside;
 use super::deadlock::HOPS_MOST;
-use super::envelope::{GrainRequest, SentEnvelope, SentReply};
+use super::envelope::{Extras, GrainRequest, SentEnvelope, SentReply};
 
 /// Bytes of a value that the network's thread encodes itself. A longer one would hold up frames and probes.
 const SHORT_REPLY: usize = 16 << 10;
@@ -22,10 +22,22 @@ const SHORT_REPLY: usize = 16 << 10;
 impl Calls {
     /// Answers a question of another host; `None` when it can't be read.
     pub async fn handle_rpc(&self, cluster: &Handle, from: HostId, asked: Bytes) -> Option<Bytes> {
-        let (sent, alias, identity) = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
-            GrainRequest::Invoke(sent) => (sent, 0, Identity::default()),
-            GrainRequest::InvokeWithAlias(sent, alias) => (sent, alias, Identity::default()),
-            GrainRequest::InvokeAs(sent, alias, identity) => (sent, alias, Identity::from_bytes(&identity).ok()?),
+        let mut extras = Extras::default();
+        let sent = match decode::<GrainRequest<SentEnvelope>>(&asked)? {
+            GrainRequest::Invoke(sent) => sent,
+            GrainRequest::InvokeWithAlias(sent, alias) => {
+                extras.alias = NonZeroU64::new(alias);
+                sent
+            }
+            GrainRequest::InvokeAs(sent, alias, identity) => {
+                (extras.alias, extras.identity) = (NonZeroU64::new(alias), Identity::from_bytes(&identity).ok()?);
+                sent
+            }
+            GrainRequest::InvokeRecorded(sent, identity, record) => {
+                extras.identity = Identity::from_bytes(&identity).ok()?;
+                extras.record = Some(Encoding::from_bytes(&record).ok()?);
+                sent
+            }
             GrainRequest::ProbeDeadlock(origin, at, hops) => {
                 let hops = hops.min(HOPS_MOST);
                 return Some(encode(&Box::pin(self.probe_deadlock(cluster, origin, at, hops)).await));
@@ -36,11 +48,10 @@ impl Calls {
                 return Some(encode(&true));
             }
         };
-        let reply = self
-            .invoke_sent(cluster, from, sent, (NonZeroU64::new(alias), identity))
-            .await;
+        let is_recorded = extras.record.is_some();
+        let reply = self.invoke_sent(cluster, from, sent, extras).await;
         let is_long = reply.result.as_ref().is_ok_and(|value| value.len() > SHORT_REPLY);
-        let encoded = async { encode(&SentReply::new(reply)) };
+        let encoded = async move { SentReply::encode(reply, is_recorded) };
         match is_long {
             true => tokio::spawn(encoded).await.ok(),
             false => Some(encoded.await),
@@ -48,13 +59,7 @@ impl Calls {
     }
 
     /// Serves a request that another host has sent here, unless admission control refuses it.
-    async fn invoke_sent(
-        &self,
-        cluster: &Handle,
-        from: HostId,
-        sent: SentEnvelope,
-        extras: (Option<NonZeroU64>, Identity),
-    ) -> Reply {
+    async fn invoke_sent(&self, cluster: &Handle, from: HostId, sent: SentEnvelope, extras: Extras) -> Reply {
         let sender = (from, sent.number());
         let Some((envelope, forward_state)) = sent.open(from, extras, self.parts().clock.time()) else {
             return Reply::refused(CallFailure::before(Code::BadArguments, "invalid grain type or key"));

@@ -210,6 +210,7 @@ impl Calls {
             work,
             once,
             chain: Arc::default(),
+            record: None,
             deadline: self.parts().clock.time().plus_nanos(timeout.as_nanos() as u64),
             caller: None,
             identity: Identity::default(),

@@ -82,7 +82,11 @@ impl Shared {
         // Older hosts cannot link the imports, and would not honour the rest.
         let description = &contract.description;
         let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-        if code.imports_effects() || has_internal || description.has_topics_or_users() {
+        if contract.undoes_failures() {
+            let what = format!("a module of edition {}", description.edition);
+            by.format_level()
+                .require(FormatLevel::EDITIONS, Code::BadModule, &what)?;
+        } else if code.imports_effects() || has_internal || description.has_topics_or_users() {
             let what = "a module that uses effects, configuration, unique IDs, topics, end users or internal methods";
             by.format_level().require_effects(Code::BadModule, what)?;
         } else if module == *tombstone::HASH {

@@ -27,7 +27,7 @@ enum Format {
 /// A field: its name, its format, and whether it has to be there.
 type Field = (&'static str, Format, bool);
 
-const TYPE: [Field; 10] = [
+const TYPE: [Field; 12] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("durability", Format::Text, true),
@@ -38,6 +38,8 @@ const TYPE: [Field; 10] = [
     ("version", Format::Version, false),
     ("methods", Format::List, true),
     ("topics", Format::List, false),
+    ("edition", Format::Version, false),
+    ("retry_for", Format::Text, false),
 ];
 const METHOD: [Field; 10] = [
     ("name", Format::Text, true),

@@ -31,8 +31,8 @@ pub(super) struct Sender<'a> {
     span: Option<OpenSpan>,
 }
 
-/// A callback with its result, and the memory that accounts for it.
-type Callback = (Message, ResponseMemory);
+/// A callback with its result and the memory that accounts for it, or one that its grain has stored.
+pub(super) type Callback = (Arc<Message>, Option<ResponseMemory>);
 
 impl<'a> Sender<'a> {
     pub(super) fn new(task: &'a Task) -> Sender<'a> {
@@ -61,6 +61,7 @@ impl<'a> Sender<'a> {
             // Boxed, because most tasks are only waiting.
             let delay = match Box::pin(task.claim(claim)).await {
                 Ok(Claimed::Gone) => break,
+                Ok(Claimed::Stored(callback)) => return Some((callback, None)),
                 Ok(Claimed::Conflict(current)) => {
                     (replaces, holder) = (current, current);
                     continue;
@@ -103,7 +104,8 @@ impl<'a> Sender<'a> {
             Err(failure) => Outcome::refused(slot, failure).await,
         };
         self.record(&outcome);
-        Ok((with_result(callback, &result_param, outcome.result), outcome.memory))
+        let callback = with_result(callback, &result_param, outcome.result);
+        Ok((Arc::new(callback), Some(outcome.memory)))
     }
 
     async fn prepare(&self, claim: ClaimFetch, head: &[u8], body: Bytes) -> Result<(Request, Grant), Failure> {

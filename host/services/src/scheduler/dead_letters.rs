@@ -1,12 +1,13 @@
 //! Shows operators a grain's schedules and pending messages, and lets them list, retry and drop dead letters.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
-use granary_core::system::{DeadLetter, Listing, SystemWork};
+use granary_core::system::{Attempted, DeadLetter, Details, Listing, Resolution, Resolved, SystemWork};
 use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,7 @@ use super::Scheduler;
 use crate::local_host::unreadable;
 
 /// A page ends once it has this many dead letters, or has looked at this many grains.
-const PAGE: usize = 100;
+pub(super) const PAGE: usize = 100;
 
 /// Which dead letters to list.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +24,10 @@ pub struct DeadLetterFilter {
     pub kind: Option<GrainType>,
     /// Only those of this key of that type.
     pub key: Option<GrainKey>,
+    /// Only those for this method.
+    pub method: Option<Arc<str>>,
+    /// Only those that failed with this code.
+    pub code: Option<Arc<str>>,
     /// [`DeadLetterPage::next`] of the previous page.
     pub after: Option<(GrainName, u64)>,
 }
@@ -30,10 +35,20 @@ pub struct DeadLetterFilter {
 /// Dead letters, ordered by receiver and id.
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetterPage {
-    /// Each with its id, which is unique within its receiver.
-    pub dead_letters: Vec<(u64, DeadLetter)>,
+    /// Each with its id, which is unique within its receiver, and what its attempts have done if they kept a record.
+    pub dead_letters: Vec<(u64, DeadLetter, Option<Attempted>)>,
     /// Set if there may be more.
     pub next: Option<(GrainName, u64)>,
+}
+
+/// What became of the dead letters of one page of grains.
+#[derive(Clone, Debug, Default)]
+pub struct BulkPage {
+    pub resolved: Resolved,
+    /// The grains whose dead letters could not be changed, or may not have been.
+    pub failures: Vec<(GrainName, CallFailure)>,
+    /// The last grain of the page, if there may be more.
+    pub next: Option<GrainKey>,
 }
 
 /// Asks which grains have dead letters, from this one on. Sent only at format level 2.
@@ -43,25 +58,74 @@ rpc!(ListDeadLetterGrains => Vec<GrainName>, Services(23, 24), since V6);
 
 impl Scheduler {
     /// Lists a grain's effects, with the dead letters whose ids are above `after`.
-    pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<Listing, CallFailure> {
-        if self.host.parts.format_level() < FormatLevel::EFFECTS {
-            return Ok(Listing::default());
+    pub async fn effects(&self, grain: &GrainName, after: u64) -> Result<(Listing, Details), CallFailure> {
+        let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
+        if level >= FormatLevel::EDITIONS {
+            calls.peek(grain, SystemWork::Inspect(after)).await
+        } else if level >= FormatLevel::EFFECTS {
+            Ok((calls.peek(grain, SystemWork::List { after }).await?, Details::default()))
+        } else {
+            Ok(Default::default())
         }
-        self.host.calls.peek(grain, SystemWork::List { after }).await
     }
 
-    /// Retries or drops one of a grain's dead letters, or all of them. Returns their count.
-    pub async fn resolve(&self, grain: &GrainName, id: Option<u64>, retries: bool) -> Result<u64, CallFailure> {
-        let level = self.host.parts.format_level();
+    /// Retries or drops some of a grain's dead letters.
+    pub async fn resolve(&self, grain: &GrainName, resolution: &Resolution) -> Result<Resolved, CallFailure> {
+        let (level, calls) = (self.host.parts.format_level(), &self.host.calls);
         level.require_effects(Code::EffectNotAllowed, "changing dead letters")?;
-        self.host.calls.system(grain, SystemWork::Resolve { id, retries }).await
+        if level < FormatLevel::EDITIONS && resolution.method.is_none() && resolution.code.is_none() {
+            // No dead letter has a record at this level, so the other choices make no difference.
+            let Resolution { id, retries, .. } = *resolution;
+            let count = calls.system(grain, SystemWork::Resolve { id, retries }).await?;
+            return Ok(Resolved { count, skipped: 0 });
+        }
+        self.require_editions("selecting dead letters by method or code")?;
+        calls.system(grain, SystemWork::ResolveSome(resolution.clone())).await
+    }
+
+    /// Like [`Scheduler::resolve`] for one page of a type's grains, those after the key `after`.
+    pub async fn resolve_page(
+        &self,
+        kind: &GrainType,
+        after: Option<GrainKey>,
+        resolution: &Resolution,
+    ) -> Result<BulkPage, CallFailure> {
+        if resolution.method.is_some() || resolution.code.is_some() {
+            self.require_editions("selecting dead letters by method or code")?;
+        }
+        let from = GrainName::new(kind.clone(), after.clone().unwrap_or_else(first_key));
+        let found = self.dead_letter_grains(Some(&from)).await?.into_iter().take(PAGE);
+        let mut grains: Vec<GrainName> = found.filter(|grain| grain.kind == *kind).collect();
+        let mut page = BulkPage {
+            next: grains.get(PAGE - 1).map(|last| last.key.clone()),
+            ..BulkPage::default()
+        };
+        // Its retried dead letters may have failed again by now.
+        grains.retain(|grain| Some(&grain.key) != after.as_ref());
+        let results = join_all(grains.iter().map(|grain| self.resolve(grain, resolution))).await;
+        for (grain, result) in grains.into_iter().zip(results) {
+            match result {
+                Ok(Resolved { count, skipped }) => {
+                    page.resolved.count += count;
+                    page.resolved.skipped += skipped;
+                }
+                Err(failure) => page.failures.push((grain, failure)),
+            }
+        }
+        Ok(page)
     }
 
     /// Lists one page of dead letters.
     pub async fn dead_letters(&self, filter: DeadLetterFilter) -> Result<DeadLetterPage, CallFailure> {
-        let DeadLetterFilter { kind, key, after } = filter;
-        let first_key = key.clone().or_else(|| GrainKey::new("\0").ok());
-        let first = kind.clone().zip(first_key).map(|(kind, key)| GrainName::new(kind, key));
+        let DeadLetterFilter {
+            kind,
+            key,
+            method,
+            code,
+            after,
+        } = filter;
+        let first = |kind| GrainName::new(kind, key.clone().unwrap_or_else(first_key));
+        let first = kind.clone().map(first);
         let mut grains = match (&key, first) {
             (Some(_), first) => first.into_iter().collect(),
             (None, first) => {
@@ -76,10 +140,19 @@ impl Scheduler {
                 .as_ref()
                 .filter(|(last, _)| *last == grain)
                 .map_or(0, |(_, id)| *id);
-            let dead_letters = self.effects(&grain, after).await?.dead_letters;
-            let last = dead_letters.last().map_or(after, |(id, _)| *id);
-            page.dead_letters.extend(dead_letters);
-            if page.dead_letters.len() >= PAGE || looked_at >= PAGE {
+            let (Listing { dead_letters, .. }, details) = self.effects(&grain, after).await?;
+            let (last, is_full) = (
+                dead_letters.last().map_or(after, |(id, _)| *id),
+                dead_letters.len() >= PAGE,
+            );
+            let mut calls = BTreeMap::from_iter(details.dead_calls);
+            let selected = dead_letters.into_iter().filter(|(_, dead)| {
+                method.as_ref().is_none_or(|method| *method == dead.message.method)
+                    && code.as_ref().is_none_or(|code| *code == dead.code)
+            });
+            let selected = selected.map(|(id, dead)| (id, dead, calls.remove(&id)));
+            page.dead_letters.extend(selected);
+            if is_full || page.dead_letters.len() >= PAGE || looked_at >= PAGE {
                 page.next = Some((grain, last));
                 break;
             }
@@ -97,7 +170,10 @@ impl Scheduler {
     }
 
     /// The same for all hosts. Fails if those that respond may have missed a grain.
-    async fn dead_letter_grains(&self, from: Option<&GrainName>) -> Result<BTreeSet<GrainName>, CallFailure> {
+    pub(super) async fn dead_letter_grains(
+        &self,
+        from: Option<&GrainName>,
+    ) -> Result<BTreeSet<GrainName>, CallFailure> {
         let mut grains: BTreeSet<_> = self
             .local_dead_letter_grains(from.cloned())
             .await?
@@ -115,6 +191,11 @@ impl Scheduler {
         }
         Ok(grains)
     }
+}
+
+/// The key that sorts before all others.
+fn first_key() -> GrainKey {
+    GrainKey::new("\0").expect("a key may be any short text")
 }
 
 impl Handler<ListDeadLetterGrains> for Scheduler {

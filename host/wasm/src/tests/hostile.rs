@@ -146,8 +146,8 @@ fn results_that_cannot_be() {
             "tag 2",
         ),
         (
-            "(i32.store16 (i32.const 65536) (i32.const 1)) (i32.store8 (i32.const 65540) (i32.const 4)) (i32.const 65536)",
-            "kind 4",
+            "(i32.store16 (i32.const 65536) (i32.const 1)) (i32.store8 (i32.const 65540) (i32.const 5)) (i32.const 65536)",
+            "kind 5",
         ),
     ] {
         let failure = failure(Guest::calling(body));

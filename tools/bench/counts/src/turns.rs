@@ -115,6 +115,7 @@ impl World {
             deadline: Time(self.now.time.0 + 1_000_000),
             chain: self.chain.clone(),
             once,
+            record: None,
             span: None,
         };
         self.input(Input::Arrive(request));

@@ -30,8 +30,12 @@ use crate::wire::WireVersion;
 
 /// Protocol that a host speaks when it wants to join.
 pub(super) const JOIN: &[u8] = b"granary-join/3";
-/// The same protocol, preferred by hosts that support [`FormatLevel::EFFECTS`].
-const JOIN_EFFECTS: &[u8] = b"granary-join/4";
+/// The names of that protocol, the best first. Each says which format level a host supports.
+const JOINS: [(&[u8], FormatLevel); 3] = [
+    (b"granary-join/5", FormatLevel::EDITIONS),
+    (b"granary-join/4", FormatLevel::EFFECTS),
+    (JOIN, FormatLevel::FIRST),
+];
 /// Protocol of a hop to or from a relay. Hosts speak it since wire version 6.
 const HOP: &[u8] = b"granary-relay/1";
 /// Send and receive window of a hop. Bounds what a relay holds when one side of a circuit is slow.
@@ -142,8 +146,8 @@ pub(super) fn first_contact(
 }
 
 fn join_protocols(supported: FormatLevel) -> Vec<Vec<u8>> {
-    let newer = (supported >= FormatLevel::EFFECTS).then_some(JOIN_EFFECTS);
-    newer.into_iter().chain([JOIN]).map(<[u8]>::to_vec).collect()
+    let known = JOINS.into_iter().filter(|(_, level)| *level <= supported);
+    known.map(|(name, _)| name.to_vec()).collect()
 }
 
 fn quic_client(mut config: rustls::ClientConfig, protocols: Vec<Vec<u8>>) -> Result<ClientConfig, AuthorityError> {
@@ -226,10 +230,11 @@ pub(super) enum Protocol {
 pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     let data = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     match data.protocol?.as_slice() {
-        JOIN => Some(Protocol::Join(FormatLevel::FIRST)),
-        JOIN_EFFECTS => Some(Protocol::Join(FormatLevel::EFFECTS)),
         HOP => Some(Protocol::Hop),
-        peers => WireVersion::agreed(peers).map(Protocol::Peers),
+        other => match JOINS.into_iter().find(|(name, _)| *name == other) {
+            Some((_, level)) => Some(Protocol::Join(level)),
+            None => WireVersion::agreed(other).map(Protocol::Peers),
+        },
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::listing::without_arguments;
 use super::{Ledger, Origin, Task, call_id};
 use crate::system::edit::Edit;
 use crate::system::effects::Agenda;
@@ -17,6 +18,9 @@ impl Ledger {
         let Some(fetch) = self.fetch(request.id) else {
             return Some(Claimed::Gone);
         };
+        if let Some(retry) = self.retry(&Origin::Fetch(request.id.number)) {
+            return Some(Claimed::Stored(without_arguments(&retry.last.message)));
+        }
         match self.progress(request.id.number).map(|progress| progress.claim) {
             Some(current) if current == request.claim => Some(Claimed::Granted(fetch.clone())),
             current if current == request.replaces => None,
@@ -36,11 +40,17 @@ impl Ledger {
 
     /// The callback to run, unless its request is gone.
     pub(crate) fn callback(&self, complete: &CompleteFetch) -> Option<Task> {
-        self.fetch(complete.id).map(|_| Task {
-            origin: Origin::Fetch(complete.id.number),
-            message: complete.callback.clone(),
+        self.fetch(complete.id)?;
+        let origin = Origin::Fetch(complete.id.number);
+        // The recorded calls were made for the first response, so a retry gets no other.
+        let stored = self.retry(&origin).map(|retry| &retry.last.message);
+        let message = stored.or(Some(&complete.callback).filter(|callback| !callback.args.is_empty()))?;
+        Some(self.resumed(Task {
+            origin,
+            message: message.clone(),
             call: call_id(&(complete.callback.target.clone(), (complete.id, 0_u32))),
-        })
+            record: None,
+        }))
     }
 
     /// Lists the requests for a wake-up's reply. Its receiver then sees each of them through, without waking the grain.
@@ -99,11 +109,8 @@ impl Ledger {
         self.progress(number).map_or(0, |progress| progress.traps)
     }
 
-    /// Counts a failed callback, or removes its request if it becomes a dead letter.
-    pub(super) fn fail_callback(&mut self, number: u64, traps: u32, gives_up: bool) {
-        if gives_up {
-            self.remove_fetch(number);
-        } else if let Some(progress) = self.progress(number) {
+    pub(super) fn set_callback_traps(&mut self, number: u64, traps: u32) {
+        if let Some(progress) = self.progress(number) {
             self.edit(Edit::FetchProgress(number, Some(FetchProgress { traps, ..progress })));
         }
     }
@@ -115,7 +122,7 @@ impl Ledger {
         }
     }
 
-    fn remove_fetch(&mut self, number: u64) {
+    pub(super) fn remove_fetch(&mut self, number: u64) {
         self.edit(Edit::Fetch(number, None));
         self.edit(Edit::FetchProgress(number, None));
     }

@@ -4,12 +4,17 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Ledger;
-use crate::system::{DeadLetter, Listing, Message, Schedule};
+use crate::system::call_record::{CallRecord, CallState, RecordedCall, RecordedError};
+use crate::system::{Attempted, DeadLetter, Details, FetchView, Listing, Message, Retry, Schedule, TopicView};
 
 /// Pending messages, and dead letters, in one listing.
 const PAGE: usize = 100;
 /// Bytes of arguments in one listing, so that it fits in a reply.
 const ARGUMENT_BYTES: usize = 256 << 10;
+/// Calls that are listed of one record.
+const CALLS: usize = 32;
+/// Characters that are listed of a recorded error.
+const ERROR_CHARS: usize = 200;
 
 impl Ledger {
     /// Lists the grain's effects, with the dead letters whose ids are above `after`.
@@ -18,19 +23,7 @@ impl Ledger {
             return Listing::default();
         };
         let mut room = ARGUMENT_BYTES;
-        let mut shown = |message: &Arc<Message>| match room.checked_sub(message.args.len()) {
-            Some(left) => {
-                room = left;
-                message.clone()
-            }
-            None => Arc::new(Message {
-                target: message.target.clone(),
-                method: message.method.clone(),
-                args: Box::default(),
-                on_behalf_of: None,
-                ..**message
-            }),
-        };
+        let mut shown = |message: &Arc<Message>| shown(message, &mut room);
         let acknowledged = self.lanes.acknowledged();
         let mut listing = Listing {
             message_count: state.pending_messages().saturating_sub(acknowledged.len()) as u64,
@@ -57,5 +50,90 @@ impl Ledger {
         let first = sendable.chain(delayed).take(PAGE);
         listing.messages = first.map(|(due_ms, message)| (due_ms, shown(message))).collect();
         listing
+    }
+
+    /// The details that go with [`Ledger::listing`].
+    pub(crate) fn details(&self, after: u64) -> Details {
+        let Some(state) = self.state() else {
+            return Details::default();
+        };
+        let mut room = ARGUMENT_BYTES;
+        let retries = state.retries.values().take(PAGE).map(|retry| Retry {
+            last: DeadLetter {
+                message: shown(&retry.last.message, &mut room),
+                ..retry.last.clone()
+            },
+            attempted: summary(&retry.attempted),
+        });
+        let dead_calls = state.dead_calls.range((Bound::Excluded(after), Bound::Unbounded));
+        let fetches = state.fetches.iter().take(PAGE).map(|(number, fetch)| FetchView {
+            number: *number,
+            origin: fetch.origin.clone(),
+            callback: fetch.callback.method.clone(),
+            is_claimed: state.fetch_progress.contains_key(number),
+        });
+        let topics = state.topics.rings.iter().map(|(name, ring)| TopicView {
+            name: name.clone(),
+            head: ring.head.unwrap_or_default(),
+            kept: ring.events.len() as u64,
+        });
+        Details {
+            paused_ms: state.paused_ms,
+            retry_count: state.retries.len() as u64,
+            retries: retries.collect(),
+            dead_calls: dead_calls.take(PAGE).map(|(id, it)| (*id, summary(it))).collect(),
+            fetch_count: state.fetches.len() as u64,
+            fetches: fetches.collect(),
+            topics: topics.collect(),
+        }
+    }
+}
+
+/// A message with its arguments if they fit into `room`, and otherwise without them.
+fn shown(message: &Arc<Message>, room: &mut usize) -> Arc<Message> {
+    if let Some(left) = room.checked_sub(message.args.len()) {
+        *room = left;
+        return message.clone();
+    }
+    without_arguments(message)
+}
+
+pub(super) fn without_arguments(message: &Message) -> Arc<Message> {
+    Arc::new(Message {
+        target: message.target.clone(),
+        method: message.method.clone(),
+        args: Box::default(),
+        on_behalf_of: None,
+        ..*message
+    })
+}
+
+/// The calls with an effect, without their replies. If there are too many, the last one stands for the rest.
+fn summary(attempted: &Attempted) -> Attempted {
+    let effects = attempted.record.calls.iter().filter(|call| call.has_effect());
+    let calls = effects.take(CALLS + 1).enumerate().map(|(index, call)| RecordedCall {
+        callee: call.callee.clone(),
+        method: call.method.clone(),
+        state: match &call.state {
+            _ if index == CALLS => CallState::Overflow,
+            CallState::Returned(_) => CallState::Returned(None),
+            CallState::Failed(failed) => CallState::Failed(Arc::new(RecordedError {
+                code: failed.code.clone(),
+                detail: failed.detail.chars().take(ERROR_CHARS).collect::<String>().into(),
+                error: None,
+                status: failed.status,
+            })),
+            state => state.clone(),
+        },
+        handled: None,
+        ..*call
+    });
+    let record = CallRecord {
+        calls: calls.collect(),
+        is_forced: attempted.record.is_forced,
+    };
+    Attempted {
+        record: Arc::new(record),
+        ..*attempted
     }
 }

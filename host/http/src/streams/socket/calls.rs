@@ -31,6 +31,8 @@ use crate::error::HttpError;
 use crate::streams::protocol::{CallOptions, Target};
 use crate::{exchange, headers};
 
+/// The log target of the calls, which `granary dev` shows.
+const TURNS: &str = "granary::turn";
 /// Calls in flight, and bytes of their arguments, at which the socket's next message waits unread.
 const CALL_LIMIT: usize = 1024;
 const BYTE_LIMIT: usize = 4 << 20;
@@ -95,6 +97,7 @@ impl Calls {
         let (parent, mut span) = api.spans.begin_request(caller.id, None, || "WebSocket call".to_owned());
         caller.span = parent;
         let refusals = self.refusals.clone();
+        let logged = tracing::enabled!(target: TURNS, tracing::Level::DEBUG).then(|| target.method.to_string());
         // A client may use an id again.
         refusals.lock().retain(|(refused, _)| *refused != id);
         self.ids.insert(id);
@@ -128,6 +131,10 @@ impl Calls {
                 }
             }
             api.metrics.answered(code, arrived.elapsed());
+            if let Some(method) = logged {
+                let (kind, key, outcome) = (grain.kind.as_str(), grain.key.as_str(), code.map_or("ok", Code::as_str));
+                tracing::debug!(target: TURNS, kind, key, method, by = "a WebSocket", "{outcome}");
+            }
             let mut output = answered.unwrap_or_else(|error| Output::error(id, error, caller.id));
             output.id = Some(id);
             (id, grain, bytes, output)

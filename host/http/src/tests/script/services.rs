@@ -188,6 +188,7 @@ impl Scripted<Calls> {
                 committed: Committed::Yes,
                 error: Some(br#"{"Short": 5}"#.to_vec()),
                 status: Some(409),
+                aftermath: None,
             })),
             "full" => reply(Err(CallFailure::before(Code::MailboxFull, "the mailbox is full"))),
             "big" => {

@@ -14,6 +14,7 @@ use granary_wasm::LogLevel;
 use super::Driver;
 use crate::activation::grain::Grain;
 use crate::activation::jobs::admission::admit;
+use crate::activation::stalls::AGE_LEAST_NANOS;
 use crate::activation::{Delivery, Waiter};
 
 impl Driver {
@@ -31,15 +32,37 @@ impl Driver {
 
     /// Delivers a batch in a task of its own. The grain may leave memory meanwhile; its next activation sends again.
     pub(super) fn ship(self: &Arc<Self>, shipment: Shipment) {
-        self.grain.parts.runtime.spawn(deliver(Arc::downgrade(self), shipment));
+        let (parts, sender) = (&self.grain.parts, Arc::downgrade(self));
+        let (stalls, from, to, since) = (
+            parts.stalls.clone(),
+            self.name().clone(),
+            shipment.target.clone(),
+            shipment.since,
+        );
+        let is_old_at = since.plus_nanos(AGE_LEAST_NANOS);
+        let young_for = Duration::from_nanos(is_old_at.nanos_since(parts.clock.time()));
+        parts.runtime.spawn(async move {
+            // A batch also grows old while it waits for a permit or in its receiver's mailbox.
+            let mut delivery = std::pin::pin!(deliver(sender, shipment));
+            if young_for.is_zero() || tokio::time::timeout(young_for, &mut delivery).await.is_err() {
+                let _stall = stalls.note((&from, &to), since);
+                delivery.await;
+            }
+        });
     }
 }
 
 async fn deliver(sender: Weak<Driver>, shipment: Shipment) -> Option<()> {
+    let target = shipment.target.clone();
     if shipment.backoff_ms > 0 {
         tokio::time::sleep(Duration::from_millis(shipment.backoff_ms)).await;
+        let driver = sender.upgrade()?;
+        let state = driver.lock();
+        if state.machine.is_recalled(&shipment) {
+            driver.step(state, Input::Delivered(target, None));
+            return Some(());
+        }
     }
-    let target = shipment.target.clone();
     let receipt = {
         let driver = sender.upgrade()?;
         let last = driver.lock().last_commit()?;

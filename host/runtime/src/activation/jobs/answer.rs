@@ -49,20 +49,39 @@ fn fault_end(fault: Fault) -> TurnEnd {
     match kind {
         FaultKind::BadArguments => TurnEnd::Undone(CallFailure::before(Code::BadArguments, message)),
         FaultKind::UnknownMethod => TurnEnd::Undone(CallFailure::before(Code::UnknownMethod, message)),
+        FaultKind::ActivationFailed => {
+            let cause = code.as_deref().and_then(Code::from_word).filter(|_| error.is_none());
+            let code = cause.map_or(Code::GuestError, passable);
+            TurnEnd::Undone(CallFailure {
+                error,
+                status,
+                ..CallFailure::before(code, format!("`activate` failed: {message}"))
+            })
+        }
         FaultKind::GuestError => TurnEnd::Done(Outcome::GuestError { error, message, status }),
         FaultKind::CallFailed => {
             // A code that isn't known has failed the turn before.
             let code = code.as_deref().and_then(Code::from_word).unwrap_or(Code::GuestError);
-            // `Moved` would say that this grain's own call didn't run, and hosts would send the call again.
-            let code = if code == Code::Moved { Code::NoQuorum } else { code };
             TurnEnd::Done(Outcome::PassedOn {
-                code,
+                code: passable(code),
                 message,
                 error,
                 status,
             })
         }
     }
+}
+
+/// `Moved` would say that this grain's own call didn't run, and hosts would send the call again.
+fn passable(code: Code) -> Code {
+    if code == Code::Moved { Code::NoQuorum } else { code }
+}
+
+/// The code of the failed call or effect to which a guest attributes its error.
+pub(super) fn cause(answer: &Result<Answer, TurnFailure>) -> Option<Code> {
+    let fault = answer.as_ref().ok()?.as_ref().err()?;
+    let code = fault.code.as_deref().and_then(Code::from_word);
+    code.or((fault.kind == FaultKind::CallFailed).then_some(Code::GuestError))
 }
 
 /// The failure that callers get for a turn that was cut off.

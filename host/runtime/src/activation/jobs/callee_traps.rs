@@ -32,8 +32,8 @@ struct Withheld {
 impl CalleeTraps {
     pub(super) fn new(request: &Request) -> CalleeTraps {
         // A calling grain may be serving a user, and the replies of reads are shared between callers.
-        let is_services_write = matches!(request.identity, Identity::Service(_)) && request.may_commit();
-        let may_reach_user = request.caller != Caller::Effect && !is_services_write;
+        let is_for_no_user = matches!(request.identity, Identity::Service(_)) || request.record.is_some();
+        let may_reach_user = request.caller != Caller::Effect && !(is_for_no_user && request.may_commit());
         CalleeTraps {
             request: may_reach_user.then_some(request.id),
             kept: Mutex::default(),

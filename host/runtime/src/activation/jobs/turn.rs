@@ -16,10 +16,11 @@ use granary_schema::description::Contract;
 use granary_wasm::{Instance, LogLevel};
 
 use super::admission::admit_soon;
-use super::answer::{turn_end, turn_failure};
+use super::answer::{cause, turn_end, turn_failure};
 use super::effects::Recorder;
 use super::translate::translate;
 use super::turn_calls::TurnCalls;
+use super::unheard;
 use crate::activation::grain::Grain;
 use crate::activation::resident_instance::ResidentInstance;
 
@@ -44,7 +45,7 @@ pub(in crate::activation) async fn run(
     grain.parts.metrics.turns.inc();
     let span = begin_span(grain, &mut request);
     let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
-    let calls = TurnCalls::new(grain, seq, &request, recorder);
+    let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment.contract), recorder);
     let may_commit = request.may_commit();
     let admitted = match admit_soon(grain, &request).await {
         Ok(()) => translate(grain, request, &resident.deployment).await,
@@ -69,7 +70,8 @@ pub(in crate::activation) async fn run(
             Ok(delta) => changes = Some(delta),
             Err(error) => {
                 tracing::error!(grain = %grain.name, %error, "cannot capture a turn's changes; rolling it back");
-                end = TurnEnd::Failed(CallFailure::before(Code::Internal, "the turn could not be committed"));
+                let failure = CallFailure::before(Code::Internal, "the turn could not be committed");
+                end = calls.conclude(TurnEnd::Failed(failure), None, &resident.deployment.contract);
             }
         }
     }
@@ -109,7 +111,8 @@ pub(super) async fn call(
     let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
     let host = calls.clone();
     let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
-    match turn_end(answer) {
+    let cause = cause(&answer).filter(|_| contract.undoes_failures());
+    let end = match turn_end(answer) {
         Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
         Err(failure) if failure.did_not_run() => {
             TurnEnd::Refused(CallFailure::before(Code::Overloaded, failure.to_string()))
@@ -124,5 +127,10 @@ pub(super) async fn call(
                 .note(&grain.name, request.id, LogLevel::Error, message);
             TurnEnd::Failed(turn_failure(&failure))
         }
+    };
+    let end = calls.conclude(end, cause, contract);
+    if request.caller == Caller::Effect {
+        unheard::record(grain, method, &request, &end);
     }
+    end
 }

@@ -6,13 +6,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use granary_base::clock::wall_millis;
+use granary_core::activation::TurnEnd;
 use granary_core::api::{CallFailure, Code};
 use granary_core::child_calls::ChildCalls;
 use granary_core::id::{CallId, CallRoot, GrainId, GrainKey, GrainName, GrainType, Lsn, RequestId, Seq, SpanId};
 use granary_core::identity::Identity;
-use granary_core::message::{CALL_DEPTH_LIMIT, Envelope, Once, Principal, Request};
-use granary_core::system::{Cursor, TurnEffects};
+use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request, Work};
+use granary_core::replay::{Replay, Step};
+use granary_core::reply_table::Window;
+use granary_core::system::{CallRecord, Cursor, TurnEffects};
 use granary_core::time::Time;
+use granary_schema::description::Contract;
 use granary_wasm::{
     EffectOutcome, GuestCall, GuestCallError, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal,
     Replies, TurnHost,
@@ -41,6 +46,8 @@ pub(super) struct TurnCalls {
     chain: OnceLock<Arc<[GrainId]>>,
     /// The turn's calls, if a repeat of the turn has to be recognised by them.
     children: Option<Mutex<ChildCalls>>,
+    /// Set for a delivery that keeps a record of its calls, and for every turn below it.
+    replay: Option<Box<Mutex<Replay>>>,
     call_id: Option<CallId>,
     pub(super) callee_statuses: CalleeStatuses,
     pub(super) callee_traps: CalleeTraps,
@@ -57,9 +64,16 @@ impl TurnCalls {
     pub(super) fn new(
         grain: &Arc<Grain>,
         seq: Seq,
-        request: &Request,
+        (request, contract): (&Request, &Contract),
         effects: Option<Box<Recorder>>,
     ) -> Arc<TurnCalls> {
+        let replay = match &request.record {
+            Some(record) => Some(Replay::new(record)),
+            None if request.caller == Caller::Effect && contract.undoes_failures() => {
+                Some(Replay::new(&CallRecord::default()))
+            }
+            None => None,
+        };
         Arc::new(TurnCalls {
             grain: grain.clone(),
             seq,
@@ -73,6 +87,7 @@ impl TurnCalls {
                 // Not the id: a repeated call of a type without state has another one.
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
+            replay: replay.map(|replay| Box::new(Mutex::new(replay))),
             call_id: request.once.map(|once| once.call),
             callee_statuses: CalleeStatuses::default(),
             callee_traps: CalleeTraps::new(request),
@@ -101,32 +116,91 @@ impl TurnCalls {
             return vec![Err(self.unsent(failure)); count];
         }
         let mut results: Vec<Option<Result<Vec<u8>, CallFailure>>> = vec![None; count];
-        let (mut envelopes, mut sent) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let mut prepared = Vec::with_capacity(count);
         for (result, call) in results.iter_mut().zip(calls) {
             match self.envelope(call).await {
-                Ok(envelope) => {
-                    sent.push((result, envelope.once));
+                Ok((envelope, window)) => prepared.push((result, envelope, window)),
+                Err(failure) => *result = Some(Err(self.unsent(failure))),
+            }
+        }
+        if let Some(mut replay) = self.replay() {
+            replay.announce(prepared.iter().filter_map(|(_, envelope, _)| Some(envelope.once?.call)));
+        }
+        let (mut envelopes, mut sent) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        for (result, mut envelope, window) in prepared {
+            let call = envelope.once.map(|once| once.call);
+            match self.replayed(&mut envelope, window) {
+                Some(answer) => *result = Some(self.end_call(call, answer)),
+                None => {
+                    sent.push((result, call));
                     envelopes.push(envelope);
                 }
-                Err(failure) => *result = Some(Err(self.unsent(failure))),
             }
         }
         let replies = match self.grain.parts.call_router() {
             Some(router) => router.call_all(envelopes).await,
             None => Vec::new(),
         };
-        for ((result, once), (reply, horizon)) in sent.into_iter().zip(replies) {
+        for ((result, call), (reply, horizon)) in sent.into_iter().zip(replies) {
             self.seen.fetch_max(horizon.0, Ordering::AcqRel);
-            *result = Some(match (self.children(), once) {
-                (Some(mut children), Some(once)) => children.end(once.call, reply.result),
-                _ => reply.result,
-            });
+            *result = Some(self.end_call(call, reply.result));
         }
         let stopped = || Err(CallFailure::stopped());
         results
             .into_iter()
             .map(|result| result.unwrap_or_else(stopped))
             .collect()
+    }
+
+    /// Returns the result of a call that must not be sent, or else adds to it what its callee needs for a record.
+    fn replayed(&self, envelope: &mut Envelope, window: Window) -> Option<Result<Vec<u8>, CallFailure>> {
+        let mut replay = self.replay()?;
+        let (
+            Some(once),
+            Work::Call {
+                method, read: false, ..
+            },
+        ) = (&mut envelope.once, &envelope.work)
+        else {
+            // A read is never recorded, but it has to say whether a failure that it passes on is transient.
+            envelope.record = Some(Arc::default());
+            return None;
+        };
+        match replay.begin(once.call, (&envelope.grain, method), window, wall_millis()) {
+            Step::Answer(result) => Some(result),
+            Step::Send(call, record) => {
+                (once.call, envelope.record) = (call, Some(record));
+                None
+            }
+        }
+    }
+
+    /// Notes a call's result, and returns it as the guest may see it.
+    fn end_call(&self, call: Option<CallId>, result: Result<Vec<u8>, CallFailure>) -> Result<Vec<u8>, CallFailure> {
+        let Some((call, mut children)) = call.zip(self.children()) else {
+            return result;
+        };
+        if let Some(mut replay) = self.replay() {
+            replay.end(call, &result);
+        }
+        children.end(call, result)
+    }
+
+    /// Lets a turn that keeps a record decide whether it commits. See [`Replay::conclude`].
+    pub(super) fn conclude(&self, end: TurnEnd, cause: Option<Code>, contract: &Contract) -> TurnEnd {
+        match self.replay() {
+            Some(replay) => replay.conclude(end, cause, contract.retry_for),
+            None => end,
+        }
+    }
+
+    /// Notes the result of an effect. `code` finds the code of its failure.
+    fn observed<T, E>(&self, result: Result<T, E>, code: impl FnOnce(&E) -> Option<Code>) -> Result<T, E> {
+        if let Some(mut replay) = self.replay() {
+            let failure = result.as_ref().err().and_then(code);
+            replay.observe(&failure.map(|code| CallFailure::before(code, "")));
+        }
+        result
     }
 
     /// The failure of a call that this turn did not send. If the turn is a repeat, an earlier run may have sent it.
@@ -137,8 +211,8 @@ impl TurnCalls {
         }
     }
 
-    /// A call as a request that can go anywhere, or why it can't be one.
-    async fn envelope(&self, call: GuestCall) -> Result<Envelope, CallFailure> {
+    /// A call as a request that can go anywhere, and how long its callee stores replies.
+    async fn envelope(&self, call: GuestCall) -> Result<(Envelope, Window), CallFailure> {
         let bad = |error: granary_core::id::NameError| CallFailure::before(Code::BadArguments, error.to_string());
         let grain = GrainName::new(
             GrainType::new(&call.kind).map_err(bad)?,
@@ -163,11 +237,12 @@ impl TurnCalls {
                 exact: None,
             }
         });
-        Ok(Envelope {
+        let envelope = Envelope {
             id: self.id,
             grain,
             work: target.work(call.args),
             once,
+            record: None,
             chain: chain.clone(),
             deadline: self.callees_deadline(),
             caller: Some(self.grain.id),
@@ -175,7 +250,8 @@ impl TurnCalls {
             max_age: target.max_age,
             stateless: target.stateless,
             span: self.span,
-        })
+        };
+        Ok((envelope, revisions.current().contract.window))
     }
 
     fn recorder(&self) -> Result<&Recorder, CallFailure> {
@@ -190,6 +266,11 @@ impl TurnCalls {
     fn children(&self) -> Option<MutexGuard<'_, ChildCalls>> {
         let children = self.children.as_ref()?;
         Some(children.lock().expect("no panic under this lock"))
+    }
+
+    fn replay(&self) -> Option<MutexGuard<'_, Replay>> {
+        let replay = self.replay.as_ref()?;
+        Some(replay.lock().expect("no panic under this lock"))
     }
 
     /// The deadline of callees, a little before the turn's own: the turn's caller still hears the result.
@@ -211,8 +292,12 @@ impl TurnHost for TurnCalls {
         Box::pin(async move {
             let results = self.call_all(calls).await;
             self.callee_statuses.note(&results);
-            let for_guest = |failure| call_error(self.callee_traps.withhold(failure));
-            results.into_iter().map(|result| result.map_err(for_guest)).collect()
+            let for_guest = |failure| self.callee_traps.withhold(failure).for_guest();
+            let results: Vec<_> = results.into_iter().map(|result| result.map_err(for_guest)).collect();
+            if let Some(mut replay) = self.replay() {
+                replay.observe(results.iter().filter_map(|result| result.as_ref().err()));
+            }
+            results.into_iter().map(|result| result.map_err(call_error)).collect()
         })
     }
 
@@ -225,11 +310,15 @@ impl TurnHost for TurnCalls {
     }
 
     fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
-        Box::pin(async move { self.recorder()?.record(&self.grain, effect).await })
+        Box::pin(async move {
+            let result = self.recorder()?.record(&self.grain, effect).await;
+            self.observed(result, |failure| Some(failure.code))
+        })
     }
 
     fn fetch(&self, fetch: GuestFetch<'_>) -> Result<u64, Refusal> {
-        self.recorder()?.fetch(&self.grain, self.type_config(), fetch)
+        let result = self.recorder()?.fetch(&self.grain, self.type_config(), fetch);
+        self.observed(result, |refusal| Code::from_word(refusal.code))
     }
 
     fn cancel_fetch(&self, id: u64) -> Result<bool, Refusal> {
@@ -237,7 +326,7 @@ impl TurnHost for TurnCalls {
     }
 
     fn publish(&self, event: GuestEvent<'_>) -> Result<(), CallFailure> {
-        self.recorder()?.publish(event)
+        self.observed(self.recorder()?.publish(event), |failure| Some(failure.code))
     }
 
     fn cursor(&self, topic: &str) -> Cursor {
@@ -274,7 +363,6 @@ fn client_of(id: GrainId) -> u64 {
 }
 
 fn call_error(failure: CallFailure) -> GuestCallError {
-    let failure = failure.for_guest();
     GuestCallError {
         code: failure.code.as_str().to_owned(),
         message: failure.detail,

@@ -165,13 +165,34 @@ fn a_callback_that_keeps_trapping_becomes_a_dead_letter() {
         grain.claim(id, claim(traps.into()), replaces);
         let trap = CallFailure::before(Code::Trap, "");
         assert_eq!(
-            grain.ledger.fail(&grain.task(id).unwrap(), &trap, false),
+            grain
+                .ledger
+                .fail(&grain.task(id).unwrap(), &trap, (crate::system::Verdict::Trap, None)),
             traps == TRAP_LIMIT
         );
         assert_eq!(grain.commit().has_dead_letters, traps == TRAP_LIMIT);
         grain.reactivate();
     }
     assert!(grain.task(id).is_none());
+}
+
+#[test]
+fn a_failed_callback_keeps_its_response_and_its_request_is_not_sent_again() {
+    let mut grain = Grain::new();
+    let id = grain.fetch();
+    grain.claim(id, claim(1), None);
+    let (first, failure) = (grain.task(id).unwrap(), CallFailure::before(Code::Overloaded, ""));
+    let attempt = (crate::system::Verdict::Transient(1000), Some(Vec::new()));
+    assert!(!grain.ledger.fail(&first, &failure, attempt));
+    grain.commit();
+    grain.reactivate();
+
+    let Claimed::Stored(callback) = grain.claim(id, claim(2), Some(claim(1))) else {
+        panic!("the request may be sent again");
+    };
+    assert!(callback.args.is_empty());
+    let retried = grain.ledger.callback(&CompleteFetch { id, callback }).unwrap();
+    assert_eq!((retried.message, retried.call), (first.message, first.call));
 }
 
 #[test]

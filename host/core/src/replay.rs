@@ -1,0 +1,416 @@
+//! One attempt of a message, schedule or callback, or of a call below one: which of its writing calls are answered from
+//! the [`CallRecord`], and whether the turn commits, is retried or is given up.
+//!
+//! 1. A call that took effect in an earlier attempt gets its recorded reply and is not sent.
+//! 2. A call in doubt is sent again under the same ID, but only while its callee would still have a stored reply.
+//! 3. The attempt *stops* if it makes a new writing call before it has matched all that took effect, or ends without
+//!    matching them. The new call may be the same payment with other arguments. A stopped turn is undone even if the
+//!    guest catches the failure, and so is every turn above it.
+//! 4. A call whose failure the guest has handled, and followed with a call that took effect, fails again and is not
+//!    sent. Otherwise a retry could pay through both the first choice and its fallback.
+//!
+//! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::activation::TurnEnd;
+use crate::api::{CallFailure, Code, Committed};
+use crate::id::{CallId, GrainName};
+use crate::reply_table::{Outcome, Window};
+use crate::system::call_record::{RECORD_REPLY_LIMIT, RecordedError, SMALL_REPLY, trim};
+use crate::system::rules::Rule;
+use crate::system::{Aftermath, CallRecord, CallState, RecordedCall, Verdict};
+
+/// How long a call may be under way before its callee looks for a stored reply.
+const TRANSIT_MS: u64 = 30_000;
+
+/// The calls of one attempt and of those before it.
+#[derive(Debug)]
+pub struct Replay {
+    is_forced: bool,
+    entries: Vec<Entry>,
+    by_id: BTreeMap<CallId, usize>,
+    /// Entries with an effect whose call this attempt has not made yet.
+    unmatched: usize,
+    reply_bytes: usize,
+    /// Why the attempt has stopped.
+    stop: Option<String>,
+    /// The codes of the transient failures that the guest has seen.
+    transient: Vec<Code>,
+    /// Whether the guest's last calls or effect met a transient failure, or have not returned.
+    is_last_transient: bool,
+    /// Counts the guest's effects, and the groups of calls that it has made at once.
+    step: u32,
+    /// The last step that failed with each code.
+    failed_in: Vec<(Code, u32)>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    call: RecordedCall,
+    /// The callee's own record.
+    nested: Vec<RecordedCall>,
+    is_matched: bool,
+    /// While the call is under way: its state before it left.
+    before: Option<CallState>,
+    /// The step in which this attempt has made the call.
+    step: Option<u32>,
+    /// Its failure in this attempt, unless the callee has committed.
+    failure: Option<Arc<RecordedError>>,
+}
+
+/// What becomes of a writing call.
+#[derive(Debug)]
+pub enum Step {
+    /// The guest gets this, and nothing is sent.
+    Answer(Result<Vec<u8>, CallFailure>),
+    /// Send the call under this ID with this record, and give its result to [`Replay::end`].
+    Send(CallId, Arc<CallRecord>),
+}
+
+impl Replay {
+    /// Begins an attempt.
+    pub fn new(record: &CallRecord) -> Replay {
+        let mut entries: Vec<Entry> = Vec::new();
+        for call in record.calls.iter().filter(|_| Rule::FollowRecord.holds()) {
+            match (entries.last_mut(), call.depth.checked_sub(1)) {
+                (Some(parent), Some(depth)) => parent.nested.push(RecordedCall { depth, ..call.clone() }),
+                _ => entries.push(Entry::new(call.clone(), false)),
+            }
+        }
+        Replay {
+            is_forced: record.is_forced,
+            by_id: entries.iter().map(|entry| entry.call.id).zip(0..).collect(),
+            unmatched: entries.iter().filter(|entry| entry.has_effect()).count(),
+            reply_bytes: record.calls.iter().map(RecordedCall::reply_bytes).sum(),
+            entries,
+            stop: None,
+            transient: Vec::new(),
+            is_last_transient: false,
+            step: 0,
+            failed_in: Vec::new(),
+        }
+    }
+
+    /// Announces the calls that the guest makes at once, before [`Replay::begin`] for any of them: their order is free.
+    pub fn announce(&mut self, calls: impl IntoIterator<Item = CallId>) {
+        self.is_last_transient = true;
+        for index in calls.into_iter().filter_map(|id| self.by_id.get(&id)) {
+            let entry = &mut self.entries[*index];
+            let is_first = !std::mem::replace(&mut entry.is_matched, true);
+            self.unmatched -= usize::from(is_first && entry.has_effect());
+        }
+    }
+
+    /// Decides about a writing call. `window` is how long its callee stores replies.
+    pub fn begin(
+        &mut self,
+        id: CallId,
+        (callee, method): (&GrainName, &Arc<str>),
+        window: Window,
+        now_ms: u64,
+    ) -> Step {
+        if let Some(why) = self.objection(id, (callee, method), window, now_ms) {
+            self.stop.get_or_insert(why);
+        }
+        if let Some(why) = &self.stop {
+            return Step::Answer(Err(CallFailure::before(Code::PartlyApplied, why.clone())));
+        }
+        let index = *self.by_id.entry(id).or_insert_with(|| {
+            let call = RecordedCall {
+                id,
+                depth: 0,
+                callee: callee.clone(),
+                method: method.clone(),
+                repeats: 0,
+                state: CallState::Open,
+                handled: None,
+            };
+            self.entries.push(Entry::new(call, true));
+            self.entries.len() - 1
+        });
+        let entry = &mut self.entries[index];
+        entry.step = Some(self.step);
+        if let Some(handled) = &entry.call.handled {
+            let committed = match entry.call.state {
+                CallState::InDoubt(_) => Committed::Unknown,
+                _ => Committed::No,
+            };
+            return Step::Answer(Err(replayed(handled, committed)));
+        }
+        let since_ms = match &entry.call.state {
+            CallState::Open | CallState::Overflow => now_ms,
+            CallState::InDoubt(since_ms) => *since_ms,
+            CallState::Returned(Some(reply)) => return Step::Answer(Ok(reply.to_vec())),
+            CallState::Returned(None) => return Step::Answer(Err(reply_not_kept())),
+            CallState::Failed(failed) => return Step::Answer(Err(replayed(failed, Committed::Yes))),
+        };
+        // If the turn is cut off while it waits, the call stays in doubt.
+        entry.before = Some(std::mem::replace(&mut entry.call.state, CallState::InDoubt(since_ms)));
+        let record = CallRecord {
+            calls: entry.nested.clone(),
+            is_forced: self.is_forced,
+        };
+        Step::Send(sent_id(id, entry.call.repeats), Arc::new(record))
+    }
+
+    /// Records the result of a call that [`Replay::begin`] has sent.
+    pub fn end(&mut self, id: CallId, result: &Result<Vec<u8>, CallFailure>) {
+        let Some(entry) = self.by_id.get(&id).map(|index| &mut self.entries[*index]) else {
+            return;
+        };
+        let Some(before) = entry.before.take() else {
+            return;
+        };
+        let failure = match result {
+            Err(failure) if failure.committed != Committed::Yes => failure,
+            committed => {
+                // The guest may have repeated the call within this attempt.
+                (entry.nested, entry.failure) = (Vec::new(), None);
+                let room = RECORD_REPLY_LIMIT.saturating_sub(self.reply_bytes).max(SMALL_REPLY);
+                entry.call.state = committed_state(committed, room);
+                self.reply_bytes += entry.call.reply_bytes();
+                return;
+            }
+        };
+        let is_unknown = failure.committed == Committed::Unknown;
+        entry.failure = Some(recorded(failure));
+        match failure.aftermath.as_deref() {
+            Some(Aftermath::Undone(verdict, nested)) => {
+                entry.nested.clone_from(nested);
+                // A doubt outlasts this: the run whose reply was lost may have made calls that this one did not reach.
+                if !is_unknown {
+                    entry.call.state = before;
+                }
+                if *verdict == Verdict::PartlyApplied {
+                    self.stop.get_or_insert_with(|| failure.detail.clone());
+                }
+            }
+            None if is_unknown => {}
+            Some(Aftermath::NotRun) | None => entry.call.state = before,
+        }
+    }
+
+    /// Notes the failures, as the guest sees them, of the calls that it made at once or of one effect.
+    pub fn observe<'a>(&mut self, failures: impl IntoIterator<Item = &'a CallFailure>) {
+        self.is_last_transient = false;
+        for failure in failures {
+            self.failed_in.retain(|(code, _)| *code != failure.code);
+            self.failed_in.push((failure.code, self.step));
+            self.is_last_transient |= is_transient(failure);
+            if is_transient(failure) && !self.transient.contains(&failure.code) {
+                self.transient.push(failure.code);
+            }
+        }
+        self.step = self.step.saturating_add(1);
+    }
+
+    /// Decides whether the turn commits. If not, its failure carries the record and the [`Verdict`].
+    ///
+    /// `cause` is the code of the failed call or effect to which the guest attributes its error.
+    pub fn conclude(&self, end: TurnEnd, cause: Option<Code>, retry_for: Window) -> TurnEnd {
+        let transient = Verdict::Transient(retry_for.as_millis());
+        // The guest names only a code, which is taken to mean the last failure with that code.
+        let blamed = self.failed_in.iter().find(|(code, _)| Some(*code) == cause);
+        let blamed = blamed.map(|(_, step)| *step);
+        // It has passed on a failure that seemed handled, so the next attempt makes that call again.
+        let is_replayed = |entry: &Entry| entry.step == blamed && entry.call.handled.is_some();
+        let by_cause = match cause {
+            Some(_) if blamed.is_some() && self.entries.iter().any(is_replayed) => transient,
+            Some(code) if self.transient.contains(&code) => transient,
+            _ => Verdict::Final,
+        };
+        let (failure, verdict, is_usable) = match end {
+            TurnEnd::Done(outcome) => match self.undoing(&outcome, cause) {
+                Some(failure) if failure.code == Code::PartlyApplied => (failure, Verdict::PartlyApplied, true),
+                Some(failure) => (failure, by_cause, true),
+                None => return TurnEnd::Done(outcome),
+            },
+            TurnEnd::Refused(_) => return end,
+            TurnEnd::Undone(failure) => (failure, by_cause, true),
+            // The host lacks memory, which is no fault of the message.
+            TurnEnd::Failed(failure) if failure.code == Code::Overloaded => {
+                (failure, Verdict::Transient(u64::MAX), false)
+            }
+            TurnEnd::Failed(failure) if self.is_last_transient => (failure, transient, false),
+            TurnEnd::Failed(failure) => (failure, Verdict::Trap, false),
+        };
+        let (failure, verdict) = match &self.stop {
+            Some(why) => (
+                CallFailure::before(Code::PartlyApplied, why.clone()),
+                Verdict::PartlyApplied,
+            ),
+            None => (failure, verdict),
+        };
+        let failure = CallFailure {
+            committed: Committed::No,
+            aftermath: Some(Box::new(Aftermath::Undone(verdict, self.calls(blamed)))),
+            ..failure
+        };
+        match is_usable {
+            true => TurnEnd::Undone(failure),
+            false => TurnEnd::Failed(failure),
+        }
+    }
+
+    /// Why a turn that has run to its end must not commit.
+    fn undoing(&self, outcome: &Outcome, cause: Option<Code>) -> Option<CallFailure> {
+        if let Some(why) = &self.stop {
+            return Some(CallFailure::before(Code::PartlyApplied, why.clone()));
+        }
+        if cause.is_some() && Rule::UndoOnFailedCall.holds() {
+            return outcome.clone().into_result().err();
+        }
+        let why = format!("the retry ended without its call of {}", self.first_unmatched()?);
+        Some(CallFailure::before(Code::PartlyApplied, why))
+    }
+
+    /// Why a call must not be sent.
+    fn objection(&self, id: CallId, call: (&GrainName, &Arc<str>), window: Window, now_ms: u64) -> Option<String> {
+        let ((callee, method), window_ms) = (call, window.as_millis());
+        let safe_ms = window_ms - TRANSIT_MS.min(window_ms / 2);
+        let recorded = self.by_id.get(&id).map(|index| &self.entries[*index].call);
+        if recorded.is_some_and(|call| call.handled.is_some()) {
+            return None;
+        }
+        match recorded.map(|call| &call.state) {
+            None => {
+                let missed = self.first_unmatched()?;
+                Some(format!(
+                    "the retry calls `{method}` of `{callee}` before, or instead of, its call of {missed}"
+                ))
+            }
+            Some(CallState::InDoubt(since_ms)) if now_ms.saturating_sub(*since_ms) >= safe_ms => (!self.is_forced
+                && Rule::ExpireDoubts.holds())
+            .then(|| format!("the call of `{method}` of `{callee}` may have taken effect, and its reply has expired")),
+            Some(_) => None,
+        }
+    }
+
+    /// Describes the first call with an effect that this attempt has not made, unless the retry is forced.
+    fn first_unmatched(&self) -> Option<String> {
+        if self.unmatched == 0 || self.is_forced || !Rule::MatchRecord.holds() {
+            return None;
+        }
+        let mut unmatched = self.entries.iter().filter(|entry| !entry.is_matched);
+        let RecordedCall { callee, method, .. } = &unmatched.find(|entry| entry.has_effect())?.call;
+        Some(format!(
+            "`{method}` of `{callee}`, which an earlier attempt has made with other arguments or in another state"
+        ))
+    }
+
+    /// The next record. `blamed` is the step whose failure the guest has passed on.
+    fn calls(&self, blamed: Option<u32>) -> Vec<RecordedCall> {
+        let effects = self.entries.iter().filter(|entry| entry.has_effect());
+        let last_effect = effects.filter_map(|entry| entry.step).max();
+        // A call without an effect is recorded so that it does not count as new when it precedes one that has one.
+        let has_effects = self.entries.iter().any(Entry::has_effect);
+        let mut calls = Vec::new();
+        for entry in &self.entries {
+            let is_repeated = entry.calls().any(|call| call.repeats > 0);
+            if entry.has_effect() || is_repeated || (has_effects && (entry.is_matched || self.unmatched > 0)) {
+                let handled = match entry.step {
+                    Some(_) if entry.step == blamed => None,
+                    Some(_) if entry.step < last_effect && entry.failure.is_some() => entry.failure.clone(),
+                    _ => entry.call.handled.clone(),
+                };
+                calls.push(RecordedCall {
+                    handled,
+                    ..entry.call.clone()
+                });
+                calls.extend(entry.nested.iter().map(|call| RecordedCall {
+                    depth: call.depth.saturating_add(1),
+                    ..call.clone()
+                }));
+            }
+        }
+        trim(&mut calls, RECORD_REPLY_LIMIT);
+        calls
+    }
+}
+
+impl Entry {
+    fn new(call: RecordedCall, is_matched: bool) -> Entry {
+        Entry {
+            call,
+            nested: Vec::new(),
+            is_matched,
+            before: None,
+            step: None,
+            failure: None,
+        }
+    }
+
+    fn calls(&self) -> impl Iterator<Item = &RecordedCall> {
+        [&self.call].into_iter().chain(&self.nested)
+    }
+
+    fn has_effect(&self) -> bool {
+        self.calls().any(RecordedCall::has_effect)
+    }
+}
+
+/// Whether the same call or effect may succeed later. A trap counts, because a deploy or another call can end it.
+fn is_transient(failure: &CallFailure) -> bool {
+    use Code::{Internal, MemoryLimit, Trap, TurnTimeout, UpgradeFailed};
+    match failure.aftermath.as_deref() {
+        Some(Aftermath::Undone(verdict, _)) => matches!(verdict, Verdict::Transient(_) | Verdict::Trap),
+        _ if failure.committed == Committed::Yes => false,
+        _ => {
+            let code = failure.code;
+            code.is_retryable() || matches!(code, Trap | TurnTimeout | MemoryLimit | Internal | UpgradeFailed)
+        }
+    }
+}
+
+/// A repeat needs an ID of its own, or the callee would answer with the error that it has stored.
+fn sent_id(id: CallId, repeats: u32) -> CallId {
+    if repeats == 0 {
+        return id;
+    }
+    let (mut sent, mut hasher) = ([0; 16], blake3::Hasher::new_derive_key("granary 2026 repeat of a call"));
+    hasher.update(&id.0).update(&repeats.to_le_bytes());
+    hasher.finalize_xof().fill(&mut sent);
+    CallId(sent)
+}
+
+fn committed_state(result: &Result<Vec<u8>, CallFailure>, room: usize) -> CallState {
+    match result {
+        Ok(reply) => CallState::Returned((reply.len() <= room).then(|| reply[..].into())),
+        Err(failure) if failure.code == Code::ReplyNotKept => CallState::Returned(None),
+        Err(failure) if failure.detail.len() + failure.error.as_ref().map_or(0, Vec::len) > room => {
+            CallState::Returned(None)
+        }
+        Err(failure) => CallState::Failed(recorded(failure)),
+    }
+}
+
+fn recorded(failure: &CallFailure) -> Arc<RecordedError> {
+    Arc::new(RecordedError {
+        code: failure.code.as_str().into(),
+        detail: failure.detail[..].into(),
+        error: failure.error.as_deref().map(Box::from),
+        status: failure.status.map(u32::from),
+    })
+}
+
+fn replayed(failed: &RecordedError, committed: Committed) -> CallFailure {
+    CallFailure {
+        committed,
+        error: failed.error.as_deref().map(Vec::from),
+        status: failed.status.and_then(|status| status.try_into().ok()),
+        ..CallFailure::before(Code::from_word(&failed.code).unwrap_or(Code::Internal), &*failed.detail)
+    }
+}
+
+fn reply_not_kept() -> CallFailure {
+    let detail = "an earlier attempt has made this call, but its reply was too large to be recorded";
+    CallFailure {
+        committed: Committed::Yes,
+        ..CallFailure::before(Code::ReplyNotKept, detail)
+    }
+}

@@ -1,0 +1,113 @@
+//! Turns that go on after a call has failed.
+
+use super::*;
+use crate::id::{GrainKey, GrainType};
+
+/// Successive attempts of one turn.
+#[derive(Default)]
+struct Attempts {
+    record: CallRecord,
+    /// The calls that have reached their callee and taken effect.
+    paid: Vec<u8>,
+}
+
+type Call<'a> = &'a mut dyn FnMut(u8) -> Result<(), Code>;
+
+impl Attempts {
+    /// Runs `guest`. Each entry of `down` makes that callee refuse one call. Returns `None` if the turn commits.
+    fn run(&mut self, down: &[u8], guest: fn(Call<'_>) -> Result<(), Code>) -> Option<Verdict> {
+        let callee = GrainName::new(GrainType::new("t").unwrap(), GrainKey::new("k").unwrap());
+        let (mut replay, mut down) = (Replay::new(&self.record), down.to_vec());
+        let cause = guest(&mut |number| {
+            let id = CallId([number; 16]);
+            replay.announce([id]);
+            let result = match replay.begin(id, (&callee, &"pay".into()), Window::default(), 0) {
+                Step::Answer(result) => result,
+                Step::Send(..) if down.first() == Some(&number) => {
+                    down.remove(0);
+                    Err(CallFailure::before(Code::MailboxFull, ""))
+                }
+                Step::Send(..) => {
+                    self.paid.push(number);
+                    Ok(Vec::new())
+                }
+            };
+            replay.end(id, &result);
+            replay.observe(result.as_ref().err());
+            result.map(drop).map_err(|failure| failure.code)
+        })
+        .err();
+        let (error, message, status) = (None, String::new(), None);
+        let outcome = cause.map_or(Outcome::Value(Vec::new()), |_| Outcome::GuestError {
+            error,
+            message,
+            status,
+        });
+        let TurnEnd::Undone(failure) = replay.conclude(TurnEnd::Done(outcome), cause, Window::HOUR) else {
+            return None;
+        };
+        let Aftermath::Undone(verdict, calls) = *failure.aftermath.unwrap() else {
+            unreachable!()
+        };
+        self.record.calls = calls;
+        Some(verdict)
+    }
+}
+
+const RETRIED: Option<Verdict> = Some(Verdict::Transient(3_600_000));
+
+fn with_fallback(call: Call<'_>) -> Result<(), Code> {
+    call(1).or_else(|_| call(2))?;
+    call(3)
+}
+
+#[test]
+fn a_retry_takes_the_same_fallback_although_the_first_choice_is_back() {
+    let mut attempts = Attempts::default();
+    assert_eq!(attempts.run(&[1, 3], with_fallback), RETRIED);
+    assert_eq!(attempts.run(&[3], with_fallback), RETRIED);
+    assert_eq!(attempts.run(&[], with_fallback), None);
+    assert_eq!(attempts.paid, [2, 3]);
+}
+
+#[test]
+fn a_retry_takes_the_first_choice_if_the_fallback_has_failed_too() {
+    let mut attempts = Attempts::default();
+    assert_eq!(attempts.run(&[1, 2], with_fallback), RETRIED);
+    assert_eq!(attempts.run(&[], with_fallback), None);
+    assert_eq!(attempts.paid, [1, 3]);
+}
+
+#[test]
+fn a_call_that_succeeded_at_its_second_try_does_not_count_as_failed() {
+    let guest = |call: Call<'_>| {
+        call(1).or_else(|_| call(1)).or_else(|_| call(2))?;
+        call(3).and_then(|()| call(4))
+    };
+    let mut attempts = Attempts::default();
+    assert_eq!(attempts.run(&[1, 4], guest), RETRIED);
+    assert_eq!(attempts.run(&[], guest), None);
+    assert_eq!(attempts.paid, [1, 3, 4]);
+}
+
+#[test]
+fn failures_that_are_passed_on_after_later_calls_are_all_retried() {
+    let guest = |call: Call<'_>| [1, 2, 3].map(call).into_iter().collect();
+    let mut attempts = Attempts::default();
+    assert_eq!(attempts.run(&[1, 3], guest), RETRIED);
+    assert_eq!(attempts.run(&[], guest), RETRIED);
+    assert_eq!(attempts.run(&[], guest), None);
+    assert_eq!(attempts.paid, [2, 3, 1]);
+}
+
+#[test]
+fn small_replies_are_kept_when_a_grain_has_no_room_for_others() {
+    let mut attempts = Attempts::default();
+    attempts.run(&[3], with_fallback);
+    let calls = &mut attempts.record.calls;
+    let sized = |bytes| CallState::Returned(Some(vec![b'1'; bytes].into()));
+    (calls[0].state, calls[1].state) = (sized(SMALL_REPLY), sized(SMALL_REPLY + 1));
+    trim(calls, 0);
+    assert_eq!(calls[0].state, sized(SMALL_REPLY));
+    assert_eq!(calls[1].state, CallState::Returned(None));
+}

@@ -1,0 +1,212 @@
+//! The ledger's rules for a message, schedule or callback that fails: when it is retried, and when it becomes a dead
+//! letter.
+
+use std::sync::Arc;
+
+use super::{Ledger, Origin, Task};
+use crate::api::{CallFailure, Code};
+use crate::system::call_record::{CallRecord, RecordedCall, Verdict, trim};
+use crate::system::edit::Edit;
+use crate::system::effects::{DEAD_LETTER_LIMIT, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
+use crate::system::entries::{DeadLetter, Schedule};
+use crate::system::lanes::backoff_ms;
+use crate::system::retries::{Attempted, Retry, RetryKey};
+
+/// Characters kept of a dead letter's failure.
+const DETAIL_LIMIT: usize = 1024;
+
+impl Ledger {
+    /// Continues a task where its earlier attempts have left it.
+    pub(super) fn resumed(&self, mut task: Task) -> Task {
+        if let Some(retry) = self.retry(&task.origin) {
+            (task.call, task.record) = (retry.attempted.root, Some(retry.attempted.record.clone()));
+        }
+        task
+    }
+
+    /// Whether a task has to wait, because the grain is paused or its last attempt was too recent.
+    pub(crate) fn is_held(&self, task: &Task) -> bool {
+        self.is_paused() || self.retry(&task.origin).is_some_and(|it| it.is_pausing(self.wall_ms))
+    }
+
+    /// Forgets the failed attempts of a task, and returns them.
+    pub(crate) fn end_retry(&mut self, origin: &Origin) -> Option<Arc<Retry>> {
+        let retry = self.retry(origin)?.clone();
+        self.edit(Edit::Retry(origin.key(), None));
+        Some(retry)
+    }
+
+    /// Records a failed attempt, or a dead letter if there is to be no other. Returns whether the task is finished.
+    ///
+    /// `calls` is the attempt's record, if it has run and kept one.
+    pub(crate) fn fail(
+        &mut self,
+        task: &Task,
+        failure: &CallFailure,
+        (verdict, calls): (Verdict, Option<Vec<RecordedCall>>),
+    ) -> bool {
+        let (attempted, now_ms) = (self.attempted(task, calls), self.wall_ms);
+        let traps = self
+            .traps(&task.origin)
+            .saturating_add((verdict == Verdict::Trap).into());
+        let is_final = match verdict {
+            Verdict::Transient(for_ms) => attempted
+                .as_ref()
+                .is_some_and(|attempted| now_ms.saturating_sub(attempted.since_ms) >= for_ms),
+            Verdict::Trap => traps >= TRAP_LIMIT,
+            Verdict::Final | Verdict::PartlyApplied => true,
+        };
+        let state = self.state_mut();
+        let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
+            && state.dead_letter_bytes + task.message.cost() <= OUTBOX_BYTE_LIMIT;
+        let last = letter(task, failure, now_ms);
+        if is_final && has_room {
+            self.skip(&task.origin);
+            self.bury(last, attempted);
+            return true;
+        }
+        // Without room for a dead letter, even a final failure is retried, and it must back off like any other.
+        let traps = traps.saturating_add((is_final && verdict != Verdict::Trap).into());
+        let retry = attempted.map(|attempted| Arc::new(Retry { last, attempted }));
+        let pause_ms = backoff_ms(retry.as_ref().map_or(traps, |retry| retry.attempted.count));
+        let retry_ms = (now_ms + pause_ms).max(retry.as_ref().map_or(0, |retry| retry.not_before_ms()));
+        self.postpone(&task.origin, traps, retry_ms);
+        if retry.is_some() {
+            self.edit(Edit::Retry(task.origin.key(), retry));
+        }
+        false
+    }
+
+    /// The retries that lose their message, schedule or request by an edit.
+    pub(super) fn retries_ended_by(&self, edit: &Edit) -> Vec<RetryKey> {
+        let Some(state) = self.state.as_ref().filter(|state| !state.retries.is_empty()) else {
+            return Vec::new();
+        };
+        let (first, last) = match edit {
+            Edit::Mark(sender, Some(mark)) => {
+                let key = |number| RetryKey::Message(sender.clone(), number);
+                (key(0), key(mark.number))
+            }
+            Edit::Schedule(name, _) => (RetryKey::Schedule(name.clone()), RetryKey::Schedule(name.clone())),
+            Edit::Fetch(number, None) => (RetryKey::Fetch(*number), RetryKey::Fetch(*number)),
+            _ => return Vec::new(),
+        };
+        state.retries.range(first..=last).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Ends the retries of something that was cancelled or dropped. Calls that took effect make it a dead letter, since
+    /// the grain itself knows nothing of them.
+    pub(super) fn abandon(&mut self, key: RetryKey) {
+        let Some(retry) = self.state.as_ref().and_then(|state| state.retries.get(&key)).cloned() else {
+            return;
+        };
+        self.edit(Edit::Retry(key, None));
+        if retry.attempted.record.has_effects() {
+            let dead = DeadLetter {
+                code: Code::PartlyApplied.as_str().into(),
+                detail: "it was cancelled between two attempts, after some of its calls had been made".into(),
+                at_ms: self.wall_ms,
+                ..retry.last.clone()
+            };
+            self.bury(dead, Some(retry.attempted.clone()));
+        }
+    }
+
+    pub(super) fn retry(&self, origin: &Origin) -> Option<&Arc<Retry>> {
+        let state = self.state.as_ref().filter(|state| !state.retries.is_empty())?;
+        state.retries.get(&origin.key())
+    }
+
+    /// Adds this attempt to the earlier ones, whose entry it removes. `None` if none of them has kept a record.
+    fn attempted(&mut self, task: &Task, calls: Option<Vec<RecordedCall>>) -> Option<Attempted> {
+        let earlier = self.end_retry(&task.origin).map(|retry| retry.attempted.clone());
+        let record = match calls {
+            None => earlier.as_ref()?.record.clone(),
+            Some(mut calls) => {
+                if self.state_mut().retry_bytes > OUTBOX_BYTE_LIMIT {
+                    trim(&mut calls, 0);
+                }
+                let is_forced = task.record.as_ref().is_some_and(|record| record.is_forced);
+                Arc::new(CallRecord { calls, is_forced })
+            }
+        };
+        let earlier = earlier.filter(|earlier| earlier.count > 0);
+        Some(Attempted {
+            root: task.call,
+            count: earlier.as_ref().map_or(0, |earlier| earlier.count).saturating_add(1),
+            since_ms: earlier.map_or(self.wall_ms, |earlier| earlier.since_ms.min(self.wall_ms)),
+            record,
+        })
+    }
+
+    fn traps(&self, origin: &Origin) -> u32 {
+        match origin {
+            Origin::Message(sender, _) => self.mark(sender).map_or(0, |mark| mark.traps),
+            Origin::Schedule(_, schedule) => schedule.traps,
+            Origin::Fetch(number) => self.callback_traps(*number),
+        }
+    }
+
+    /// Leaves a task pending. Only a schedule needs a time: senders and HTTP clients back off by themselves.
+    fn postpone(&mut self, origin: &Origin, traps: u32, retry_ms: u64) {
+        match origin {
+            // Batches have no gaps, so every earlier message of this sender is done.
+            Origin::Message(sender, number) => self.advance_mark(sender, number - 1, traps),
+            Origin::Schedule(name, schedule) => {
+                let retry = Schedule {
+                    traps,
+                    retry_ms: Some(retry_ms),
+                    ..Schedule::clone(schedule)
+                };
+                self.edit(Edit::Schedule(name.clone(), Some(Arc::new(retry))));
+            }
+            Origin::Fetch(number) => self.set_callback_traps(*number, traps),
+        }
+    }
+
+    /// Consumes a task without its turn.
+    fn skip(&mut self, origin: &Origin) {
+        match origin {
+            Origin::Message(sender, number) => self.advance_mark(sender, *number, 0),
+            Origin::Schedule(name, schedule) => {
+                let next = schedule.advanced(self.wall_ms);
+                self.edit(Edit::Schedule(name.clone(), next.map(Arc::new)));
+            }
+            Origin::Fetch(number) => self.remove_fetch(*number),
+        }
+    }
+
+    fn bury(&mut self, dead: DeadLetter, attempted: Option<Attempted>) {
+        let id = self.next_number();
+        self.edit(Edit::DeadLetter(id, Some(Arc::new(dead))));
+        if attempted.is_some() {
+            self.edit(Edit::DeadCalls(id, attempted));
+        }
+    }
+}
+
+impl Origin {
+    fn key(&self) -> RetryKey {
+        match self {
+            Origin::Message(sender, number) => RetryKey::Message(sender.clone(), *number),
+            Origin::Schedule(name, _) => RetryKey::Schedule(name.clone()),
+            Origin::Fetch(number) => RetryKey::Fetch(*number),
+        }
+    }
+}
+
+fn letter(task: &Task, failure: &CallFailure, at_ms: u64) -> DeadLetter {
+    let (sender, schedule) = match &task.origin {
+        Origin::Message(sender, _) => (Some(sender.grain.clone()), None),
+        Origin::Schedule(name, _) => (None, Some(name.clone())),
+        Origin::Fetch(_) => (None, None),
+    };
+    DeadLetter {
+        message: task.message.clone(),
+        sender,
+        schedule,
+        code: failure.code.as_str().into(),
+        detail: failure.detail.chars().take(DETAIL_LIMIT).collect::<String>().into(),
+        at_ms,
+    }
+}

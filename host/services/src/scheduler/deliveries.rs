@@ -1,0 +1,105 @@
+//! Shows operators the work that is stuck anywhere in the cluster, and lets them pause a grain's deliveries and drop its
+//! pending messages.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use granary_base::clock::wall_millis;
+use granary_cluster::{Handler, RpcResult, rpc};
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainName, GrainType, HostId};
+use granary_core::system::SystemWork;
+use granary_protocol::format_level::FormatLevel;
+use serde::{Deserialize, Serialize};
+
+use super::Scheduler;
+use super::dead_letters::PAGE;
+use crate::local_host::RPC_TIMEOUT;
+
+/// Work that has waited this long is reported. Shorter waits are normal in a fail-over or a burst.
+const OLD_MS: u64 = 60_000;
+/// Backlogs in one report.
+const BACKLOGS: usize = 20;
+
+/// Work that has been waiting for long.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backlog {
+    pub age_ms: u64,
+    /// The type of the grains that have to run it.
+    pub kind: GrainType,
+    /// The sender and the target of messages. `None` for due grains that wait for their type's share of the wake-ups.
+    pub route: Option<(GrainName, GrainName)>,
+}
+
+/// What needs an operator's attention.
+#[derive(Clone, Debug, Default)]
+pub struct StuckWork {
+    /// The number of grains with dead letters, counted up to one page.
+    pub dead_letter_grains: usize,
+    /// Whether there may be more of them.
+    pub has_more: bool,
+    /// The oldest first.
+    pub backlogs: Vec<Backlog>,
+    /// The hosts that have not reported their backlogs.
+    pub silent: Vec<HostId>,
+}
+
+/// Asks for a host's oldest backlogs.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ListBacklogs;
+rpc!(ListBacklogs => Vec<Backlog>, Services(26, 27), since V7);
+
+impl Scheduler {
+    pub async fn stuck_work(self: &Arc<Self>) -> Result<StuckWork, CallFailure> {
+        let backlogs = self.host.gather(self, |_| ListBacklogs, RPC_TIMEOUT);
+        let (grains, (responses, silent)) = tokio::join!(self.dead_letter_grains(None), backlogs);
+        let mut backlogs: Vec<Backlog> = responses.into_iter().flat_map(|(_, backlogs)| backlogs).collect();
+        backlogs.sort_by_key(|backlog| Reverse(backlog.age_ms));
+        backlogs.truncate(BACKLOGS);
+        let grains = grains?.len();
+        Ok(StuckWork {
+            dead_letter_grains: grains.min(PAGE),
+            has_more: grains >= PAGE,
+            backlogs,
+            silent,
+        })
+    }
+
+    /// Pauses or resumes a grain's deliveries. Returns whether they were paused.
+    pub async fn set_paused(&self, grain: &GrainName, is_paused: bool) -> Result<bool, CallFailure> {
+        self.require_editions("pausing a grain's deliveries")?;
+        self.host.calls.system(grain, SystemWork::Pause(is_paused)).await
+    }
+
+    /// Drops the messages in a grain's outbox that are for this method, or all of them. Returns their count.
+    pub async fn drop_messages(&self, grain: &GrainName, method: Option<&str>) -> Result<u64, CallFailure> {
+        self.require_editions("dropping pending messages")?;
+        let work = SystemWork::DropMessages(method.map(Arc::from));
+        let count = self.host.calls.system(grain, work).await?;
+        tracing::warn!(%grain, count, "dropped pending messages on an operator's request");
+        Ok(count)
+    }
+
+    pub(super) fn require_editions(&self, what: &str) -> Result<(), CallFailure> {
+        let level = self.host.parts.format_level();
+        level.require(FormatLevel::EDITIONS, Code::EffectNotAllowed, what)
+    }
+}
+
+impl Handler<ListBacklogs> for Scheduler {
+    async fn handle(self: &Arc<Self>, _: HostId, _: ListBacklogs) -> RpcResult<ListBacklogs> {
+        let messages = self.host.parts.stalls.oldest(BACKLOGS, self.host.now());
+        let messages = messages.into_iter().map(|(age_ms, sender, target)| Backlog {
+            age_ms,
+            kind: target.kind.clone(),
+            route: Some((sender, target)),
+        });
+        let held = self.host.parts.storage.due().lock().held_ms(wall_millis());
+        let wakeups = held.into_iter().map(|(kind, age_ms)| Backlog {
+            age_ms,
+            kind,
+            route: None,
+        });
+        Ok(messages.chain(wakeups).filter(|it| it.age_ms >= OLD_MS).collect())
+    }
+}
