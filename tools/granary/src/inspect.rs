@@ -14,7 +14,7 @@ use ureq::http::Method;
 use crate::address::Address;
 use crate::client::{Client, parse};
 use crate::document::Document;
-use crate::output::{Format, out};
+use crate::output::{Format, counted, out};
 use crate::when::When;
 use crate::workers::when_ready;
 use crate::{Failure, Target, dead_letters, escape, units};
@@ -27,7 +27,7 @@ pub(crate) struct Inspect {
     /// Show the last committed state, as serialized by the guest
     #[arg(long)]
     state: bool,
-    /// Show the grain's schedules, pending messages and dead letters
+    /// Show the grain's schedules, pending messages, retries, HTTP requests and dead letters
     #[arg(long, conflicts_with_all = ["state", "when"])]
     effects: bool,
     #[command(flatten)]
@@ -107,11 +107,39 @@ fn effects(effects: &Effects) -> String {
         let receiver = dead_letters::address(&message.r#type, &message.key);
         lines.push(format!("  {receiver} {} {when}", json!(message.method)));
     }
+    lines.extend(details(effects));
     lines.push(format!("dead letters: {}", effects.dead_letter_count));
     for dead in &effects.dead_letters {
         lines.push(format!("  {}", dead_letters::line(dead)));
     }
     lines.join("\n")
+}
+
+/// The lines about a pause, retries and HTTP requests, if there are any.
+fn details(effects: &Effects) -> Vec<String> {
+    let since = |at_ms: u64| units::span(Duration::from_millis(clock::wall_millis().saturating_sub(at_ms)));
+    let mut lines = Vec::from_iter(
+        effects
+            .paused_since_ms
+            .map(|ms| format!("deliveries: paused for {}", since(ms))),
+    );
+    lines.extend((effects.retry_count > 0).then(|| format!("being retried: {}", effects.retry_count)));
+    for retry in &effects.retries {
+        let origin = dead_letters::origin(retry.sender.as_ref(), retry.schedule.as_deref());
+        let failure = dead_letters::failure(&retry.code, &retry.detail, &retry.calls);
+        let (method, attempts, age) = (
+            json!(retry.method),
+            counted(retry.attempts.into(), "attempt"),
+            since(retry.since_ms),
+        );
+        lines.push(format!("  {method} from {origin}, {attempts} in {age}: {failure}"));
+    }
+    lines.extend((effects.request_count > 0).then(|| format!("HTTP requests: {}", effects.request_count)));
+    for request in &effects.requests {
+        let (origin, callback) = (escape::line(&request.origin), json!(request.callback));
+        lines.push(format!("  {} to {origin}, then {callback}", request.id));
+    }
+    lines
 }
 
 /// A line for each field, also for those that this release does not know.

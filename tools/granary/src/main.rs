@@ -21,6 +21,7 @@ mod completions;
 mod config;
 mod crate_types;
 mod dead_letters;
+mod deliveries;
 mod deploy;
 mod describe;
 mod dev;
@@ -143,6 +144,8 @@ enum Verb {
     Subscribe(streams::Subscribe),
     /// List, retry or drop messages that kept failing
     DeadLetters(dead_letters::DeadLetters),
+    /// Pause or resume a grain's deliveries, or drop its pending messages
+    Deliveries(deliveries::Deliveries),
     /// Measure the throughput and latency of a method
     Bench(bench::Bench),
     /// Run a read method on every grain of a type and aggregate the results
@@ -315,6 +318,7 @@ fn main() -> ExitCode {
         Verb::Watch(watch) => watch.run(),
         Verb::Subscribe(subscribe) => subscribe.run(),
         Verb::DeadLetters(dead_letters) => dead_letters.run(),
+        Verb::Deliveries(deliveries) => deliveries.run(),
         Verb::Bench(bench) => bench.run(),
         Verb::Query(query) => query.run(),
         Verb::Balance(balance) => balance.run(),

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use clap::Args;
 use granary_api::cluster::{BrokenLink, Database, HostStatus, Member, Paused};
+use granary_api::effects::StuckWork;
 use granary_api::modules::{Module, ModuleList};
+use ureq::http::{Method, StatusCode};
 
 use crate::client::Client;
 use crate::document::Document;
 use crate::output::{Format, out};
-use crate::{Failure, Target, ls, units};
+use crate::{Failure, Target, deliveries, ls, units};
 
 /// Show the status of a host, its cluster and the deployed types
 #[derive(Args, Debug)]
@@ -25,7 +27,13 @@ impl Status {
         let client = Client::new(&self.target);
         let mut view: Document<HostStatus> = client.get("/v1/cluster")?;
         let mut list: Document<ModuleList> = client.get("/v1/modules")?;
+        let work = stuck_work(&client);
         if self.format.is_json() {
+            view.json["deliveries"] = work
+                .as_ref()
+                .ok()
+                .and_then(|work| Some(work.as_ref()?.json.clone()))
+                .into();
             view.json["modules"] = list.json["modules"].take();
             out!("{view}");
             return Ok(());
@@ -35,6 +43,10 @@ impl Status {
             view.database.as_ref().map(database).unwrap_or_default(),
             cluster(&view),
             recovery(&view),
+            match work {
+                Ok(work) => work.map(|work| deliveries::lines(&work)).unwrap_or_default(),
+                Err(failure) => vec![format!("cannot check for dead letters and backlogs: {failure}")],
+            },
             list.modules.iter().map(module).collect(),
         ];
         let parts: Vec<String> = parts
@@ -44,6 +56,16 @@ impl Status {
             .collect();
         out!("{}", parts.join("\n\n"));
         Ok(())
+    }
+}
+
+/// `None` if the host is of a release that does not report it. The rest of the status matters most when this fails.
+fn stuck_work(client: &Client) -> Result<Option<Document<StuckWork>>, Failure> {
+    let answer = client.answer(Method::GET, "/v1/deliveries", Vec::new())?;
+    match answer.status {
+        StatusCode::OK => answer.read().map(Some),
+        StatusCode::NOT_FOUND => Ok(None),
+        _ => Err(answer.refusal()),
     }
 }
 

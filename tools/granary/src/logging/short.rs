@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! 12:00:00.007 counter/alice/add 200, 310 us
+//! 12:00:00.007 invoice/7/pay by a message: undone: trap: not ready
 //! 12:00:00.007 counter/alice warn: "too much"
 //! 12:00:00.007 ERROR the disk is full free=0
 //! ```
@@ -14,9 +15,11 @@ use crate::escape::{plain, quoted};
 
 /// The target of the host's record of each request.
 const OF_REQUESTS: &str = "granary_host::http::exchange";
+/// The target of its records of deliveries, and of calls on WebSockets.
+const OF_TURNS: &str = "granary::turn";
 
 /// Levels that show calls and guests' words, and of the host only what goes wrong.
-pub(super) const LEVELS: &str = "warn,granary::guest=trace,granary_host::http::exchange=debug";
+pub(super) const LEVELS: &str = "warn,granary::guest=trace,granary::turn=debug,granary_host::http::exchange=debug";
 
 /// A record's line. `None` for requests that go to no grain: deploys and questions of the command line.
 pub(super) fn line(record: &Record<'_>) -> Option<String> {
@@ -35,6 +38,13 @@ pub(super) fn line(record: &Record<'_>) -> Option<String> {
             let outcome = [word("status"), word("code")].into_iter().flatten();
             let outcome: Vec<&str> = outcome.collect();
             line += &format!(" {}, {} us", outcome.join(" "), word("micros").unwrap_or("?"));
+        }
+        OF_TURNS => {
+            let path: Vec<&str> = ["kind", "key", "method"].into_iter().map_while(word).collect();
+            plain(
+                &format!("{} by {}: {}", path.join("/"), word("by")?, record.message),
+                &mut line,
+            );
         }
         OF_GUESTS => {
             let grain = format!(
@@ -93,6 +103,16 @@ mod tests {
         );
         let deploy = [("path", "/v1/modules/counter"), ("status", "201"), ("micros", "31")];
         assert_eq!(shown(OF_REQUESTS, Level::DEBUG, "request", &deploy), None);
+        let turn = [
+            ("kind", "counter"),
+            ("key", "a"),
+            ("method", "add"),
+            ("by", "a schedule"),
+        ];
+        assert_eq!(
+            shown(OF_TURNS, Level::DEBUG, "undone:\nno", &turn).unwrap(),
+            r"12:00:00.007 counter/a/add by a schedule: undone:\nno"
+        );
         let grain = [("kind", "counter"), ("key", "a")];
         assert_eq!(
             shown(OF_GUESTS, Level::WARN, "too\nmuch", &grain).unwrap(),
