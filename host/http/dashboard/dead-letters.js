@@ -2,6 +2,7 @@
 
 import { askExactly, change } from './api.js';
 import { element, grainLink, show, table } from './dom.js';
+import { failure, method, origin } from './effects.js';
 import * as format from './format.js';
 import { keep } from './live.js';
 
@@ -16,16 +17,16 @@ function row(dead, act) {
   return [
     format.time(dead.at_ms).slice(0, 19),
     grainLink(dead.type, dead.key),
-    element('details', {}, element('summary', {}, dead.method), element('pre', {}, format.pretty(dead.args))),
-    dead.sender ? grainLink(dead.sender.type, dead.sender.key) : `schedule ${dead.schedule}`,
-    element('details', {}, element('summary', {}, dead.code), element('pre', {}, dead.detail)),
+    method(dead),
+    origin(dead),
+    failure(dead),
     [button('Retry', () => act('POST', `${path}/retry?id=${dead.id}`)), ' ', button('Drop', drop)],
   ];
 }
 
 export function render(place, signal) {
   const [list, outcome] = [element('div'), element('p', { role: 'status' })];
-  const hint = 'A message or schedule becomes a dead letter after five traps, or if its method or arguments no longer fit.';
+  const hint = 'Messages, schedules and callbacks that have failed for good. “granary dead-letters retry TYPE --all” retries them in bulk.';
   place.append(element('p', { class: 'hint' }, hint), outcome, list);
   let [cursor, shown] = [null, null];
 
@@ -36,7 +37,7 @@ export function render(place, signal) {
     if (content === shown) return;
     shown = content;
     const turn = (label, to) => element('button', { type: 'button', click: () => report(() => { cursor = to; }) }, label);
-    const rows = page.dead_letters.map((dead) => row(dead, (method, path) => report(() => change(method, path))));
+    const rows = page.dead_letters.map((dead) => row(dead, (verb, path) => report(() => change(verb, path))));
     show(list, table('Dead letters', ['When', 'Grain', 'Method', 'From', 'Failure', 'Actions'], rows, 'No dead letters.'),
       element('p', {}, cursor && turn('First page', null), ' ', page.next && turn('Next page', page.next)));
   }

@@ -1,7 +1,8 @@
-// One grain: what is known of it, its state and history, its last turns, its logs, and a form for each of its methods.
+// One grain: what is known of it, its state, pending work and history, its last turns, its logs, and a form for each of its methods.
 
 import { ask, askExactly, call, Refusal } from './api.js';
 import { element, facts, section, show, table } from './dom.js';
+import { effects } from './effects.js';
 import * as format from './format.js';
 import { history } from './history.js';
 import { keep } from './live.js';
@@ -10,23 +11,26 @@ import { markdown } from './markdown.js';
 import { schemaForm } from './schema-form.js';
 
 const PAUSE = 2000;
+/** Characters of a state that is still read after each change. Serializing a larger one would hold up the grain's calls. */
+const FOLLOWED = 100_000;
 
 export const title = (type, key) => `${type}/${key}`;
 
 export function render(place, signal, type, key) {
   const path = `/v1/grains/${type}/${encodeURIComponent(key)}`;
-  const [status, turns] = [element('div'), element('div')];
+  const [status, turns, pending] = [element('div'), element('div'), element('div')];
   const state = element('pre', { id: 'state', tabindex: '0', role: 'region', 'aria-label': 'State' });
   const refresh = () => saved(path, signal).then((text) => { state.textContent = text; });
   const form = element('div');
   place.append(status,
     section('Call', form),
     section('State', element('p', {}, element('button', { type: 'button', click: refresh }, 'Refresh'),
-      ' The last committed state, as serialized by the grain.'), state),
+      ' The last committed state, as serialized by the grain. It follows new commits unless it is large.'), state),
+    section('Pending work', pending),
     section('History', history(signal, type, key)),
     section('Recent turns', turns),
     section('Log', records(signal, { type, key })));
-  refresh();
+  let [seq, work] = [null, null];
   methods(path, signal, type, refresh).then((made) => form.append(...made));
   keep(PAUSE, signal, async () => {
     const found = await ask(`${path}?turns=true`, signal);
@@ -41,6 +45,13 @@ export function render(place, signal, type, key) {
     ]);
     show(turns, element('p', { class: 'hint' }, 'Turns since activation that changed state, failed or were slow.'),
       table('Recent turns', ['When', 'Method', '#Duration', '#Commit', '#Size', 'Failure'], rows));
+    // Both activate the grain, so they are read only when it has changed.
+    if (found.seq === seq) return;
+    if (state.textContent.length < FOLLOWED) await refresh();
+    const listed = (await askExactly(`${path}?effects=true`, signal)).effects;
+    // Redrawing would close the details that the user has opened.
+    if (format.pretty(listed) !== work) show(pending, effects(listed));
+    [seq, work] = [found.seq, format.pretty(listed)];
   });
 }
 

@@ -1,8 +1,8 @@
 // The first page: what is wrong, how calls do, and the hosts.
 
-import { ask } from './api.js';
+import { ask, Refusal } from './api.js';
 import { line } from './chart.js';
-import { element, facts, section, show, table } from './dom.js';
+import { element, facts, grainLink, section, show, table } from './dom.js';
 import * as format from './format.js';
 import { keep } from './live.js';
 import { ring } from './ring.js';
@@ -67,6 +67,22 @@ function problems(view, activity, modules) {
   return found;
 }
 
+/** Dead letters and old backlogs. The rest of the page matters most when this fails. */
+async function stuckWork(signal) {
+  try {
+    const work = await ask('/v1/deliveries', signal);
+    const grains = `${format.count(work.dead_letter_grains)}${work.more_dead_letter_grains ? ' or more' : ''}`;
+    const dead = work.dead_letter_grains > 0 ? [element('a', { href: '#/dead-letters' }, `Grains with dead letters: ${grains}.`)] : [];
+    const silent = work.silent.length > 0 ? [`Hosts whose backlogs are unknown: ${format.count(work.silent.length)}.`] : [];
+    return [...dead, ...silent, ...work.backlogs.map(({ age_ms: age, type, key, sender }) => (sender
+      ? ['Messages from ', grainLink(sender.type, sender.key), ' to ', grainLink(type, key), ` were due ${format.ago(age)}.`]
+      : `Schedules of ${type} began to run late ${format.ago(age)}.`))];
+  } catch (error) {
+    if (!(error instanceof Refusal)) throw error;
+    return [`Cannot check for dead letters and backlogs: ${error.message}`];
+  }
+}
+
 function archive({ url, recovery_point: newest, recovery_point_age_ms: age, oldest_recovery_point: oldest, gaps, bytes }) {
   return facts([
     ['Archive', url],
@@ -121,12 +137,12 @@ export function render(place, signal) {
   let [before, viewBefore] = [null, null];
   keep(PAUSE, signal, async () => {
     const paths = ['/v1/cluster?http_addresses=true', '/v1/activity?limit=0', '/v1/modules'];
-    const [view, activity, modules] = await Promise.all(paths.map((path) => ask(path, signal)));
+    const [work, view, activity, modules] = await Promise.all([stuckWork(signal), ...paths.map((path) => ask(path, signal))]);
     activity.at = performance.now();
-    const wrong = problems(view, activity, modules);
+    const wrong = [...problems(view, activity, modules), ...work];
     show(parts[0], wrong.length > 0
       ? element('ul', { class: 'problems' }, wrong.map((problem) => element('li', {}, problem)))
-      : element('p', { class: 'fine' }, 'All hosts are healthy and no upgrades are stuck.'), ...(view.archive ? [archive(view.archive)] : []));
+      : element('p', { class: 'fine' }, 'All hosts are healthy, and no upgrades or deliveries are stuck.'), ...(view.archive ? [archive(view.archive)] : []));
     const since = before && between(before, activity);
     before = activity;
     if (since) {

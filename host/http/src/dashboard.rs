@@ -37,6 +37,7 @@ static FILES: &[File] = &files! {
     "main.js"
     "api.js"
     "dom.js"
+    "effects.js"
     "format.js"
     "live.js"
     "markdown.js"

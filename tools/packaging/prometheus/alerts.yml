@@ -132,6 +132,27 @@ groups:
             These grains are still serving on a revision that is not current. GET /v1/modules/TYPE/upgrade lists the reasons. Deploy a fix
             or run `granary rollback TYPE`.
 
+      # Messages, schedules and callbacks
+      - alert: GranaryDeadLetters
+        # On PostgreSQL, the gauge misses the grains that the host has not loaded since it started.
+        expr: >-
+          max by (job, cluster) (granary_dead_letter_grains) > 0
+          or sum by (job, cluster) (increase(granary_dead_letters_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages, schedules or callbacks have become dead letters"
+          description: >-
+            This work was accepted and will not happen. `granary dead-letters` lists it. Fix the cause and run
+            `granary dead-letters retry TYPE --all`, or drop it.
+
+      - alert: GranaryDeliveriesStuck
+        expr: granary_delivery_wait_seconds > 300
+        labels: { severity: warning }
+        annotations:
+          summary: "Messages or schedules on {{ $labels.instance }} have been waiting for {{ $value | humanizeDuration }}"
+          description: >-
+            `granary status` names the grains, and `granary inspect TYPE/KEY --effects` shows what the receiver is retrying and why.
+
       # Cluster
       - alert: GranaryNoQuorum
         expr: increase(granary_http_requests_total{code="no_quorum"}[2m]) > 0

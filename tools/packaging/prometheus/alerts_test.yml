@@ -172,6 +172,7 @@ tests:
   - name: a restored cluster whose bucket is down
     interval: 30s
     input_series:
+      - { series: 'up{job="granary", instance="a", cluster="one"}', values: "1x80" }
       - { series: 'granary_archive_recovery_point_age_seconds{job="granary", instance="a", cluster="one"}', values: "5x10 5+30x70" }
       - { series: 'granary_restore_paused{job="granary", instance="a", cluster="one"}', values: "1x80" }
     promql_expr_test:
@@ -184,4 +185,25 @@ tests:
           - labels: 'ALERTS{alertname="GranaryArchiveBehind", alertstate="firing", job="granary", cluster="one", severity="critical"}'
             value: 1
           - labels: 'ALERTS{alertname="GranaryRestorePaused", alertstate="firing", job="granary", cluster="one", severity="warning"}'
+            value: 1
+
+  - name: messages wait, and then become dead letters
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a", cluster="one"}', values: "1x80" }
+      - { series: 'granary_delivery_wait_seconds{job="granary", instance="a", cluster="one"}', values: "0+30x40 0x40" }
+      - { series: 'granary_dead_letter_grains{job="granary", instance="a", cluster="one"}', values: "0x40 1x40" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDeliveriesStuck", alertstate="firing", job="granary", instance="a", cluster="one", severity="warning"}'
+            value: 1
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDeadLetters", alertstate="firing", job="granary", cluster="one", severity="warning"}'
             value: 1
