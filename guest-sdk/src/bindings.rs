@@ -85,7 +85,14 @@ pub fn call<G: Grain>(
             begin();
             init_hook::prepare::<G>();
         }
-        Ok(instance.call(&context.into(), method, args)?)
+        let reply = instance.call(&context.into(), method, args);
+        reply.map_err(|fault| {
+            let mut fault = types::Fault::from(fault);
+            if G::EDITION >= 2 && !instance.is_made() {
+                fault.kind = types::FaultKind::ActivationFailed;
+            }
+            fault
+        })
     })
 }
 
@@ -198,7 +205,7 @@ macro_rules! __export {
 
             impl $crate::bindings::exports::granary::grain::handler::Guest for Exports {
                 fn describe() -> ::std::vec::Vec<u8> {
-                    <$grain as $crate::Grain>::describe().to_json()
+                    $crate::describe::json::<$grain>()
                 }
 
                 fn call(

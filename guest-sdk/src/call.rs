@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{AnyError, CallError, CalleeError, Context, Grain};
+use crate::{AnyError, CallError, CalleeError, Context, Grain, finite};
 
 /// An untyped call whose arguments are already encoded. Convert it to a [`Call`] to run it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,9 +66,14 @@ impl<T, E> Call<T, E> {
     /// Prepares a call without a typed client. `args` must serialize to a JSON array with one value per parameter, as a
     /// tuple or a `Vec` does. For no arguments, pass `&[(); 0]`, because `()` serializes to `null`.
     ///
-    /// If `args` cannot be serialized, running the call fails with `bad_arguments`.
+    /// If `args` cannot be serialized, running the call fails with `bad_arguments`. With the feature `edition-2`, that
+    /// includes NaN and infinity.
     pub fn new(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized)) -> Self {
-        let call = serde_json::to_vec(args)
+        Self::encoded(grain_type, key, method, finite::to_json(args, finite::PROJECT_EDITION))
+    }
+
+    fn encoded(grain_type: &str, key: &str, method: &str, args: serde_json::Result<Vec<u8>>) -> Self {
+        let call = args
             .map(|args| RawCall {
                 grain_type: grain_type.to_owned(),
                 key: key.to_owned(),
@@ -138,8 +143,9 @@ impl<T: DeserializeOwned, E: CalleeError> CallList for Vec<Call<T, E>> {
     type Replies = Vec<Result<T, CallError<E>>>;
 
     fn run(self, ctx: &Context) -> Self::Replies {
-        let mut replies = invoke_all(ctx, self.into_iter().map(|call| call.call)).into_iter();
-        std::iter::from_fn(|| replies.next().map(read_reply)).collect()
+        let replies = invoke_all(ctx, self.into_iter().map(|call| call.call)).into_iter();
+        ctx.causes
+            .batch(replies.len(), || replies.map(|reply| read_reply(ctx, reply)).collect())
     }
 }
 
@@ -148,7 +154,8 @@ impl<T: DeserializeOwned, E: CalleeError, const N: usize> CallList for [Call<T, 
 
     fn run(self, ctx: &Context) -> Self::Replies {
         let mut replies = invoke_all(ctx, self.into_iter().map(|call| call.call)).into_iter();
-        std::array::from_fn(|_| read_next(&mut replies))
+        ctx.causes
+            .batch(N, || std::array::from_fn(|_| read_next(ctx, &mut replies)))
     }
 }
 
@@ -161,7 +168,7 @@ macro_rules! tuples {
                 let ($($call,)+) = self;
                 let mut replies = invoke_all(ctx, [$($call.call),+]).into_iter();
                 // A tuple's parts are evaluated in the order in which they're written.
-                ($(read_next::<$value, $error>(&mut replies),)+)
+                ctx.causes.batch(replies.len(), || ($(read_next::<$value, $error>(ctx, &mut replies),)+))
             }
         }
     };
@@ -185,13 +192,15 @@ fn invoke_all(ctx: &Context, calls: impl IntoIterator<Item = Result<RawCall, Str
 }
 
 fn read_next<T: DeserializeOwned, E: CalleeError>(
+    ctx: &Context,
     replies: &mut impl Iterator<Item = Reply>,
 ) -> Result<T, CallError<E>> {
-    read_reply(replies.next().unwrap_or_else(|| Ok(Err(no_reply()))))
+    read_reply(ctx, replies.next().unwrap_or_else(|| Ok(Err(no_reply()))))
 }
 
-fn read_reply<T: DeserializeOwned, E: CalleeError>(reply: Reply) -> Result<T, CallError<E>> {
-    Call::<T, E>::read(reply.map_err(CallError::bad_arguments)?)
+fn read_reply<T: DeserializeOwned, E: CalleeError>(ctx: &Context, reply: Reply) -> Result<T, CallError<E>> {
+    ctx.causes
+        .call(reply.map_err(CallError::bad_arguments).and_then(Call::<T, E>::read))
 }
 
 /// For a missing reply: a host that gives fewer replies than it got calls must not make the guest panic.
@@ -207,6 +216,7 @@ fn no_reply() -> Failure {
 #[derive(Debug, Clone)]
 pub struct CallTo {
     grain_type: &'static str,
+    edition: u32,
     key: String,
 }
 
@@ -215,12 +225,13 @@ impl CallTo {
     pub fn new<G: Grain>(key: String) -> Self {
         Self {
             grain_type: G::NAME,
+            edition: G::EDITION,
             key,
         }
     }
 
     /// A call of one method.
     pub fn call<T, E>(&self, method: &str, args: &impl Serialize) -> Call<T, E> {
-        Call::new(self.grain_type, &self.key, method, args)
+        Call::encoded(self.grain_type, &self.key, method, finite::to_json(args, self.edition))
     }
 }

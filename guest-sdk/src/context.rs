@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::SystemTime;
 
 use crate::call::Failure;
+use crate::cause::Causes;
 use crate::id_counter::IdCounter;
 use crate::{AnyError, Call, CallError, CallList, CalleeError, Grain, RawCall};
 use serde::de::DeserializeOwned;
@@ -51,6 +52,7 @@ pub struct Context {
     request_id: String,
     pub(crate) link: outside::Link,
     pub(crate) ids: IdCounter,
+    pub(crate) causes: Causes,
     /// The name of the type whose turn this is, once the turn has begun.
     pub(crate) grain_type: OnceLock<&'static str>,
 }
@@ -62,6 +64,7 @@ impl Context {
             request_id,
             link,
             ids: IdCounter::new(),
+            causes: Causes::default(),
             grain_type: OnceLock::new(),
         }
     }
@@ -164,7 +167,7 @@ impl Context {
     /// [`CallError::Guest`] if the callee returns an application error, and [`CallError::Failed`] for any other
     /// failure.
     pub fn run<T: DeserializeOwned, E: CalleeError>(&self, call: Call<T, E>) -> Result<T, CallError<E>> {
-        call.run(self)
+        self.causes.call(call.run(self))
     }
 
     /// Calls a grain without a typed client. `args` is a JSON array in parameter order, and the result is JSON too.
@@ -185,13 +188,13 @@ impl Context {
         method: &str,
         args: &[u8],
     ) -> Result<Vec<u8>, CallError<AnyError>> {
-        self.invoke(RawCall {
+        let reply = self.invoke(RawCall {
             grain_type: grain_type.to_owned(),
             key: key.to_owned(),
             method: method.to_owned(),
             args: args.to_vec(),
-        })
-        .map_err(|failure| failure.read())
+        });
+        self.causes.call(reply.map_err(Failure::read))
     }
 
     pub(crate) fn invoke(&self, call: RawCall) -> Result<Vec<u8>, Failure> {

@@ -27,6 +27,48 @@ use serde::Serialize;
 
 use crate::{CalleeError, Durability, Grain, Placement};
 
+/// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with [`Grain::EDITION`] and
+/// [`Grain::RETRY_FOR`] from edition 2 on.
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// # use granary_sdk::serde_json::{self, Value};
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Ledger;
+/// #[grain(edition = 2, retry_for = "24h")]
+/// impl Ledger {
+///     pub fn book(&mut self) {}
+/// }
+///
+/// let json: Value = serde_json::from_slice(&granary_sdk::describe::json::<Ledger>()).unwrap();
+/// assert_eq!(json["edition"], 2);
+/// assert_eq!(json["retry_for"], "24h");
+/// ```
+///
+/// # Panics
+/// Never, because every part of a description can be represented in JSON.
+pub fn json<G: Grain>() -> Vec<u8> {
+    // `Description` cannot get more fields: programs may construct it or destructure it exhaustively.
+    #[derive(Serialize)]
+    struct WithEdition {
+        edition: u32,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        retry_for: Option<&'static str>,
+        #[serde(flatten)]
+        description: Description,
+    }
+
+    if G::EDITION < 2 {
+        return G::describe().to_json();
+    }
+    let described = WithEdition {
+        edition: G::EDITION,
+        retry_for: G::RETRY_FOR,
+        description: G::describe(),
+    };
+    serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
+}
+
 /// The description of a grain type, as returned by [`Grain::describe`].
 #[derive(Debug, Clone, Serialize)]
 pub struct Description {
@@ -150,7 +192,7 @@ impl Description {
         }
     }
 
-    /// Serializes the description as UTF-8 JSON.
+    /// Serializes the description as UTF-8 JSON. [`json`] also includes the type's edition.
     ///
     /// # Panics
     /// Never, because every part of a description can be represented in JSON.

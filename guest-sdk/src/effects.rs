@@ -1,7 +1,8 @@
 //! One-way messages, schedules, outgoing HTTP requests and events.
 //!
 //! **An effect is part of its turn's commit**, so it happens if and only if the turn's state change does. A panic
-//! discards the turn's effects. Returning `Err` keeps them, as it keeps the state.
+//! discards the turn's effects. Returning `Err` keeps them [whenever it keeps the
+//! state](#failures-of-the-receiving-method).
 //!
 //! | To | Use |
 //! |---|---|
@@ -61,9 +62,24 @@
 //!
 //! # Failures of the receiving method
 //!
-//! No caller waits for a method that runs as a message, schedule or callback, so its `Err` is discarded. If it panics,
-//! the turn is rolled back and the host retries it. After five panics it becomes a dead letter, which an operator can
-//! retry. So panic, instead of returning `Err`, when such a method cannot finish its work.
+//! No caller waits for a **delivery**: a method that runs as a message, schedule or callback. In
+//! [edition 2](crate#editions), use `?` on its calls and effects. The host acts on the
+//! [cause](crate::GrainError#the-cause-of-an-error) of the error:
+//!
+//! | The delivery ends with | The turn | Then |
+//! |---|---|---|
+//! | A transient failure, such as `overloaded` or a callee's `trap` | Rolled back | Retried for an hour, or `retry_for` |
+//! | A final failure, such as `bad_schedule` or a callee's own error | Rolled back | A dead letter |
+//! | An error of `activate`'s own | Rolled back | A dead letter |
+//! | An error of the method's own | Committed | Logged and counted |
+//! | A panic | Rolled back | Tried five times; like a transient failure if it directly follows one |
+//!
+//! A delivery that runs out of retries becomes a dead letter too, which an operator can retry. Later messages of the
+//! same sender wait during the retries. A retry does not repeat the calls that took effect: it gets their recorded
+//! replies. It must make those calls again, with the same arguments and before any other writing call, or it becomes a
+//! dead letter with the code `partly_applied`.
+//!
+//! In edition 1, every `Err` commits and is only logged. Panic instead when a delivery cannot finish its work.
 
 mod error;
 mod events;

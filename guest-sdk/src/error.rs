@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{Fault, describe};
+use crate::{Fault, describe, finite};
 
 /// An application error that a grain's method returns. Derive it for your own type, or use `String`.
 ///
@@ -35,8 +35,8 @@ use crate::{Fault, describe};
 /// An HTTP client gets the code `guest_error` with the error as JSON, and status 422 or the variant's `#[status]`. A
 /// calling grain gets [`CallError::Guest`]. The variant's doc comment is the error message.
 ///
-/// **Returning an error does not roll back the turn.** Validate before you change the state, or panic to discard the
-/// changes.
+/// **Returning an error of the method's own does not roll back the turn.** Validate before you change the state, or
+/// panic to discard the changes.
 ///
 /// # Propagating failed calls
 ///
@@ -48,6 +48,56 @@ use crate::{Fault, describe};
 ///
 /// Outside a `#[grain]` block and inside macro arguments, a callee with a different error type needs
 /// `.map_err(<CallError>::from)?`.
+///
+/// # The cause of an error
+///
+/// In [edition 2](crate#editions), a message, schedule or callback is rolled back if its error was *caused* by a failed
+/// call or effect, and so is every turn of an edition 2 grain that it calls. The error's type does not matter. An error
+/// has a cause in these cases:
+///
+/// - It is a [`CallError`] or an [`EffectError`](crate::effects::EffectError), or wraps one in a `#[from]` variant.
+/// - Its message or value contains the message of one of the turn's last 64 failures.
+/// - The turn's latest call or effect failed, and the method did not handle that failure. For [`Context::all`], this is
+///   the first failure among its calls.
+///
+/// To handle a failure and return an error of your own, write out `Err(..)`, without the failure in it, in a function
+/// of the `#[grain]` block that takes the context:
+///
+/// ```
+/// # use granary_sdk::prelude::*;
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Stock;
+/// # #[grain]
+/// # impl Stock {
+/// #     pub fn reserve(&mut self) -> Result<(), String> { Err("sold out".into()) }
+/// # }
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # pub struct Order { rejections: u32 }
+/// #[grain(edition = 2)]
+/// impl Order {
+///     pub fn place(&mut self, ctx: &Context) -> Result<(), String> {
+///         match ctx.grain::<Stock>("tea").reserve() {
+///             // Handled: this is the method's own error, and the turn commits.
+///             Err(CallError::Guest(_)) => {
+///                 self.rejections += 1;
+///                 Err("rejected".into())
+///             }
+///             // Caused by the failed call: a message is rolled back and retried.
+///             other => other.map_err(|_| "the stock is unavailable".into()),
+///         }
+///     }
+/// }
+/// # let host = granary_sdk::testing::Host::new().with::<Order>().with::<Stock>();
+/// # host.outside().send::<Order>("1").place().unwrap();
+/// # host.settle();
+/// # assert_eq!(host.state("1", |order: &Order| order.rejections), Some(1));
+/// # assert_eq!(host.take_failures()[0].message, "rejected");
+/// ```
+///
+/// A later call or effect that succeeds also handles a failure. If you return a failure after that, keep its message in
+/// your error.
+///
+/// [`Context::all`]: crate::Context::all
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a valid grain error type",
     label = "expected `Result<T, E>` where `E` is a `GrainError`, `CallError` or `String`",
@@ -91,6 +141,12 @@ pub trait MethodError {
 
     #[doc(hidden)]
     fn fault(&self) -> Fault;
+
+    /// Fails if the error contains NaN or infinity.
+    #[doc(hidden)]
+    fn check_floats(&self) -> serde_json::Result<()> {
+        Ok(())
+    }
 }
 
 impl<E: GrainError> MethodError for E {
@@ -98,6 +154,10 @@ impl<E: GrainError> MethodError for E {
 
     fn fault(&self) -> Fault {
         self.as_fault()
+    }
+
+    fn check_floats(&self) -> serde_json::Result<()> {
+        finite::check(self)
     }
 }
 
@@ -275,7 +335,9 @@ impl<E> CallError<E> {
     /// Returns whether the callee's turn was committed, taking all attempts of the call into account.
     ///
     /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
-    /// failure of a call that it made.
+    /// failure of a call that it made. In edition 2, two kinds of [`CallError::Guest`] give [`Committed::Yes`] although
+    /// the callee was rolled back: the error of its `activate`, and an error [with a
+    /// cause](GrainError#the-cause-of-an-error) below a message, schedule or callback.
     pub fn committed(&self) -> Committed {
         match self {
             Self::Guest(_) => Committed::Yes,

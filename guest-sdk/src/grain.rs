@@ -92,6 +92,35 @@ pub trait Grain: Sized + 'static {
     const PLACEMENT: Placement = Placement::Primary;
     /// How long replies are cached for retries, such as `24h`; `None` for the host's default.
     const IDEMPOTENCY_WINDOW: Option<&'static str> = None;
+    /// The type's [edition](crate#editions): 1 or 2.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Ledger;
+    /// #[grain(edition = 2)]
+    /// impl Ledger {
+    ///     pub fn book(&mut self) {}
+    /// }
+    ///
+    /// assert_eq!(Ledger::EDITION, 2);
+    /// ```
+    const EDITION: u32 = 1;
+    /// How long a message, schedule or callback is retried after a transient failure; `None` for one hour. Requires
+    /// edition 2.
+    ///
+    /// ```
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Ledger;
+    /// #[grain(edition = 2, retry_for = "24h")]
+    /// impl Ledger {
+    ///     pub fn book(&mut self) {}
+    /// }
+    ///
+    /// assert_eq!(Ledger::RETRY_FOR, Some("24h"));
+    /// ```
+    const RETRY_FOR: Option<&'static str> = None;
     /// Whether each call runs in a fresh instance, whose changes are discarded.
     const STATELESS: bool = false;
     /// Whether an upgrade to this type fails if it would drop data that [`DROPS`](Self::DROPS) does not name.

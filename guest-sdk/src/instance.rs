@@ -58,10 +58,10 @@ impl<G: Grain> Instance<G> {
         ctx.grain_type.get_or_init(|| G::NAME);
         let state = match &mut self.state {
             Some(state) => state,
-            none => none.insert(G::activate_first(ctx)?),
+            none => none.insert(with_cause::<G, _>(ctx, || G::activate_first(ctx))?),
         };
         ctx.ids.begin_method();
-        state.dispatch(ctx, method, args)
+        with_cause::<G, _>(ctx, || state.dispatch(ctx, method, args))
     }
 
     /// The state as JSON, for a revision that reads nothing else; empty when there is none.
@@ -116,6 +116,15 @@ impl<G: Grain> Instance<G> {
     pub fn check(&self) -> Result<(), Fault> {
         self.state.as_ref().map_or(Ok(()), G::check_loaded)
     }
+}
+
+/// Runs `activate` or a method. In edition 2, its error gets the code of the failed call or effect that caused it.
+fn with_cause<G: Grain, T>(ctx: &Context, run: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
+    if G::EDITION < 2 {
+        return run();
+    }
+    ctx.causes.start();
+    run().map_err(|fault| ctx.causes.attribute(fault))
 }
 
 /// Runs the type's init hook once in a process, because native tests share their statics.

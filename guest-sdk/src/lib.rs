@@ -68,7 +68,8 @@
 //! | Returns `Err` | **Committed** | `guest_error`, with the error as JSON |
 //! | Panics | Rolled back | `trap`, with the panic message |
 //!
-//! Returning an error does not roll back the turn, so validate before you change the state.
+//! Returning an error does not roll back the turn, so validate before you change the state. The exception is a
+//! [message, schedule or callback](effects#failures-of-the-receiving-method) whose call or effect failed.
 //!
 //! # Calling other grains
 //!
@@ -159,9 +160,24 @@
 //! [`testing::Host`] runs grains natively under `cargo test`, with virtual time, injected failures and reproducible
 //! interleavings. To test the compiled module on a real host, use the `granary-testkit` crate.
 //!
+//! # Editions
+//!
+//! An edition holds the changes of behaviour that existing programs must opt into. The feature `edition-2` selects
+//! edition 2 for a project, and `granary new` enables it. `#[grain(edition = 1)]` or `#[grain(edition = 2)]` overrides
+//! it for one type.
+//!
+//! | | Edition 1 | Edition 2 |
+//! |---|---|---|
+//! | A message, schedule or callback returns a failed call or effect | Committed | [Rolled back](effects#failures-of-the-receiving-method) |
+//! | `activate` fails | Its effects commit | Rolled back |
+//! | NaN or infinity in a result or an error | Becomes `null` | `trap` |
+//! | NaN or infinity in an argument, event or request body | Becomes `null` | The call or effect fails |
+//! | A message, schedule or callback fails in a unit test | Ignored | [Fails the test](testing::Host::take_failures) |
+//!
 //! # Feature flags
 //!
-//! Each feature allows another crate's types in arguments, results, errors and states. None is enabled by default.
+//! No feature is enabled by default. `edition-2` selects the [edition](#editions). Each of the others allows another
+//! crate's types in arguments, results, errors and states.
 //!
 //! | Feature | Types |
 //! |---|---|
@@ -184,6 +200,7 @@ mod attributes;
 pub mod bindings;
 mod bytes;
 mod call;
+mod cause;
 mod context;
 pub mod describe;
 mod drops;
@@ -192,6 +209,7 @@ mod error;
 mod fault;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 mod features;
+mod finite;
 mod form;
 mod grain;
 mod id_counter;
@@ -248,7 +266,8 @@ pub use attributes::{callback, check, internal, on_join, on_leave, topic, users}
 ///
 /// The type must implement `Serialize` and `Deserialize`. A new grain's state comes from `activate` if the block
 /// defines it, and otherwise from `Default`. `activate` can also return `Result<Self, E>`: the caller then gets the
-/// error, and the next call tries again.
+/// error, and the next call tries again. In [edition 2](crate#editions), the effects of a failed `activate` are
+/// discarded.
 ///
 /// The macro implements [`Grain`] and generates the typed client that [`Context::grain`] returns. To make a module of
 /// the type, [`export!`] it.
@@ -392,6 +411,7 @@ pub mod prelude {
 pub mod __private {
     pub use crate::args::{Args, Param};
     pub use crate::call::CallTo;
+    pub use crate::cause::own_error;
     pub use crate::describe::{Description, Method};
     pub use crate::effects::sink::{CallbackResult, Sink, is_callback_result};
     pub use crate::error::{guest_error, passed_on};

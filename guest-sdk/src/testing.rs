@@ -25,6 +25,7 @@
 //! | Explore interleavings of concurrent calls | [`seeds`] |
 //! | Inject failures and test retries | [`Host::fail_next`], [`Host::idempotent`] |
 //! | Deliver messages and run schedules | [`Host::settle`], [`Host::advance`] |
+//! | Expect a message, schedule or callback to fail | [`Host::take_failures`], [`Host::dead_letters`] |
 //! | Respond to HTTP requests | [`Host::respond`] |
 //! | Check events and logs | [`Host::take_events`], [`take_logs`] |
 //! | Act as an end user | [`Host::user`], [`Host::join`] |
@@ -52,9 +53,10 @@ mod schedule;
 mod seeds;
 mod stuck;
 mod turn;
+mod undo;
 mod users;
 
-pub use effects::DeadLetter;
+pub use effects::{DeadLetter, DeliveryOutcome, FailedDelivery};
 pub use fail::Fail;
 pub use host::Host;
 pub use link::{Transport, connect};

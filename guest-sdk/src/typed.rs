@@ -73,6 +73,11 @@ impl<T: Serialize> Typed<T> {
         reply::reply(method, value)
     }
 
+    /// As [`reply`](Self::reply), for edition 2.
+    pub fn finite_reply(&self, method: &str, value: &T) -> Result<Vec<u8>, Fault> {
+        reply::finite_reply(method, value)
+    }
+
     /// Prepares a call with these arguments.
     pub fn call<R, E>(&self, to: &CallTo, method: &str, args: &T) -> Call<R, E> {
         to.call(method, args)
@@ -86,6 +91,11 @@ impl<T: Serialize, E: MethodError> Typed<Result<T, E>> {
     /// The method's own error.
     pub fn reply_result(&self, method: &str, result: Result<T, E>) -> Result<Vec<u8>, Fault> {
         reply::reply_result(method, result)
+    }
+
+    /// As [`reply_result`](Self::reply_result), for edition 2.
+    pub fn finite_reply_result(&self, method: &str, result: Result<T, E>) -> Result<Vec<u8>, Fault> {
+        reply::finite_reply_result(method, result)
     }
 }
 
@@ -209,6 +219,14 @@ pub trait Mistaken<T> {
     }
 
     fn reply(&self, _: &str, _: &T) -> Result<Vec<u8>, Fault> {
+        unreachable!("this isn't compiled")
+    }
+
+    fn finite_reply(&self, _: &str, _: &T) -> Result<Vec<u8>, Fault> {
+        unreachable!("this isn't compiled")
+    }
+
+    fn finite_reply_result(&self, _: &str, _: T) -> Result<Vec<u8>, Fault> {
         unreachable!("this isn't compiled")
     }
 

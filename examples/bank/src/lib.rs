@@ -91,7 +91,7 @@ impl Account {
     #[internal]
     pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) {
         let accepted = self.deposit(amount).is_ok();
-        // A panic undoes the deposit, and the host delivers the message again.
+        // If the outbox is full, the panic undoes the deposit and the host retries. In edition 2, so would `?`.
         let sent = ctx.send::<Account>(from).confirm(amount, accepted);
         sent.expect("the confirmation fits into the outbox");
     }

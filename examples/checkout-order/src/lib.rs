@@ -1,8 +1,9 @@
 //! An order: reserves stock, charges a card, and releases the stock if the card is declined or nobody pays.
 //!
 //! Each step commits its new status together with the message, schedule or request that leads to the next one, so a
-//! crash cannot leave an order stuck. Steps that no client waits for use `expect`: a panic undoes the step and the host
-//! retries it, whereas an `Err` would be discarded.
+//! crash cannot leave an order stuck. Steps that no client waits for use `expect`: a panic undoes the step, and the
+//! host retries it or keeps it as a dead letter. In edition 2, `?` on a failed call or effect does the same, but an
+//! error of the method's own, such as `NotConfigured`, would commit and leave the order stuck.
 
 use std::time::Duration;
 

@@ -37,7 +37,7 @@ impl Stock {
         }
         // An untyped message, because the order's crate depends on this one and Cargo allows no cycles.
         let answer: Call<()> = Call::new("checkout-order", &order, "reserved", &[total_cents]);
-        // A panic undoes the reservation, and the host delivers the message again.
+        // If the outbox is full, the panic undoes the reservation and the host retries. In edition 2, so would `?`.
         ctx.send_call(answer, Duration::ZERO)
             .expect("the order can be answered");
     }

@@ -38,6 +38,9 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     let implementation = implementation(&grain, mistakes.any());
     let mistakes = mistakes.all().map(Error::into_compile_error);
     let mut block = grain.block.clone();
+    if grain.options.edition >= 2 {
+        crate::own_errors::mark(&mut block);
+    }
     crate::propagate::rewrite(&mut block);
     let client = client::expand(&grain);
     let effects = effects::expand(&grain);
@@ -92,6 +95,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let window = grain.options.idempotency_window.as_ref().map(|window| {
         quote!(const IDEMPOTENCY_WINDOW: ::core::option::Option<&'static str> = ::core::option::Option::Some(#window);)
     });
+    let edition = edition(&grain.options);
     let init = grain.options.init.as_ref().map(|path| {
         quote_spanned!(path.span()=> const INIT_HOOK: ::core::option::Option<fn()> = ::core::option::Option::Some(#path);)
     });
@@ -109,6 +113,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             const DURABILITY: ::granary_sdk::Durability = ::granary_sdk::Durability::#durability;
             const PLACEMENT: ::granary_sdk::Placement = ::granary_sdk::Placement::#placement;
             #window
+            #edition
             #stateless
             #init
 
@@ -133,6 +138,15 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             #acts
         }
     }
+}
+
+/// The constants of `Grain` whose defaults are those of edition 1.
+fn edition(options: &Options) -> Option<TokenStream> {
+    let edition = options.edition;
+    let retry_for = options.retry_for.as_ref().map(
+        |time| quote!(const RETRY_FOR: ::core::option::Option<&'static str> = ::core::option::Option::Some(#time);),
+    );
+    (edition >= 2).then(|| quote!(const EDITION: u32 = #edition; #retry_for))
 }
 
 fn acts(grain: &GrainBlock) -> TokenStream {
@@ -288,7 +302,7 @@ fn migrate(migrate: &Migrate) -> TokenStream {
 }
 
 fn dispatch(grain: &GrainBlock) -> TokenStream {
-    let arms = grain.methods.iter().map(arm);
+    let arms = grain.methods.iter().map(|method| arm(method, grain.options.edition));
     let names = grain.methods.iter().map(|method| {
         let name = method.name();
         let cfgs = &method.cfgs;
@@ -320,7 +334,7 @@ fn dispatch(grain: &GrainBlock) -> TokenStream {
 }
 
 /// One method of the dispatcher: reads the arguments, calls, writes the value.
-fn arm(method: &Method) -> TokenStream {
+fn arm(method: &Method, edition: u32) -> TokenStream {
     let name = method.name();
     let Method { ident, cfgs, .. } = method;
     let params = method.params.iter().map(|param| {
@@ -336,15 +350,19 @@ fn arm(method: &Method) -> TokenStream {
     let mutable = (!method.params.is_empty()).then(|| quote!(mut));
     let call = quote!(Self::#ident(self, #ctx #(#args),*));
     let value = &method.value;
+    let (reply, reply_result) = match edition {
+        1 => (quote!(reply), quote!(reply_result)),
+        _ => (quote!(finite_reply), quote!(finite_reply_result)),
+    };
     let reply = if let Some(error) = &method.error {
         let typed = typed(&parse_quote!(::core::result::Result<#value, #error>));
-        quote!(#typed.reply_result(#name, #call))
+        quote!(#typed.#reply_result(#name, #call))
     } else {
         let typed = typed(value);
         let is_value = quote_spanned!(value.span()=> #typed.is_value(););
         quote! {
             #is_value
-            #typed.reply(#name, &#call)
+            #typed.#reply(#name, &#call)
         }
     };
     quote! {

@@ -14,6 +14,7 @@ mod error;
 mod expand;
 mod log_write;
 mod options;
+mod own_errors;
 mod parse;
 mod presence;
 mod propagate;
@@ -34,6 +35,8 @@ use proc_macro::TokenStream;
 /// | `durability = "relaxed"` | `"committed"` | `"committed"`, `"relaxed"` or `"volatile"` |
 /// | `placement = "random"` | `"primary"` | `"primary"`, `"prefer-local"`, `"random"` or `"balanced"` |
 /// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
+/// | `edition = 2` | 2 with the feature `edition-2`, otherwise 1 | The type's edition, 1 or 2 |
+/// | `retry_for = "24h"` | `"1h"` | Edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
 /// | `stateless` | Off | Run each call in a fresh instance, concurrently, on the host that receives it |
 /// | `init = prepare` | None | Run `fn prepare()` once, to fill statics that all grains share |
 /// | `version = 2` | 1 | The state version |
@@ -42,8 +45,8 @@ use proc_macro::TokenStream;
 /// | `drops("email", "lines.note")` | None | The fields whose data an upgrade is meant to drop |
 /// | `skip_save_check` | Off | Accept a state that fails the previous revision's round-trip check |
 ///
-/// `stateless` can be combined only with `name` and `init`. The `init` function runs when `granary` builds or deploys
-/// the module, and must not use the clock, random numbers, configuration, calls or effects.
+/// `stateless` can be combined only with `name`, `edition` and `init`. The `init` function runs when `granary` builds
+/// or deploys the module, and must not use the clock, random numbers, configuration, calls or effects.
 #[proc_macro_attribute]
 pub fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
     expand::grain(options.into(), block.into()).into()

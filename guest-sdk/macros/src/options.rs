@@ -19,6 +19,8 @@ pub(crate) struct Options {
     /// The variant of `granary_sdk::Placement`.
     pub(crate) placement: &'static str,
     pub(crate) idempotency_window: Option<String>,
+    pub(crate) edition: u32,
+    pub(crate) retry_for: Option<String>,
     pub(crate) stateless: bool,
     pub(crate) init: Option<ExprPath>,
     pub(crate) version: u32,
@@ -86,6 +88,8 @@ impl Default for Options {
             durability: "Committed",
             placement: "Primary",
             idempotency_window: None,
+            edition: if cfg!(feature = "edition-2") { 2 } else { 1 },
+            retry_for: None,
             stateless: false,
             init: None,
             version: 1,
@@ -125,11 +129,25 @@ impl Options {
                 format!("a `stateless` grain has no state, so it cannot use `{option}`"),
             ));
         }
+        if let Some(retry_for) = seen.iter().find(|option| *option == "retry_for") {
+            options.check_retry_for(retry_for)?;
+        }
         if let Some(migrate) = seen.iter().find(|option| *option == "migrate") {
             let has_version = seen.iter().any(|option| option == "version");
             options.check_migrate(migrate, has_version)?;
         }
         Ok(options)
+    }
+
+    fn check_retry_for(&self, option: &Ident) -> Result<()> {
+        let mistake = if self.stateless {
+            "a `stateless` grain receives no messages, so it cannot use `retry_for`"
+        } else if self.edition < 2 {
+            "`retry_for` requires edition 2: enable granary-sdk's feature `edition-2`, or write `edition = 2`"
+        } else {
+            return Ok(());
+        };
+        Err(syn::Error::new(option.span(), mistake))
     }
 
     fn check_migrate(&self, option: &Ident, has_version: bool) -> Result<()> {
@@ -160,7 +178,9 @@ impl Options {
             "name" => self.name = Some(name(&value(meta, NAME)?)?),
             "durability" => self.durability = durability(&value(meta, DURABILITY)?)?,
             "placement" => self.placement = placement(&value(meta, PLACEMENT)?)?,
-            "idempotency_window" => self.idempotency_window = Some(window(&value(meta, WINDOW)?)?),
+            "idempotency_window" => self.idempotency_window = Some(duration(meta, WINDOW)?),
+            "edition" => self.edition = edition(&value(meta, EDITION)?)?,
+            "retry_for" => self.retry_for = Some(duration(meta, RETRY_FOR)?),
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
             "init" => self.init = Some(value(meta, INIT)?),
@@ -180,7 +200,7 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `idempotency_window = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+ \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
 
 const INIT: &str = "`init` must name a function without parameters: `init = prepare`";
 
@@ -232,7 +252,10 @@ fn placement(literal: &LitStr) -> Result<&'static str> {
 const WINDOW: &str =
     "the idempotency window must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
 
-fn window(literal: &LitStr) -> Result<String> {
+const RETRY_FOR: &str = "`retry_for` must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
+
+fn duration(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<String> {
+    let literal: LitStr = value(meta, rule)?;
     let text = literal.value();
     let seconds = |(name, unit): (char, u32)| text.strip_suffix(name)?.parse::<u32>().ok()?.checked_mul(unit);
     match [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)]
@@ -240,7 +263,16 @@ fn window(literal: &LitStr) -> Result<String> {
         .find_map(seconds)
     {
         Some(1..=2_592_000) => Ok(text),
-        _ => Err(syn::Error::new(literal.span(), WINDOW)),
+        _ => Err(syn::Error::new(literal.span(), rule)),
+    }
+}
+
+const EDITION: &str = "the edition must be 1 or 2: `edition = 2`";
+
+fn edition(literal: &LitInt) -> Result<u32> {
+    match literal.base10_parse() {
+        Ok(edition @ (1 | 2)) => Ok(edition),
+        _ => Err(syn::Error::new(literal.span(), EDITION)),
     }
 }
 

@@ -439,9 +439,30 @@ fn a_grain_is_one_known_type() {
 }
 
 #[test]
+fn retry_for_needs_edition_2_and_a_duration() {
+    let block = "impl Counter { pub fn add(&mut self) {} }";
+    refuses("edition = 3", block, "the edition must be 1 or 2: `edition = 2`");
+    refuses(
+        r#"edition = 1, retry_for = "1h""#,
+        block,
+        "`retry_for` requires edition 2: enable granary-sdk's feature `edition-2`, or write `edition = 2`",
+    );
+    refuses(
+        r#"edition = 2, retry_for = "31d""#,
+        block,
+        r#"`retry_for` must be from "1s" to "30d", such as "90s", "10m", "24h" or "7d""#,
+    );
+    refuses(
+        r#"edition = 2, retry_for = "1h", stateless"#,
+        block,
+        "a `stateless` grain receives no messages, so it cannot use `retry_for`",
+    );
+}
+
+#[test]
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
-     `idempotency_window = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+     `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(
         "durability = \"eventual\"",

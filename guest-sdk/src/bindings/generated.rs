@@ -1706,10 +1706,16 @@ pub mod granary {
                 BadArguments,
                 /// The module has no such method. Nothing is committed.
                 UnknownMethod,
-                /// The method returned an application error. The turn is not rolled back: its changes are committed.
+                /// The method returned an application error. The turn's changes are committed, unless the fault has a `code`
+                /// and the host rolls the turn back as for `call-failed`.
                 GuestError,
-                /// The method propagated the failure of a call or an effect. The turn's changes are committed.
+                /// The method propagated the failure of a call or an effect. The turn's changes are committed, with one
+                /// exception in edition 2: the host rolls back a message, schedule or callback, and any turn below one.
                 CallFailed,
+                /// The guest could not initialize the state, so the method did not run. The host rolls back the turn and its
+                /// effects. Callers get `guest_error` if the fault has an `error`, and otherwise its `code`. Only modules of
+                /// edition 2 may return this.
+                ActivationFailed,
             }
             impl ::core::fmt::Debug for FaultKind {
                 fn fmt(
@@ -1729,6 +1735,9 @@ pub mod granary {
                         FaultKind::CallFailed => {
                             f.debug_tuple("FaultKind::CallFailed").finish()
                         }
+                        FaultKind::ActivationFailed => {
+                            f.debug_tuple("FaultKind::ActivationFailed").finish()
+                        }
                     }
                 }
             }
@@ -1743,6 +1752,7 @@ pub mod granary {
                         1 => FaultKind::UnknownMethod,
                         2 => FaultKind::GuestError,
                         3 => FaultKind::CallFailed,
+                        4 => FaultKind::ActivationFailed,
                         _ => panic!("invalid enum discriminant"),
                     }
                 }
@@ -1756,9 +1766,11 @@ pub mod granary {
                 pub message: _rt::String,
                 /// The application error as UTF-8 JSON: the guest's own, or a callee's that it propagates.
                 pub error: ::core::option::Option<_rt::Vec<u8>>,
-                /// For `guest-error`: the HTTP status of the response, from 400 to 599. The default is 422.
+                /// The HTTP status of a response with `error`, from 400 to 599. The default is 422.
                 pub status: ::core::option::Option<u16>,
-                /// For `call-failed`: the error code of the failed call, such as `deadlock`.
+                /// The error code of the failed call or effect that caused this error, such as `deadlock`, or `guest_error` for
+                /// a callee's application error. `call-failed` always has one. In edition 2, `guest-error` and
+                /// `activation-failed` have one unless the error is the guest's own.
                 pub code: ::core::option::Option<_rt::String>,
             }
             impl ::core::fmt::Debug for Fault {
@@ -3054,9 +3066,9 @@ macro_rules! __export_effect_grain_impl {
         =
         "component-type:wit-bindgen:0.61.1:granary:grain@0.1.0:effect-grain:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
-        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1740] = *
+        __WIT_BINDGEN_COMPONENT_TYPE : [u8; 1758] = *
         b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc9\x0c\x01A\x02\x01\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xdb\x0c\x01A\x02\x01\
 A\x1a\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
@@ -3083,21 +3095,21 @@ trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level
 \x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
 \x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
 ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
-context\x03\0\0\x01m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
-ll-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04k\
-ind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\
-\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x02\x03\0\x08\x05fault\x01B\x06\x02\x03\
-\x02\x01\x0b\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\x01\x01@\0\0\x03\x04\0\
-\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x0c\x02\x03\0\x08\x07con\
-text\x01B\x11\x02\x03\x02\x01\x0d\x04\0\x07context\x03\0\0\x02\x03\x02\x01\x0b\x04\
-\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\x05\x01j\x01\x04\x01\
-\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\0\x04call\x01\x07\x01\
-@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07context\x01\x07versio\
-ny\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07context\x01\0\x09\x04\0\x05\
-check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0e\x04\0\x20granary:grai\
-n/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\0\0\0G\x09producers\
-\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61\
-.1";
+context\x03\0\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
+ll-failed\x11activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k\
+{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\
+\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x02\x03\0\x08\x05\
+fault\x01B\x06\x02\x03\x02\x01\x0b\x04\0\x05fault\x03\0\0\x01p}\x01j\x01\x02\x01\
+\x01\x01@\0\0\x03\x04\0\x04save\x01\x04\x04\0\x19granary:grain/exact@0.1.0\x05\x0c\
+\x02\x03\0\x08\x07context\x01B\x11\x02\x03\x02\x01\x0d\x04\0\x07context\x03\0\0\x02\
+\x03\x02\x01\x0b\x04\0\x05fault\x03\0\x02\x01p}\x01@\0\0\x04\x04\0\x08describe\x01\
+\x05\x01j\x01\x04\x01\x03\x01@\x03\x07context\x01\x06methods\x04args\x04\0\x06\x04\
+\0\x04call\x01\x07\x01@\0\0\x06\x04\0\x04save\x01\x08\x01j\0\x01\x03\x01@\x03\x07\
+context\x01\x07versiony\x05state\x04\0\x09\x04\0\x04load\x01\x0a\x01@\x01\x07con\
+text\x01\0\x09\x04\0\x05check\x01\x0b\x04\0\x1bgranary:grain/handler@0.1.0\x05\x0e\
+\x04\0\x20granary:grain/effect-grain@0.1.0\x04\0\x0b\x12\x01\0\x0ceffect-grain\x03\
+\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-\
+bindgen-rust\x060.61.1";
         };
     };
 }
@@ -3110,8 +3122,8 @@ pub use __export_effect_grain_impl as export_world;
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
-pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1495] = *b"\
-\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xb4\x0a\x01A\x02\x01\
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 1513] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xc6\x0a\x01A\x02\x01\
 A\x14\x01B\x0d\x01p}\x01r\x04\x0agrain-types\x03keys\x06methods\x04args\0\x04\0\x04\
 call\x03\0\x01\x01k\0\x01r\x03\x04codes\x07messages\x05error\x03\x04\0\x0acall-e\
 rror\x03\0\x04\x01j\x01\0\x01\x05\x01@\x01\x04call\x02\0\x06\x04\0\x06invoke\x01\
@@ -3138,13 +3150,13 @@ trace\x05debug\x04info\x04warn\x05error\x04\0\x05level\x03\0\0\x01@\x02\x05level
 \x01\x07messages\x01\0\x04\0\x05write\x01\x02\x03\0\x17granary:grain/log@0.1.0\x05\
 \x08\x01B\x03\x01o\x02ww\x01@\x01\x06numbery\0\0\x04\0\x03get\x01\x01\x03\0\x17g\
 ranary:grain/ids@0.1.0\x05\x09\x01B\x0a\x01r\x02\x03keys\x0arequest-ids\x04\0\x07\
-context\x03\0\0\x01m\x04\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
-ll-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k{\x01ks\x01r\x05\x04k\
-ind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\0\x05fault\x03\0\x08\
-\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x04\0@granary:grain/effect-grain-wit\
-h-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-grain-with-all-of-its\
--exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-by\x02\x0dwit-componen\
-t\x070.258.3\x10wit-bindgen-rust\x060.61.1";
+context\x03\0\0\x01m\x05\x0dbad-arguments\x0eunknown-method\x0bguest-error\x0bca\
+ll-failed\x11activation-failed\x04\0\x0afault-kind\x03\0\x02\x01p}\x01k\x04\x01k\
+{\x01ks\x01r\x05\x04kind\x03\x07messages\x05error\x05\x06status\x06\x04code\x07\x04\
+\0\x05fault\x03\0\x08\x03\0\x19granary:grain/types@0.1.0\x05\x0a\x04\0@granary:g\
+rain/effect-grain-with-all-of-its-exports-removed@0.1.0\x04\0\x0b2\x01\0,effect-\
+grain-with-all-of-its-exports-removed\x03\0\0\0G\x09producers\x01\x0cprocessed-b\
+y\x02\x0dwit-component\x070.258.3\x10wit-bindgen-rust\x060.61.1";
 #[inline(never)]
 #[doc(hidden)]
 pub fn __link_custom_section_describing_imports() {

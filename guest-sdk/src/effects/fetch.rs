@@ -30,9 +30,9 @@ impl Sink for Fetch<'_> {
     }
 
     fn record(&self, call: Call<()>) -> Result<RequestId, EffectError> {
-        self.request.check()?;
-        let callback = sink::own(self.ctx, call)?;
-        self.ctx.link.fetch(&self.request, callback).map(RequestId)
+        let callback = self.request.check().and_then(|()| sink::own(self.ctx, call));
+        let id = callback.and_then(|callback| self.ctx.link.fetch(&self.request, callback));
+        self.ctx.causes.effect(id).map(RequestId)
     }
 }
 
@@ -96,7 +96,7 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn cancel_fetch(&self, id: RequestId) -> Result<bool, EffectError> {
-        self.link.cancel_fetch(id.0)
+        self.causes.effect(self.link.cancel_fetch(id.0))
     }
 
     /// Returns the value that `granary config` set under this name for the grain's type.

@@ -55,7 +55,8 @@ impl Context {
     ///
     /// The message is sent once this turn is durable, and takes effect exactly once. Messages from one grain to another
     /// arrive in order. Nothing waits for the recipient, so messages cannot deadlock, and a grain may send to itself.
-    /// The method's return value, or its `Err`, is discarded.
+    /// The method's return value is discarded. See [`effects`](crate::effects#failures-of-the-receiving-method) for
+    /// what happens if it fails.
     ///
     /// # Errors
     /// The generated method fails like [`Context::send_call`].
@@ -91,7 +92,8 @@ impl Context {
     /// `unknown_type`, `unknown_method`, `bad_arguments`, `bad_key`, `too_large`, `outbox_full` or
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn send_call<T, E>(&self, call: Call<T, E>, delay: Duration) -> Result<(), EffectError> {
-        self.link.send(sink::raw(call)?, millis(delay))
+        self.causes
+            .effect(sink::raw(call).and_then(|call| self.link.send(call, millis(delay))))
     }
 
     /// Deletes this grain, its schedules and its pending requests when this turn commits. The turn's reply and the
@@ -102,6 +104,6 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn delete_self(&self) -> Result<(), EffectError> {
-        self.link.delete_self()
+        self.causes.effect(self.link.delete_self())
     }
 }

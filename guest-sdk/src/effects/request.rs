@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::finite;
+
 use super::{EffectError, millis};
 
 /// An HTTP request for [`Context::fetch`](crate::Context::fetch).
@@ -118,7 +120,7 @@ impl Request {
 
     /// Sets a JSON body, and `Content-Type: application/json` unless the request has a content type.
     pub fn json(mut self, value: &(impl Serialize + ?Sized)) -> Self {
-        match serde_json::to_vec(value) {
+        match finite::to_json(value, finite::PROJECT_EDITION) {
             Ok(json) => self = self.body(json),
             Err(error) => self.json_error = Some(error.to_string()),
         }

@@ -115,8 +115,8 @@ impl Sink for Timed<'_> {
     }
 
     fn record(&self, call: Call<()>) -> Result<(), EffectError> {
-        let call = sink::own(self.ctx, call)?;
-        self.ctx.link.schedule(&self.name, &self.timing, call)
+        let schedule = |call| self.ctx.link.schedule(&self.name, &self.timing, call);
+        self.ctx.causes.effect(sink::own(self.ctx, call).and_then(schedule))
     }
 }
 
@@ -174,7 +174,7 @@ impl Context {
     /// # Errors
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn cancel_schedule(&self, name: &str) -> Result<bool, EffectError> {
-        self.link.cancel_schedule(name)
+        self.causes.effect(self.link.cancel_schedule(name))
     }
 
     /// Returns this grain's schedules sorted by name, including this turn's changes. Also works in a read.

@@ -20,7 +20,8 @@ use super::name::GrainName;
 use super::overlap::overlap;
 use super::records;
 use super::schedule::TEST;
-use super::turn::{Place, Request, die};
+use super::turn::{Place, Reply, Request, die};
+use super::undo::{Attempt, Tracking};
 
 /// Grains that stay in memory between their turns.
 pub(super) type Resident = Rc<RefCell<BTreeMap<GrainName, Box<dyn AnyInstance>>>>;
@@ -39,6 +40,10 @@ pub(super) struct Caller {
     pub(super) scope: Scope,
     /// What `ctx.caller()` returns.
     pub(super) called_by: access::Caller,
+    /// As [`Tracking::is_background`].
+    is_background: bool,
+    /// Set in a background turn of an edition 2 type.
+    pub(super) attempt: RefCell<Option<Attempt>>,
 }
 
 impl Caller {
@@ -61,6 +66,8 @@ impl Caller {
             calls_left: Cell::new(None),
             scope: Scope::Client,
             called_by: access::Caller::Service { name: None },
+            is_background: false,
+            attempt: RefCell::default(),
         }
     }
 
@@ -89,15 +96,17 @@ impl Caller {
     }
 
     /// The grain that answers a request.
-    pub(super) fn turn(place: Place, request: &Request, fail: Option<&Fail>) -> Self {
+    pub(super) fn turn(place: Place, request: &Request, fail: Option<&Fail>, edition: u32) -> Self {
         let calls_left = match fail {
             Some(Fail::HostDies { after_calls }) => Some(*after_calls),
             _ => None,
         };
-        if calls_left == Some(0) {
-            die();
-        }
+        let is_background = request.tracking.is_background;
+        let key = request.once.as_ref().filter(|_| is_background && edition >= 2);
+        let record = key.map(|key| place.catalog.known().records.get(key).cloned().unwrap_or_default());
         Self {
+            is_background,
+            attempt: record.map(Attempt::new).into(),
             grain: Some(GrainName::from(&request.call)),
             depth: request.depth,
             once: request.once.clone(),
@@ -125,17 +134,22 @@ impl Caller {
     }
 
     pub(super) fn call(&self, request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
+        self.make(&self.requests(request_id, vec![call])[0])
+    }
+
+    fn make(&self, request: &Request) -> Reply {
         self.place.catalog.schedule.pause(self.place.chain);
-        let reply = self.place.answer(&self.request(request_id, call));
+        let reply = self.place.answer(request);
+        self.note(request, &reply);
         self.count(1);
         reply
     }
 
     pub(super) fn call_all(&self, request_id: &str, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
+        let mut requests = self.requests(request_id, calls);
         if self.place.resident.is_some() {
-            return calls.into_iter().map(|call| self.call(request_id, call)).collect();
+            return requests.iter().map(|request| self.make(request)).collect();
         }
-        let mut requests: Vec<Request> = calls.into_iter().map(|call| self.request(request_id, call)).collect();
         let schedule = &self.place.catalog.schedule;
         // The caller's host dies when some of them have been carried out: any of them.
         while self.calls_left.get().is_some_and(|left| left < requests.len()) {
@@ -152,13 +166,36 @@ impl Caller {
                     chain,
                     resident: None,
                 };
-                place.answer(&request)
+                (place.answer(&request), request)
             };
             (name, answer)
         });
         let replies = overlap(schedule, self.place.chain, calls.collect());
+        replies.iter().for_each(|(reply, request)| self.note(request, reply));
         self.count(count);
-        replies
+        replies.into_iter().map(|(reply, _)| reply).collect()
+    }
+
+    /// The requests for calls that are made concurrently.
+    fn requests(&self, id: &str, calls: Vec<RawCall>) -> Vec<Request> {
+        let mut requests: Vec<Request> = calls.into_iter().map(|call| self.request(id, call)).collect();
+        if let Some(attempt) = &mut *self.attempt.borrow_mut() {
+            attempt.prepare(&self.place.catalog, &mut requests);
+        }
+        requests
+    }
+
+    fn note(&self, request: &Request, reply: &Reply) {
+        if let Some(attempt) = &mut *self.attempt.borrow_mut() {
+            attempt.note(&self.place.catalog, request, reply);
+        }
+    }
+
+    /// Keeps the calls of a turn that is rolled back, for its retry.
+    pub(super) fn save_record(&self) {
+        if let (Some(key), Some(attempt)) = (&self.once, self.attempt.take()) {
+            self.place.catalog.known().records.insert(key.clone(), attempt.record);
+        }
     }
 
     fn request(&self, id: &str, call: RawCall) -> Request {
@@ -172,6 +209,10 @@ impl Caller {
                 .clone()
                 .map_or_else(|| self.called_by.clone(), access::Caller::from),
             call,
+            tracking: Tracking {
+                is_background: self.is_background,
+                ..Tracking::default()
+            },
         }
     }
 
@@ -189,7 +230,8 @@ impl Caller {
         format!("{key} {count}")
     }
 
-    fn count(&self, calls: usize) {
+    /// Counts completed calls, and ends the turn if its host is to die now.
+    pub(super) fn count(&self, calls: usize) {
         let Some(left) = self.calls_left.get() else { return };
         self.calls_left.set(Some(left.saturating_sub(calls)));
         if left <= calls {

@@ -14,6 +14,7 @@ use super::kind::GrainKind;
 use super::name::GrainName;
 use super::schedule::Schedule;
 use super::stuck::Pulse;
+use super::undo::Record;
 
 /// When a test begins: 2026-01-01T00:00:00Z.
 const BEGINNING: Duration = Duration::from_secs(1_767_225_600);
@@ -35,6 +36,8 @@ pub(super) struct Known {
     pub(super) unkeyed_ids: u64,
     pub(super) now: SystemTime,
     pub(super) agenda: Agenda,
+    /// The calls that rolled-back turns made, by the key of the turn's request.
+    pub(super) records: BTreeMap<String, Record>,
 }
 
 /// A grain between its turns.
@@ -66,6 +69,7 @@ impl Catalog {
                 unkeyed_ids: 0,
                 now: UNIX_EPOCH + BEGINNING,
                 agenda: Agenda::default(),
+                records: BTreeMap::new(),
             }),
         }
     }

@@ -1,13 +1,16 @@
 //! Effects on the test host.
 //!
 //! A turn collects its effects in a `buffer`, and its commit moves them to the `agenda`. When the test lets it,
-//! `delivery` runs what is due. This file only routes a context's requests.
+//! `delivery` runs what is due, `retry` decides what follows a failed attempt, and `failures` reports those to the
+//! test. This file only routes a context's requests.
 
 mod agenda;
 mod arguments;
 mod buffer;
 mod delivery;
 mod events;
+mod failures;
+mod retry;
 mod timing;
 
 use std::cell::RefCell;
@@ -22,6 +25,7 @@ use super::caller::Caller;
 pub use agenda::DeadLetter;
 pub(super) use agenda::{Agenda, Due};
 pub(super) use buffer::Buffer;
+pub use failures::{DeliveryOutcome, FailedDelivery};
 
 /// Whose context it is, which decides what becomes of its effects.
 pub(super) enum Scope {

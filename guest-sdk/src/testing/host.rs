@@ -21,6 +21,10 @@ use super::turn::{Place, panic_text};
 ///
 /// Register every grain type that the test reaches with [`Host::with`]. If the test panics, the host prints its most
 /// recent calls.
+///
+/// # Panics
+/// When it is dropped, if a message, schedule or callback of an edition 2 type failed and the test did not
+/// [look at that](Host::take_failures).
 #[derive(Debug)]
 pub struct Host {
     caller: Rc<Caller>,
@@ -214,12 +218,17 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        if thread::panicking() {
-            let known = self.caller.place.catalog.known();
+        let known = self.caller.place.catalog.known();
+        let unexpected = known.agenda.failures.unexpected();
+        if thread::panicking() || unexpected.is_some() {
             eprint!(
                 "\nRecent calls (calls with the same number ran sequentially):\n{}",
                 known.journal
             );
+        }
+        drop(known);
+        if let Some(report) = unexpected.filter(|_| !thread::panicking()) {
+            panic!("{report}");
         }
     }
 }

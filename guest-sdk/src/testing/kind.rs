@@ -11,6 +11,8 @@ use crate::{Context, Fault, Grain};
 pub(super) struct GrainKind {
     pub(super) make: fn() -> Box<dyn AnyInstance>,
     pub(super) stateless: bool,
+    pub(super) edition: u32,
+    pub(super) retry_for: Option<&'static str>,
     /// Whether the method of this name is a `#[read]` method.
     pub(super) is_read: fn(&str) -> bool,
     /// The version of its states.
@@ -24,6 +26,8 @@ impl GrainKind {
         Self {
             make: || Box::new(Instance::<G>::new()),
             stateless: G::STATELESS,
+            edition: G::EDITION,
+            retry_for: G::RETRY_FOR,
             is_read: |name| {
                 let mut methods = G::describe().methods.into_iter();
                 methods.any(|method| method.name == name && method.kind == Kind::Read)
@@ -50,6 +54,7 @@ impl fmt::Debug for GrainKind {
 
 pub(super) trait AnyInstance: Any {
     fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
+    fn is_made(&self) -> bool;
     /// The state for this very revision.
     fn copy(&self) -> Result<Vec<u8>, Fault>;
     /// The state for another revision.
@@ -61,6 +66,10 @@ pub(super) trait AnyInstance: Any {
 impl<G: Grain> AnyInstance for Instance<G> {
     fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault> {
         Self::call(self, ctx, method, args)
+    }
+
+    fn is_made(&self) -> bool {
+        Self::is_made(self)
     }
 
     fn copy(&self) -> Result<Vec<u8>, Fault> {

@@ -18,6 +18,7 @@ use super::kind::{AnyInstance, GrainKind};
 use super::link::Link;
 use super::name::GrainName;
 use super::schedule::ChainId;
+use super::undo::{Ending, Tracking, Undone};
 
 /// As on a real host.
 const DEPTH_LIMIT: usize = 16;
@@ -34,21 +35,25 @@ pub(super) struct Request {
     pub(super) depth: usize,
     pub(super) source: Source,
     pub(super) caller: access::Caller,
+    pub(super) tracking: Tracking,
 }
 
-type Reply = Result<Vec<u8>, Failure>;
+pub(super) type Reply = Result<Vec<u8>, Failure>;
 
 /// A turn that came to its end.
 struct Ended {
     instance: Box<dyn AnyInstance>,
     state: Vec<u8>,
-    reply: Reply,
+    reply: Result<Vec<u8>, Fault>,
     /// `None` if the method did not run.
     effects: Option<Buffer>,
 }
 
 /// Ends the turn of a grain whose host has died. No panic of the grain's, so nothing is printed.
 struct HostDied;
+
+/// Ends a turn with [`Fail::Trap`].
+struct Trapped;
 
 pub(super) fn die() -> ! {
     resume_unwind(Box::new(HostDied))
@@ -66,7 +71,8 @@ pub(super) struct Place {
 impl Place {
     /// Answers a call.
     pub(super) fn answer(&self, request: &Request) -> Reply {
-        let reply = self.carry_out(request);
+        let preset = request.tracking.preset.clone();
+        let reply = preset.unwrap_or_else(|| self.carry_out(request));
         let mut known = self.catalog.known();
         known.journal.ends(self.chain, request.depth, &request.call, &reply);
         reply
@@ -145,19 +151,15 @@ impl Place {
             let why = "the idempotency key was already used with a different method or arguments";
             return Err(failure("idempotency_mismatch", why));
         }
-        let ended = catch_unwind(AssertUnwindSafe(|| self.run(grain, &kept, request, fail)));
         let Ended {
             instance,
             state,
             reply,
             effects,
-        } = match ended {
-            Ok(ended) => ended.map_err(call_error)?,
-            Err(panic) if panic.is::<HostDied>() => {
-                return Err(failure("deadline", "host crash injected by the test"));
-            }
-            Err(panic) => return Err(failure("trap", &panic_text(panic.as_ref()))),
-        };
+        } = self.run_or_undo(grain, &kept, request, fail)?;
+        let reply = reply.map_err(|fault| committed_error(kept.kind, request, fault));
+        let ending = Ending::Committed(reply.as_ref().err().cloned());
+        request.tracking.ending.replace(effects.is_some().then_some(ending));
         let is_changed = state != kept.state || effects.as_ref().is_some_and(|effects| effects.is_written);
         let is_deleted = effects.as_ref().is_some_and(|effects| effects.deletes);
         effects.into_iter().for_each(Buffer::commit);
@@ -181,19 +183,69 @@ impl Place {
         reply
     }
 
-    /// Runs the guest's code: all of it, since any of it may panic.
-    fn run(&self, grain: &GrainName, kept: &Kept, request: &Request, fail: Option<&Fail>) -> Result<Ended, Fault> {
-        let caller = Rc::new(Caller::turn(self.clone(), request, fail));
+    /// Runs the turn, and fails if it is rolled back.
+    fn run_or_undo(
+        &self,
+        grain: &GrainName,
+        kept: &Kept,
+        request: &Request,
+        fail: Option<&Fail>,
+    ) -> Result<Ended, Failure> {
+        let caller = Rc::new(Caller::turn(self.clone(), request, fail, kept.kind.edition));
         let ctx = Context::new(grain.key.clone(), request.id.clone(), Link::to(&caller));
-        let resident = self.resident.as_ref();
-        let mut instance = match resident.and_then(|resident| resident.borrow_mut().remove(grain)) {
-            Some(instance) => instance,
-            None => kept.kind.instance(&ctx, &kept.state)?,
+        let ended = catch_unwind(AssertUnwindSafe(|| self.run(&caller, &ctx, kept, request, fail)));
+        let attempt = caller.attempt.borrow();
+        let undone = match ended {
+            Ok(ended) => {
+                let ended = ended.map_err(call_error)?;
+                let undone =
+                    Undone::after_return(attempt.as_ref(), ended.reply.as_ref().err(), ended.instance.is_made());
+                match undone.filter(|_| kept.kind.edition >= 2) {
+                    Some(undone) => undone,
+                    None => return Ok(ended),
+                }
+            }
+            Err(panic) if panic.is::<HostDied>() => {
+                return Err(failure("deadline", "host crash injected by the test"));
+            }
+            Err(panic) if panic.is::<Trapped>() => {
+                drop(attempt);
+                caller.save_record();
+                return Err(failure("trap", "trap injected by the test"));
+            }
+            Err(panic) => {
+                let latest_code = ctx.causes.latest_code();
+                Undone::after_panic(attempt.as_ref(), &panic_text(panic.as_ref()), latest_code.as_deref())
+            }
         };
-        let reply = instance.call(&ctx, &request.call.method, &request.call.args);
+        drop(attempt);
+        caller.save_record();
+        let failure = undone.failure.clone();
+        request.tracking.ending.replace(Some(Ending::Undone(undone)));
+        Err(failure)
+    }
+
+    /// Runs the guest's code: all of it, since any of it may panic.
+    fn run(
+        &self,
+        caller: &Caller,
+        ctx: &Context,
+        kept: &Kept,
+        request: &Request,
+        fail: Option<&Fail>,
+    ) -> Result<Ended, Fault> {
+        // The host may die before the first call.
+        caller.count(0);
+        let grain = GrainName::from(&request.call);
+        let resident = self.resident.as_ref();
+        let mut instance = match resident.and_then(|resident| resident.borrow_mut().remove(&grain)) {
+            Some(instance) => instance,
+            None => kept.kind.instance(ctx, &kept.state)?,
+        };
+        let reply = instance.call(ctx, &request.call.method, &request.call.args);
         match fail {
             Some(Fail::HostDies { .. }) => die(),
-            Some(Fail::Trap) => resume_unwind(Box::new("trap injected by the test")),
+            Some(Fail::Trap) => resume_unwind(Box::new(Trapped)),
             _ => {}
         }
         let state = instance.copy()?;
@@ -202,26 +254,28 @@ impl Place {
             .scope
             .take_buffer()
             .filter(|_| !reply.as_ref().is_err_and(is_refused));
-        let reply = reply.map_err(|mut fault| {
-            if fault.kind == FaultKind::CallFailed && fault.error.is_none() {
-                fault.message = match (kept.kind.is_read)(&request.call.method) {
-                    true => fault.message.trim_start_matches(PROPAGATED).to_owned(),
-                    false => format!("{PROPAGATED}{}", fault.message),
-                };
-            }
-            fault
-        });
         Ok(Ended {
             instance,
             state,
-            reply: reply.map_err(call_error),
+            reply,
             effects,
         })
     }
 }
 
+/// The error of a turn that was not rolled back, as its caller gets it.
+fn committed_error(kind: GrainKind, request: &Request, mut fault: Fault) -> Failure {
+    if fault.kind == FaultKind::CallFailed && fault.error.is_none() {
+        fault.message = match (kind.is_read)(&request.call.method) {
+            true => fault.message.trim_start_matches(PROPAGATED).to_owned(),
+            false => format!("{PROPAGATED}{}", fault.message),
+        };
+    }
+    call_error(fault)
+}
+
 /// A fault as a caller gets it.
-fn call_error(fault: Fault) -> Failure {
+pub(super) fn call_error(fault: Fault) -> Failure {
     let code = match fault.kind {
         FaultKind::BadArguments => "bad_arguments",
         FaultKind::UnknownMethod => "unknown_method",

@@ -13,6 +13,7 @@ use super::effects::Source;
 use super::link::Link;
 use super::name::GrainName;
 use super::turn::{Place, Request, failure};
+use super::undo::Tracking;
 
 impl Host {
     /// Creates a context whose calls come from this end user. They fail with `forbidden` unless
@@ -75,6 +76,7 @@ impl Place {
             // Not a client's call: the hook may be internal.
             source: Source::Grain,
             caller: access::Caller::User(user.clone()),
+            tracking: Tracking::default(),
         })?;
         (reply == b"true").then_some(()).ok_or_else(forbidden)
     }

@@ -13,6 +13,8 @@ use crate::testing::name::GrainName;
 
 use super::arguments::StoredCall;
 use super::events::Published;
+use super::failures::Failures;
+use super::retry::Retry;
 use super::timing;
 
 /// A message, scheduled run or callback that its grain could not process.
@@ -27,7 +29,8 @@ pub struct DeadLetter {
     pub method: String,
     /// The arguments, as a JSON object keyed by parameter name.
     pub args: serde_json::Value,
-    /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`.
+    /// The code of the last failure: `trap`, `unknown_method` or `bad_arguments`. In edition 2, it can also be that of
+    /// a failed call or effect, or `partly_applied`.
     pub code: String,
     /// The message of the last failure.
     pub message: String,
@@ -36,14 +39,15 @@ pub struct DeadLetter {
 #[derive(Debug, Default)]
 pub(in crate::testing) struct Agenda {
     /// Pending messages by due time and number.
-    queues: BTreeMap<Route, BTreeMap<(u64, u64), StoredCall>>,
+    queues: BTreeMap<Route, BTreeMap<Rank, StoredCall>>,
     outboxes: BTreeMap<GrainName, Outbox>,
     pub(super) owned: BTreeMap<GrainName, Owned>,
     /// The last number given to a message, schedule or request.
     last_number: u64,
-    /// How many items have been completed.
-    pub(super) completed: u64,
     pub(super) dead_letters: Vec<DeadLetter>,
+    /// The items that wait for another attempt.
+    pub(super) retries: BTreeMap<Rank, Retry>,
+    pub(in crate::testing) failures: Failures,
     pub(super) published: Published,
     /// Values by type and name.
     pub(super) config: BTreeMap<(String, String), String>,
@@ -52,6 +56,9 @@ pub(in crate::testing) struct Agenda {
     /// A cache: describing a type derives all its schemas.
     pub(super) descriptions: BTreeMap<TypeId, Arc<Description>>,
 }
+
+/// An item's due time and number, which identify it and order it among the others.
+pub(super) type Rank = (u64, u64);
 
 /// The sender, unless it is the test, and the recipient. Messages on one route keep their order.
 type Route = (Option<GrainName>, GrainName);
@@ -109,7 +116,7 @@ pub(super) struct Item {
     /// A callback's last argument.
     pub(super) result: Option<String>,
     /// The same for every attempt.
-    pub(super) id: String,
+    pub(super) rank: Rank,
 }
 
 impl Agenda {
@@ -136,7 +143,12 @@ impl Agenda {
     /// Everything due by this time, oldest first.
     pub(super) fn due(&self, now_ms: u64) -> Vec<Due> {
         let mut due = Vec::new();
+        let is_ready = |rank: Rank| self.ready_ms(rank) <= now_ms;
         for (route, queue) in &self.queues {
+            // A message that waits for its retry holds up those behind it.
+            if !queue.keys().next().copied().is_some_and(is_ready) {
+                continue;
+            }
             let ranks = queue.range(..=(now_ms, u64::MAX));
             due.extend(ranks.map(|(rank, _)| (*rank, Due::Message(route.clone()))));
         }
@@ -151,22 +163,28 @@ impl Agenda {
                 due.push(((pending.due_ms, *id), Due::Callback(grain.clone(), *id)));
             }
         }
+        due.retain(|(rank, _)| is_ready(*rank));
         due.sort_by_key(|(rank, _)| *rank);
         due.into_iter().map(|(_, due)| due).collect()
     }
 
     pub(super) fn next_due_ms(&self) -> Option<u64> {
-        let messages = self.queues.values().filter_map(|queue| Some(queue.keys().next()?.0));
+        let messages = self.queues.values().filter_map(|queue| queue.keys().next().copied());
         let owned = self.owned.values().flat_map(|owned| {
-            let schedules = owned.schedules.values().map(|timer| timer.next_ms);
-            schedules.chain(owned.requests.values().map(|pending| pending.due_ms))
+            let schedules = owned.schedules.values().map(|timer| (timer.next_ms, timer.number));
+            schedules.chain(owned.requests.iter().map(|(id, pending)| (pending.due_ms, *id)))
         });
-        messages.chain(owned).min()
+        messages.chain(owned).map(|rank| self.ready_ms(rank)).min()
+    }
+
+    /// When an item's next attempt may run.
+    fn ready_ms(&self, rank: Rank) -> u64 {
+        self.retries.get(&rank).map_or(rank.0, |retry| retry.next_ms)
     }
 
     /// `None` if an earlier turn has cancelled or postponed the item.
     pub(super) fn item(&self, due: &Due, now_ms: u64) -> Option<Item> {
-        let (grain, call, (due_ms, number), result) = match due {
+        let (grain, call, rank, result) = match due {
             Due::Message(route) => {
                 let (rank, call) = self.queues.get(route)?.first_key_value()?;
                 (&route.1, call, *rank, None)
@@ -182,17 +200,16 @@ impl Agenda {
                 (grain, &pending.callback, (pending.due_ms, *id), result)
             }
         };
-        (due_ms <= now_ms).then(|| Item {
+        (self.ready_ms(rank) <= now_ms).then(|| Item {
             grain: grain.clone(),
             call: call.clone(),
             result,
-            id: format!("effect-{number}-{due_ms}"),
+            rank,
         })
     }
 
     /// Removes an item, or moves a repeating schedule to its next run.
     pub(super) fn complete(&mut self, due: &Due, now_ms: u64) {
-        self.completed += 1;
         match due {
             Due::Message(route) => self.dequeue(route),
             Due::Schedule(grain, _) | Due::Callback(grain, _) => {

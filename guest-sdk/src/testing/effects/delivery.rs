@@ -4,23 +4,25 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::access::Caller;
+use crate::call::Failure;
 use crate::effects::{EffectError, FetchResult, Request, Schedule};
-use crate::testing::Host;
 use crate::testing::name::GrainName;
 use crate::testing::turn::{self, Place};
+use crate::testing::undo::{Class, Ending, Tracking, Undone};
+use crate::testing::{Host, write_log};
 use crate::{Grain, RawCall};
 
 use super::Source;
 use super::agenda::{DeadLetter, Due, Item, Owned};
+use super::failures::{DeliveryOutcome, FailedDelivery};
+use super::retry::Retry;
 
-/// As on a real host, which also waits between them.
-const ATTEMPTS: usize = 5;
 /// Ends a test whose grains answer each other forever.
 const ROUNDS: usize = 100_000;
 
 impl Host {
     /// Runs all messages, schedules and callbacks that are due, including those that they cause. The clock does not
-    /// move.
+    /// move, so a retry after a transient failure needs [`Host::advance`].
     ///
     /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
     /// different senders or to different recipients can overtake each other.
@@ -72,8 +74,10 @@ impl Host {
         self.settle();
         let catalog = &self.place().catalog;
         let mut requests = Vec::new();
+        let now_ms = catalog.known().now_ms();
         for (grain, owned) in &catalog.known().agenda.owned {
-            let pending = owned.requests.iter();
+            // The others have their result, and their callbacks wait for a retry.
+            let pending = owned.requests.iter().filter(|(_, pending)| pending.due_ms > now_ms);
             requests.extend(pending.map(|(id, pending)| (*id, grain.clone(), Arc::clone(&pending.request))));
         }
         requests.sort_by_key(|(id, ..)| *id);
@@ -104,12 +108,16 @@ impl Host {
         owned.map_or_else(Vec::new, Owned::list)
     }
 
-    /// Returns the messages, scheduled runs and callbacks that could not be delivered, oldest first. Each either
-    /// panicked five times or no longer matches its method.
+    /// Returns the messages, scheduled runs and callbacks that could not be delivered, oldest first. Each
+    /// panicked five times, no longer matches its method, or in edition 2
+    /// [failed for good](crate::effects#failures-of-the-receiving-method).
     ///
-    /// A panic during a delivery does not fail the test, so assert that this is empty.
+    /// In edition 2, a dead letter fails the test unless this or [`Host::take_failures`] is called afterwards. In
+    /// edition 1 it does not, so assert that this is empty.
     pub fn dead_letters(&self) -> Vec<DeadLetter> {
-        self.place().catalog.known().agenda.dead_letters.clone()
+        let agenda = &mut self.place().catalog.known().agenda;
+        agenda.failures.see_dead_letters();
+        agenda.dead_letters.clone()
     }
 
     /// Moves the clock to `end`, stopping at each time when something is due.
@@ -142,33 +150,74 @@ impl Place {
         due
     }
 
+    /// Runs an item until it commits, becomes a dead letter or must wait for its retry.
     fn deliver(&self, due: &Due) {
-        let known = self.catalog.known();
-        let now_ms = known.now_ms();
-        let Some(item) = known.agenda.item(due, now_ms) else {
-            return;
-        };
-        drop(known);
-        let Err(EffectError { code, message }) = self.attempt(due, &item) else {
-            return;
-        };
-        let agenda = &mut self.catalog.known().agenda;
-        agenda.complete(due, now_ms);
-        agenda.dead_letters.push(DeadLetter {
-            args: item.call.named(),
-            grain_type: item.grain.grain_type,
-            key: item.grain.key,
-            method: item.call.method,
-            code,
-            message,
-        });
+        loop {
+            let known = self.catalog.known();
+            let Some(item) = known.agenda.item(due, known.now_ms()) else {
+                return;
+            };
+            drop(known);
+            let kind = self.catalog.kind(&item.grain);
+            let is_reported = kind.is_some_and(|kind| kind.edition >= 2);
+            let report = |outcome, code: &str, message: &str| {
+                let failure = item.failure(outcome, code, message);
+                if is_reported {
+                    self.catalog.known().agenda.failures.add(item.rank, failure);
+                }
+            };
+            let (ending, is_injected) = self.attempt(due, &item, is_reported);
+            let mut known = self.catalog.known();
+            let now_ms = known.now_ms();
+            let retry = known.agenda.retries.remove(&item.rank);
+            drop(known);
+            let Undone { failure, cause, class } = match ending {
+                Ending::Undone(undone) => undone,
+                Ending::Committed(None) => return,
+                Ending::Committed(Some(Failure { code, message, .. })) => {
+                    let record = format!("`{}` of {} returned an error: {message}", item.call.method, item.grain);
+                    write_log(log::Level::Warn, &record);
+                    return report(DeliveryOutcome::OwnError, &code, &message);
+                }
+            };
+            let Some(retry) = retry.unwrap_or(Retry::new(now_ms)).after(class, kind, now_ms) else {
+                report(DeliveryOutcome::DeadLetter, &cause, &failure.message);
+                let agenda = &mut self.catalog.known().agenda;
+                agenda.complete(due, now_ms);
+                return agenda.dead_letters.push(item.dead_letter(cause, failure.message));
+            };
+            if !is_injected {
+                report(DeliveryOutcome::Retried, &cause, &failure.message);
+            }
+            self.catalog.known().agenda.retries.insert(item.rank, retry);
+        }
     }
 
-    /// Runs the item's turn until it commits. Returns why it never will.
-    fn attempt(&self, due: &Due, item: &Item) -> Result<(), EffectError> {
+    /// Runs the item's turn once. Also returns whether it failed before the grain could return or panic, as it does
+    /// when the test injects a failure.
+    fn attempt(&self, due: &Due, item: &Item, is_background: bool) -> (Ending, bool) {
+        let request = match self.request(due, item, is_background) {
+            Ok(request) => request,
+            Err(EffectError { code, message }) => {
+                return (
+                    Ending::Undone(Undone::new(turn::failure(&code, &message), Class::Final)),
+                    false,
+                );
+            }
+        };
+        // The reply says too little: a method's `Err` may have committed, and so has a turn whose reply was lost.
+        match (self.answer(&request), request.tracking.ending.take()) {
+            (_, Some(ending)) => (ending, false),
+            (Ok(_), None) => (Ending::Committed(None), false),
+            (Err(failure), None) => (Ending::Undone(Undone::new(failure, Class::Panic)), true),
+        }
+    }
+
+    fn request(&self, due: &Due, item: &Item, is_background: bool) -> Result<turn::Request, EffectError> {
         let description = self.catalog.description(&item.grain)?;
-        let request = turn::Request {
-            id: item.id.clone(),
+        let (due_ms, number) = item.rank;
+        let id = format!("effect-{number}-{due_ms}");
+        Ok(turn::Request {
             call: RawCall {
                 grain_type: item.grain.grain_type.clone(),
                 key: item.grain.key.clone(),
@@ -176,7 +225,8 @@ impl Place {
                 args: item.call.positional(&description, item.result.as_deref())?,
             },
             // Deduplicates the calls that an earlier attempt made.
-            once: Some(item.id.clone()),
+            once: Some(id.clone()),
+            id,
             depth: 1,
             source: Source::Agenda(due.clone()),
             caller: match due {
@@ -185,20 +235,35 @@ impl Place {
                 Due::Schedule(_, name) => Caller::Schedule { name: name.clone() },
                 Due::Callback(..) => Caller::Callback,
             },
-        };
-        let completed = || self.catalog.known().agenda.completed;
-        let before = completed();
-        let mut attempts = 0;
-        loop {
-            // The reply says too little: a method's `Err` is a delivery, and so is a turn whose reply was lost.
-            let failure = match self.answer(&request) {
-                Err(failure) if completed() == before => failure,
-                _ => return Ok(()),
-            };
-            attempts += 1;
-            if attempts == ATTEMPTS {
-                return Err(EffectError::new(&failure.code, failure.message));
-            }
+            tracking: Tracking {
+                is_background,
+                ..Tracking::default()
+            },
+        })
+    }
+}
+
+impl Item {
+    fn failure(&self, outcome: DeliveryOutcome, code: &str, message: &str) -> FailedDelivery {
+        FailedDelivery {
+            outcome,
+            grain_type: self.grain.grain_type.clone(),
+            key: self.grain.key.clone(),
+            method: self.call.method.clone(),
+            code: code.to_owned(),
+            message: message.to_owned(),
+            attempts: 1,
+        }
+    }
+
+    fn dead_letter(self, code: String, message: String) -> DeadLetter {
+        DeadLetter {
+            args: self.call.named(),
+            grain_type: self.grain.grain_type,
+            key: self.grain.key,
+            method: self.call.method,
+            code,
+            message,
         }
     }
 }

@@ -1,0 +1,132 @@
+//! Marks the places where a function of an edition 2 block returns an `Err(..)` that it wrote out.
+//!
+//! Such an error is the function's decision, so it handles the failure of an earlier call. The SDK's `cause` explains
+//! how the marks are used.
+
+use proc_macro2::{Span, TokenStream, TokenTree};
+use quote::ToTokens;
+use syn::visit_mut::{self, VisitMut};
+use syn::{
+    Block, Expr, FnArg, Ident, ImplItem, ImplItemFn, Item, ItemImpl, Pat, PatTupleStruct, Path, Stmt, parse_quote,
+};
+
+use crate::types::is_context;
+
+pub(crate) fn mark(block: &mut ItemImpl) {
+    for item in &mut block.items {
+        if let ImplItem::Fn(function) = item
+            && function.sig.constness.is_none()
+        {
+            mark_function(function);
+        }
+    }
+}
+
+fn mark_function(function: &mut ImplItemFn) {
+    let Some(ctx) = function.sig.inputs.iter().find_map(context_name) else {
+        return;
+    };
+    let mut caught = CaughtErrors(vec![Ident::new("unwrap_err", Span::call_site())]);
+    caught.visit_block_mut(&mut function.block);
+    let mut marker = Marker {
+        // A copy under a hygienic name, because the function may shadow its parameter.
+        ctx: Ident::new("__context", Span::mixed_site()),
+        caught,
+        is_used: false,
+    };
+    marker.visit_block_mut(&mut function.block);
+    marker.mark_tail(&mut function.block);
+    if marker.is_used {
+        let copy = marker.ctx;
+        function.block.stmts.insert(0, parse_quote!(let #copy = #ctx;));
+    }
+}
+
+fn context_name(input: &FnArg) -> Option<Ident> {
+    let FnArg::Typed(param) = input else { return None };
+    let Pat::Ident(name) = &*param.pat else { return None };
+    is_context(&param.ty).then(|| name.ident.clone())
+}
+
+fn is_err(path: &Path) -> bool {
+    path.segments.last().is_some_and(|last| last.ident == "Err")
+}
+
+/// The names through which a function reaches a whole error, such as `error` in the pattern `Err(error)`.
+/// `Err(error) => return Err(error.into())` is `?` written out, so it must not be marked.
+struct CaughtErrors(Vec<Ident>);
+
+impl CaughtErrors {
+    fn occur_in(&self, tokens: TokenStream) -> bool {
+        tokens.into_iter().any(|token| match token {
+            TokenTree::Ident(ident) => self.0.contains(&ident),
+            TokenTree::Group(group) => self.occur_in(group.stream()),
+            TokenTree::Punct(_) | TokenTree::Literal(_) => false,
+        })
+    }
+}
+
+impl VisitMut for CaughtErrors {
+    fn visit_pat_tuple_struct_mut(&mut self, pattern: &mut PatTupleStruct) {
+        if let Some(Pat::Ident(name)) = pattern.elems.first().filter(|_| is_err(&pattern.path)) {
+            self.0.push(name.ident.clone());
+        }
+        visit_mut::visit_pat_tuple_struct_mut(self, pattern);
+    }
+}
+
+struct Marker {
+    ctx: Ident,
+    caught: CaughtErrors,
+    is_used: bool,
+}
+
+impl Marker {
+    fn mark_tail(&mut self, block: &mut Block) {
+        if let Some(Stmt::Expr(tail, None)) = block.stmts.last_mut() {
+            self.mark_returned(tail);
+        }
+    }
+
+    /// Marks each `Err(..)` that can be the value of `expr`.
+    fn mark_returned(&mut self, expr: &mut Expr) {
+        match expr {
+            Expr::Call(call) if matches!(&*call.func, Expr::Path(callee) if is_err(&callee.path)) => {
+                if !self.caught.occur_in(call.args.to_token_stream()) {
+                    let ctx = &self.ctx;
+                    *expr = parse_quote!({ ::granary_sdk::__private::own_error(#ctx); #call });
+                    self.is_used = true;
+                }
+            }
+            Expr::If(branch) => {
+                self.mark_tail(&mut branch.then_branch);
+                if let Some((_, otherwise)) = &mut branch.else_branch {
+                    self.mark_returned(otherwise);
+                }
+            }
+            Expr::Match(choice) => choice.arms.iter_mut().for_each(|arm| self.mark_returned(&mut arm.body)),
+            Expr::Block(inner) => self.mark_tail(&mut inner.block),
+            Expr::Unsafe(inner) => self.mark_tail(&mut inner.block),
+            Expr::Paren(inner) => self.mark_returned(&mut inner.expr),
+            Expr::Group(inner) => self.mark_returned(&mut inner.expr),
+            _ => {}
+        }
+    }
+}
+
+impl VisitMut for Marker {
+    fn visit_expr_mut(&mut self, expr: &mut Expr) {
+        // In these, `return` does not return from the function.
+        if matches!(expr, Expr::Closure(_) | Expr::Async(_)) {
+            return;
+        }
+        visit_mut::visit_expr_mut(self, expr);
+        if let Expr::Return(exit) = expr
+            && let Some(value) = &mut exit.expr
+        {
+            self.mark_returned(value);
+        }
+    }
+
+    fn visit_item_mut(&mut self, _: &mut Item) {}
+}

@@ -1,0 +1,178 @@
+//! The failed deliveries of edition 2 types, which fail the test unless it looks at them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::testing::Host;
+
+use super::agenda::Rank;
+
+/// How many failures the panic message lists.
+const LISTED: usize = 10;
+
+/// A message, scheduled run or callback of an edition 2 type that failed at least once, as returned by
+/// [`Host::take_failures`].
+///
+/// ```
+/// use granary_sdk::testing::{FailedDelivery, Host};
+///
+/// fn assert_only_overload(host: &Host) {
+///     for failure @ FailedDelivery { code, .. } in &host.take_failures() {
+///         assert_eq!(code, "overloaded", "{failure}");
+///     }
+/// }
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedDelivery {
+    /// What followed the failure.
+    pub outcome: DeliveryOutcome,
+    /// The recipient's type.
+    pub grain_type: String,
+    /// The recipient's key.
+    pub key: String,
+    /// The method that was to run.
+    pub method: String,
+    /// The code of the last failure: that of the call or effect which caused it, `trap` for a panic, `guest_error` for
+    /// an application error, or `partly_applied`.
+    pub code: String,
+    /// The message of the last failure.
+    pub message: String,
+    /// How many attempts this entry stands for.
+    pub attempts: u32,
+}
+
+/// What followed a [`FailedDelivery`].
+///
+/// ```
+/// use granary_sdk::testing::{DeliveryOutcome, Host};
+///
+/// fn assert_only_retries(host: &Host) {
+///     assert!(host.take_failures().iter().all(|failure| failure.outcome == DeliveryOutcome::Retried));
+/// }
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeliveryOutcome {
+    /// The turn was rolled back. Its retry is pending, or has succeeded.
+    Retried,
+    /// The turn was rolled back, and the delivery is a [dead letter](Host::dead_letters).
+    DeadLetter,
+    /// The method returned an error of its own, and the turn was committed.
+    OwnError,
+}
+
+impl Host {
+    /// Returns and clears the failures of messages, schedules and callbacks of [edition 2](crate#editions) types, oldest
+    /// first. Consecutive failures of one delivery make one entry, unless the last is the method's own error.
+    ///
+    /// **A failure that the test does not take fails the test** when the host is dropped. For dead letters, calling
+    /// [`Host::dead_letters`] is enough. A failure that [`Host::fail_next`] injects into the recipient itself is not
+    /// reported, but one that it injects into a callee is.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use granary_sdk::prelude::*;
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Ledger { total: u64 }
+    /// # #[grain]
+    /// # impl Ledger {
+    /// #     pub fn book(&mut self, cents: u64) { self.total += cents; }
+    /// # }
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # pub struct Till;
+    /// use granary_sdk::testing::{DeliveryOutcome, Host};
+    ///
+    /// #[grain(edition = 2)]
+    /// impl Till {
+    ///     pub fn pay(&mut self, ctx: &Context, cents: u64) -> Result<(), CallError> {
+    ///         ctx.grain::<Ledger>("main").book(cents)
+    ///     }
+    /// }
+    ///
+    /// let host = Host::new().with::<Till>().with::<Ledger>();
+    /// host.fail_next::<Ledger>("main", "overloaded");
+    /// host.outside().send::<Till>("1").pay(500).unwrap();
+    /// host.advance(Duration::from_secs(1));
+    /// assert_eq!(host.state("main", |ledger: &Ledger| ledger.total), Some(500));
+    ///
+    /// let failures = host.take_failures();
+    /// assert_eq!(failures.len(), 1);
+    /// assert_eq!((failures[0].outcome, &*failures[0].code), (DeliveryOutcome::Retried, "overloaded"));
+    /// ```
+    pub fn take_failures(&self) -> Vec<FailedDelivery> {
+        let failures = std::mem::take(&mut self.place().catalog.known().agenda.failures);
+        failures.entries.into_iter().map(|entry| entry.failure).collect()
+    }
+}
+
+/// The failures that the test has not taken.
+#[derive(Debug, Default)]
+pub(in crate::testing) struct Failures {
+    entries: Vec<Entry>,
+    /// Where in `entries` each rolled-back delivery is.
+    positions: BTreeMap<Rank, usize>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    failure: FailedDelivery,
+    is_seen: bool,
+}
+
+impl Failures {
+    pub(super) fn add(&mut self, rank: Rank, mut failure: FailedDelivery) {
+        let end = self.entries.len();
+        let position = match failure.outcome {
+            DeliveryOutcome::OwnError => end,
+            DeliveryOutcome::Retried | DeliveryOutcome::DeadLetter => *self.positions.entry(rank).or_insert(end),
+        };
+        match self.entries.get_mut(position) {
+            Some(entry) => {
+                failure.attempts += entry.failure.attempts;
+                entry.failure = failure;
+            }
+            None => self.entries.push(Entry {
+                failure,
+                is_seen: false,
+            }),
+        }
+    }
+
+    pub(super) fn see_dead_letters(&mut self) {
+        for entry in &mut self.entries {
+            entry.is_seen = entry.failure.outcome == DeliveryOutcome::DeadLetter;
+        }
+    }
+
+    /// The panic message for the failures that the test has not looked at, if there are any.
+    pub(in crate::testing) fn unexpected(&self) -> Option<String> {
+        let mut unseen = self.entries.iter().filter(|entry| !entry.is_seen);
+        let listed = unseen.by_ref().take(LISTED);
+        let mut list: String = listed.map(|entry| format!("  {}\n", entry.failure)).collect();
+        if let more @ 1.. = unseen.count() {
+            list += &format!("  and {more} more\n");
+        }
+        (!list.is_empty()).then(|| {
+            format!(
+                "a message, schedule or callback failed:\n{list}If the test expects this, check `host.take_failures()` \
+                 before it ends."
+            )
+        })
+    }
+}
+
+impl fmt::Display for FailedDelivery {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let outcome = match self.outcome {
+            DeliveryOutcome::Retried => "was rolled back for a retry",
+            DeliveryOutcome::DeadLetter => "became a dead letter",
+            DeliveryOutcome::OwnError => "returned its own error",
+        };
+        write!(
+            formatter,
+            "`{}` of {}/{} {outcome}: {}: {}",
+            self.method, self.grain_type, self.key, self.code, self.message
+        )
+    }
+}

@@ -1,0 +1,236 @@
+//! Edition 2 on the test host: which turns are rolled back although they returned, and how their retries avoid
+//! repeating calls.
+//!
+//! **Not here:** when a delivery is retried (`effects::retry`).
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::call::Failure;
+use crate::describe::Kind;
+use crate::error::PROPAGATED;
+use crate::{CallError, Committed, Fault};
+
+use super::catalog::Catalog;
+use super::name::GrainName;
+use super::turn::{Reply, Request, call_error, failure};
+
+const PARTLY_APPLIED: &str = "partly_applied";
+
+/// The codes that a real host's API calls retryable.
+const RETRYABLE: [&str; 12] = [
+    "deadline",
+    "deadlock",
+    "disk_reserve",
+    "idempotency_full",
+    "idempotency_in_progress",
+    "mailbox_full",
+    "moved",
+    "no_quorum",
+    "outbox_full",
+    "overloaded",
+    "quota",
+    "slow_client",
+];
+
+/// Failures of a callee that a later attempt or a new revision may not have.
+const CALLEE_FAILED: [&str; 5] = ["internal", "memory_limit", "trap", "turn_timeout", "upgrade_failed"];
+
+/// What the host knows about a request beyond its call and its reply.
+#[derive(Debug, Default)]
+pub(super) struct Tracking {
+    /// Whether the request is a delivery to an edition 2 type, or a call at any depth below one.
+    pub(super) is_background: bool,
+    /// The reply to give without running the call.
+    pub(super) preset: Option<Reply>,
+    /// How its turn ended. `None` if none ran, or if the test injected its failure.
+    pub(super) ending: RefCell<Option<Ending>>,
+}
+
+#[derive(Debug)]
+pub(super) enum Ending {
+    /// With the method's error, if it returned one.
+    Committed(Option<Failure>),
+    Undone(Undone),
+}
+
+/// A turn that was rolled back.
+#[derive(Debug)]
+pub(super) struct Undone {
+    /// What the caller gets.
+    pub(super) failure: Failure,
+    /// The code of the original failure, which the caller's error may hide.
+    pub(super) cause: String,
+    pub(super) class: Class,
+}
+
+/// What decides whether a delivery is retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Class {
+    Transient,
+    Final,
+    /// A panic that did not directly follow a transient failure.
+    Panic,
+}
+
+/// The writing calls of a turn's attempts, by idempotency key.
+pub(super) type Record = BTreeMap<String, Made>;
+
+#[derive(Debug, Clone)]
+pub(super) struct Made {
+    /// The callee and the method, for messages.
+    name: String,
+    /// Whether the call took effect or may have, so that a retry must make it too.
+    is_required: bool,
+    /// The reply of a call that committed.
+    reply: Option<Reply>,
+}
+
+/// The calls of a background turn of an edition 2 type.
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) record: Record,
+    /// The keys of required calls that this attempt has yet to make.
+    missing: BTreeSet<String>,
+    /// Why this attempt can no longer commit.
+    divergence: Option<Failure>,
+    /// For each code with which a call failed, whether any of those failures was transient.
+    transient: BTreeMap<String, bool>,
+}
+
+impl Attempt {
+    pub(super) fn new(record: Record) -> Self {
+        let required = record.iter().filter(|(_, made)| made.is_required);
+        Self {
+            missing: required.map(|(key, _)| key.clone()).collect(),
+            record,
+            divergence: None,
+            transient: BTreeMap::new(),
+        }
+    }
+
+    /// Answers the recorded ones among these concurrent calls, and refuses new writing calls that come too early.
+    pub(super) fn prepare(&mut self, catalog: &Catalog, requests: &mut [Request]) {
+        for key in requests.iter().filter_map(|request| request.once.as_ref()) {
+            self.missing.remove(key);
+        }
+        for request in requests.iter_mut().filter(|request| is_write(catalog, request)) {
+            if let Some(made) = request.once.as_ref().and_then(|key| self.record.get(key)) {
+                request.tracking.preset.clone_from(&made.reply);
+                continue;
+            }
+            if self.divergence.is_none() {
+                self.divergence = self.partly_applied(&format!("called {} first", name(request)));
+            }
+            request.tracking.preset = self.divergence.clone().map(Err);
+        }
+    }
+
+    /// Records a call's outcome.
+    pub(super) fn note(&mut self, catalog: &Catalog, request: &Request, reply: &Reply) {
+        let undone = match &*request.tracking.ending.borrow() {
+            Some(Ending::Undone(undone)) => Some(undone.class),
+            _ => None,
+        };
+        let committed = match reply {
+            Ok(_) => Committed::Yes,
+            Err(_) if undone.is_some() => Committed::No,
+            Err(failure) => committed(failure),
+        };
+        if let Err(Failure { code, .. }) = reply {
+            *self.transient.entry(code.clone()).or_default() |= match undone {
+                Some(class) => class != Class::Final,
+                None => committed != Committed::Yes && is_transient(code),
+            };
+        }
+        let is_made = request.tracking.preset.is_none() && is_write(catalog, request);
+        let Some(key) = request.once.as_ref().filter(|_| is_made) else {
+            return;
+        };
+        // A callee that was rolled back may itself have made calls that took effect.
+        let has_required = |record: &Record| record.values().any(|made| made.is_required);
+        let is_partial = catalog.known().records.get(key).is_some_and(has_required);
+        let was_required = self.record.get(key).is_some_and(|made| made.is_required);
+        let made = Made {
+            name: name(request),
+            is_required: committed != Committed::No || is_partial || was_required,
+            reply: (committed == Committed::Yes).then(|| reply.clone()),
+        };
+        self.record.insert(key.clone(), made);
+    }
+
+    /// The failure of a retry that did something else, if a required call is missing.
+    fn partly_applied(&self, instead: &str) -> Option<Failure> {
+        let name = &self.record.get(self.missing.first()?)?.name;
+        let why = format!("an earlier attempt called {name}, but the retry {instead}");
+        Some(failure(PARTLY_APPLIED, &why))
+    }
+
+    fn is_transient(&self, code: &str) -> bool {
+        // A code that no call returned is that of an effect, or one of the SDK's own.
+        self.transient.get(code).copied().unwrap_or_else(|| is_transient(code))
+    }
+}
+
+impl Undone {
+    /// Decides whether an edition 2 turn that returned is rolled back. `attempt` is `None` unless it is a background
+    /// turn.
+    pub(super) fn after_return(attempt: Option<&Attempt>, fault: Option<&Fault>, is_activated: bool) -> Option<Self> {
+        if let Some(divergence) = attempt.and_then(|attempt| attempt.divergence.clone()) {
+            return Some(Self::new(divergence, Class::Final));
+        }
+        let Some(fault) = fault.filter(|fault| !is_activated || (attempt.is_some() && fault.code.is_some())) else {
+            let failure = attempt?.partly_applied("ended without that call")?;
+            return Some(Self::new(failure, Class::Final));
+        };
+        let mut undone = Self::new(call_error(fault.clone()), Class::Final);
+        // The prefix would claim that this turn committed.
+        undone.failure.message = fault.message.trim_start_matches(PROPAGATED).to_owned();
+        if let Some(cause) = &fault.code {
+            undone.cause.clone_from(cause);
+            if attempt.is_some_and(|attempt| attempt.is_transient(cause)) {
+                undone.class = Class::Transient;
+            }
+        }
+        Some(undone)
+    }
+
+    /// `latest_code` is that of the turn's latest call or effect, if it failed.
+    pub(super) fn after_panic(attempt: Option<&Attempt>, text: &str, latest_code: Option<&str>) -> Self {
+        if let Some(divergence) = attempt.and_then(|attempt| attempt.divergence.clone()) {
+            return Self::new(divergence, Class::Final);
+        }
+        match attempt.zip(latest_code) {
+            Some((attempt, code)) if attempt.is_transient(code) => Self::new(failure("trap", text), Class::Transient),
+            _ => Self::new(failure("trap", text), Class::Panic),
+        }
+    }
+
+    pub(super) fn new(failure: Failure, class: Class) -> Self {
+        Self {
+            cause: failure.code.clone(),
+            failure,
+            class,
+        }
+    }
+}
+
+fn is_transient(code: &str) -> bool {
+    RETRYABLE.contains(&code) || CALLEE_FAILED.contains(&code)
+}
+
+fn committed(failure: &Failure) -> Committed {
+    let error: CallError = failure.clone().read();
+    error.committed()
+}
+
+fn is_write(catalog: &Catalog, request: &Request) -> bool {
+    catalog.description(&(&request.call).into()).is_ok_and(|description| {
+        let mut methods = description.methods.iter();
+        methods.any(|method| method.name == request.call.method && method.kind == Kind::Write)
+    })
+}
+
+fn name(request: &Request) -> String {
+    format!("`{}` of {}", request.call.method, GrainName::from(&request.call))
+}
