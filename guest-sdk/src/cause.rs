@@ -3,7 +3,8 @@
 //! `?` and `map_err` can convert a failure to any type, so the error itself may no longer say where it came from. The
 //! turn's context therefore notes the failures. An error is caused by one whose message it quotes, or else by the
 //! latest one if that was not handled. A failure is handled once a later call or effect succeeds, or once a function of
-//! the `#[grain]` block returns an `Err(..)` that it wrote out.
+//! the `#[grain]` block returns an `Err(..)` that it wrote out. A failure counts again if such a function has
+//! stored its `Result` in a variable and returns that.
 //!
 //! The notes end with the context, so they are never part of a grain's state.
 
@@ -30,10 +31,14 @@ struct Notes {
     failures: VecDeque<Noted>,
     /// The failure of the latest call or effect, if it failed. For a batch of calls, its first failure.
     latest: Option<Noted>,
-    /// Whether the method has returned an error of its own since then.
+    /// The failure of a stored `Result` that the method has returned since then.
+    returned: Option<Noted>,
+    /// Whether the method has returned an error of its own since the latest failure.
     is_handled: bool,
     /// Whether the replies of a batch are being read.
     is_batch: bool,
+    /// How many results have been noted.
+    count: u64,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -44,7 +49,38 @@ struct Noted {
 
 /// Called by `#[grain]` where a function returns an `Err(..)` that it wrote out.
 pub fn own_error(ctx: &Context) {
-    ctx.causes.update(|notes| notes.is_handled = true);
+    ctx.causes
+        .update(|notes| (notes.is_handled, notes.returned) = (true, None));
+}
+
+/// The failure that occurred while a variable was initialized. `#[grain]` declares one for each stored `Result` that a
+/// function returns.
+#[derive(Debug, Default)]
+pub struct StoredFailure {
+    count_before: u64,
+    failure: Option<Noted>,
+}
+
+impl StoredFailure {
+    /// Called before the variable's `let`.
+    pub fn begin(&mut self, ctx: &Context) {
+        ctx.causes.update(|notes| self.count_before = notes.count);
+    }
+
+    /// Called after the variable's `let`.
+    pub fn end(&mut self, ctx: &Context) {
+        ctx.causes.update(|notes| {
+            self.failure = notes.unhandled().filter(|_| notes.count != self.count_before).cloned();
+        });
+    }
+
+    /// Called with the variable's value where the function returns its error.
+    pub fn returned<T, E>(&self, ctx: &Context, result: Result<T, E>) -> Result<T, E> {
+        if result.is_err() && self.failure.is_some() {
+            ctx.causes.update(|notes| notes.returned.clone_from(&self.failure));
+        }
+        result
+    }
 }
 
 impl Causes {
@@ -105,6 +141,8 @@ impl Causes {
 
     fn note(&self, failure: Option<Noted>) {
         self.update(|notes| {
+            notes.count += 1;
+            notes.returned = None;
             if let Some(failure) = &failure {
                 notes.failures.retain(|earlier| earlier != failure);
                 if notes.failures.len() == MAX_FAILURES {
@@ -136,7 +174,13 @@ impl Notes {
         let quoted = newest_first.find(|failure| {
             quotes(&fault.message, &failure.message) || value.is_some_and(|json| json_quotes(json, &failure.message))
         });
-        quoted.or(self.latest.as_ref().filter(|_| !self.is_handled))
+        quoted.or(self.unhandled())
+    }
+
+    fn unhandled(&self) -> Option<&Noted> {
+        self.returned
+            .as_ref()
+            .or(self.latest.as_ref().filter(|_| !self.is_handled))
     }
 }
 

@@ -59,6 +59,8 @@ use crate::{Fault, describe, finite};
 /// - Its message or value contains the message of one of the turn's last 64 failures.
 /// - The turn's latest call or effect failed, and the method did not handle that failure. For [`Context::all`], this is
 ///   the first failure among its calls.
+/// - A function of the `#[grain]` block that takes the context stored the failed `Result` with `let`, and returns it
+///   later: `paid?` or `paid.map_err(..)`.
 ///
 /// To handle a failure and return an error of your own, write out `Err(..)`, without the failure in it, in a function
 /// of the `#[grain]` block that takes the context:
@@ -94,8 +96,8 @@ use crate::{Fault, describe, finite};
 /// # assert_eq!(host.take_failures()[0].message, "rejected");
 /// ```
 ///
-/// A later call or effect that succeeds also handles a failure. If you return a failure after that, keep its message in
-/// your error.
+/// A later call or effect that succeeds also handles a failure. If you return the failure after that in a way that is
+/// not listed above, keep its message in your error.
 ///
 /// [`Context::all`]: crate::Context::all
 #[diagnostic::on_unimplemented(

@@ -19,6 +19,7 @@ mod parse;
 mod presence;
 mod propagate;
 mod signature;
+mod stored_results;
 #[cfg(test)]
 mod tests;
 mod types;

@@ -1,16 +1,18 @@
 //! Marks the places where a function of an edition 2 block returns an `Err(..)` that it wrote out.
 //!
 //! Such an error is the function's decision, so it handles the failure of an earlier call. The SDK's `cause` explains
-//! how the marks are used.
+//! how the marks are used. The same walk finds the returned values for `stored_results`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::ToTokens;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
-    Block, Expr, FnArg, Ident, ImplItem, ImplItemFn, Item, ItemImpl, Pat, PatTupleStruct, Path, Stmt, parse_quote,
+    Block, Expr, FnArg, Ident, ImplItem, ImplItemFn, Item, ItemImpl, Pat, PatTupleStruct, Path, ReturnType, Stmt,
+    parse_quote,
 };
 
-use crate::types::is_context;
+use crate::stored_results::StoredResults;
+use crate::types::{is_context, result_parts};
 
 pub(crate) fn mark(block: &mut ItemImpl) {
     for item in &mut block.items {
@@ -28,16 +30,19 @@ fn mark_function(function: &mut ImplItemFn) {
     };
     let mut caught = CaughtErrors(vec![Ident::new("unwrap_err", Span::call_site())]);
     caught.visit_block_mut(&mut function.block);
+    // A copy under a hygienic name, because the function may shadow its parameter.
+    let copy = Ident::new("__context", Span::mixed_site());
+    let is_fallible = matches!(&function.sig.output, ReturnType::Type(_, ty) if result_parts(ty).is_some());
     let mut marker = Marker {
-        // A copy under a hygienic name, because the function may shadow its parameter.
-        ctx: Ident::new("__context", Span::mixed_site()),
+        ctx: copy.clone(),
+        stored: is_fallible.then(|| StoredResults::new(copy.clone())),
         caught,
         is_used: false,
     };
     marker.visit_block_mut(&mut function.block);
     marker.mark_tail(&mut function.block);
-    if marker.is_used {
-        let copy = marker.ctx;
+    let has_stored = marker.stored.is_some_and(|stored| stored.finish(&mut function.block));
+    if marker.is_used || has_stored {
         function.block.stmts.insert(0, parse_quote!(let #copy = #ctx;));
     }
 }
@@ -78,6 +83,8 @@ impl VisitMut for CaughtErrors {
 struct Marker {
     ctx: Ident,
     caught: CaughtErrors,
+    /// `None` unless the function returns a `Result`.
+    stored: Option<StoredResults>,
     is_used: bool,
 }
 
@@ -109,22 +116,28 @@ impl Marker {
             Expr::Unsafe(inner) => self.mark_tail(&mut inner.block),
             Expr::Paren(inner) => self.mark_returned(&mut inner.expr),
             Expr::Group(inner) => self.mark_returned(&mut inner.expr),
-            _ => {}
+            _ => self.follow(expr),
+        }
+    }
+
+    fn follow(&mut self, result: &mut Expr) {
+        if let Some(stored) = &mut self.stored {
+            stored.follow(result);
         }
     }
 }
 
 impl VisitMut for Marker {
     fn visit_expr_mut(&mut self, expr: &mut Expr) {
-        // In these, `return` does not return from the function.
+        // In these, `return` and `?` do not return from the function.
         if matches!(expr, Expr::Closure(_) | Expr::Async(_)) {
             return;
         }
         visit_mut::visit_expr_mut(self, expr);
-        if let Expr::Return(exit) = expr
-            && let Some(value) = &mut exit.expr
-        {
-            self.mark_returned(value);
+        match expr {
+            Expr::Return(exit) => exit.expr.iter_mut().for_each(|value| self.mark_returned(value)),
+            Expr::Try(question) => self.follow(&mut question.expr),
+            _ => {}
         }
     }
 

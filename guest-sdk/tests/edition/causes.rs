@@ -39,9 +39,26 @@ impl Till {
                 Err(error) => Err(error.into()),
             },
             "quoted" => {
-                let detail = book(ctx, "busy", 1).map_err(|error| error.to_string());
+                let detail = book(ctx, "busy", 1).err().map(|error| error.to_string());
                 book(ctx, "other", 1)?;
-                detail.map_err(Opaque::Detailed)
+                Err(Opaque::Detailed(detail.unwrap()))
+            }
+            "stored" => {
+                let paid = book(ctx, "busy", 1);
+                book(ctx, "other", 1)?;
+                Ok(paid?)
+            }
+            "stored batch" => {
+                let (_, paid) = ctx.all((call("other"), call("busy")));
+                let _ = book(ctx, "closed", 1);
+                paid.map_err(|_| Opaque::Failed)
+            }
+            "handled and stored" => {
+                let paid: Result<(), Opaque> = book(ctx, "busy", 1).or(Ok(()));
+                book(ctx, "other", 1)?;
+                let parsed = case.parse::<u8>();
+                paid?;
+                parsed.map(drop).map_err(|_| Opaque::Failed)
             }
             "batch" => {
                 let [first, second, third] = ctx.all(["other", "busy", "closed"].map(call));
@@ -102,7 +119,17 @@ fn check(case: &str, outcome: DeliveryOutcome, code: &str) {
 
 #[test]
 fn a_transient_failure_is_found_behind_any_error_type() {
-    for case in ["from", "tail", "written out", "quoted", "batch", "tuple", "raw"] {
+    for case in [
+        "from",
+        "tail",
+        "written out",
+        "quoted",
+        "stored",
+        "stored batch",
+        "batch",
+        "tuple",
+        "raw",
+    ] {
         check(case, Retried, "overloaded");
     }
 }
@@ -121,6 +148,7 @@ fn an_error_after_a_handled_failure_commits() {
         "handled in tail",
         "handled in helper",
         "handled by success",
+        "handled and stored",
         "no failure",
     ] {
         check(case, OwnError, "guest_error");
