@@ -9,7 +9,7 @@ use clap::Args;
 use granary_core::id::GrainType;
 use serde_json::Value;
 
-use crate::output::out;
+use crate::output::{note, out};
 use crate::workspace::{self, Builder, Guest};
 use crate::{Failure, crate_types, init_hook, type_name};
 
@@ -31,6 +31,12 @@ const AS_A_WHOLE: [&str; 6] = [
     "--config",
     "profile.release.codegen-units=1",
 ];
+
+const EDITION_2: &str = "If a call or effect fails in a message, schedule or callback, edition 1 commits the turn and \
+    does not retry it. Edition 2 rolls it back and retries it or keeps a dead letter. It also rolls back a failed \
+    `activate` and refuses NaN in results.\n\
+    To move, add `features = [\"edition-2\"]` to granary-sdk in Cargo.toml and run `cargo test`. See \
+    docs/guides/editions.md.";
 
 /// What matters in a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +84,7 @@ impl Build {
 
 /// Builds guests and returns where their modules are, one for each grain type.
 pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failure> {
+    warn_of_edition_1(guests);
     let (mut all, mut owners) = (Vec::new(), BTreeMap::new());
     for guest in guests {
         let modules = match &guest.builder {
@@ -99,6 +106,17 @@ pub(crate) fn modules(guests: &[Guest], aim: Aim) -> Result<Vec<PathBuf>, Failur
         }
     }
     Ok(all)
+}
+
+fn warn_of_edition_1(guests: &[Guest]) {
+    let old = guests.iter().filter(|guest| guest.is_rust_edition_1);
+    let names: Vec<String> = old.map(|guest| format!("`{}`", guest.name)).collect();
+    if !names.is_empty() {
+        note!(
+            "warning: building {} with edition 1 of the SDK. {EDITION_2}",
+            names.join(", ")
+        );
+    }
 }
 
 /// The module to deploy: `built`, or if it has an init hook, the hook's result in a directory beside it.

@@ -21,6 +21,8 @@ pub(crate) struct Guest {
     /// The directories of the workspace's crates that it depends on, directly or not.
     pub(crate) dependencies: BTreeSet<PathBuf>,
     pub(crate) builder: Builder,
+    /// Whether it uses the Rust SDK without the feature `edition-2`.
+    pub(crate) is_rust_edition_1: bool,
 }
 
 /// Who builds a guest.
@@ -44,6 +46,7 @@ pub(crate) fn guests(folder: &Path, chosen: Option<&str>) -> Result<Vec<Guest>, 
             folder,
             dependencies: BTreeSet::new(),
             builder,
+            is_rust_edition_1: false,
         }]);
     }
     let manifest = folder.join("Cargo.toml");
@@ -111,14 +114,29 @@ fn as_guest(package: &Value, packages: &[Value]) -> Option<Guest> {
     let mut targets = package["targets"].as_array()?.iter();
     // An example may be a cdylib, too.
     targets.find(|target| has(&target["crate_types"], "cdylib") && !has(&target["kind"], "example"))?;
+    let dependencies = dependencies(package, packages);
+    // Cargo unifies features, so a crate that the guest depends on can select the edition too.
+    let is_dependency = |member: &&Value| folder_of(member).is_some_and(|folder| dependencies.contains(folder));
+    let is_edition_2 = selects_edition_2(package) || packages.iter().filter(is_dependency).any(selects_edition_2);
     Some(Guest {
         name: package["name"].as_str()?.to_owned(),
         folder: folder_of(package)?.to_owned(),
-        dependencies: dependencies(package, packages),
+        dependencies,
         builder: Builder::Cargo {
             id: package["id"].as_str()?.to_owned(),
         },
+        is_rust_edition_1: sdk_dependencies(package).next().is_some() && !is_edition_2,
     })
+}
+
+fn sdk_dependencies(package: &Value) -> impl Iterator<Item = &Value> {
+    let listed = package["dependencies"].as_array().into_iter().flatten();
+    listed.filter(|dependency| dependency["name"] == "granary-sdk" && dependency["kind"].is_null())
+}
+
+fn selects_edition_2(package: &Value) -> bool {
+    sdk_dependencies(package).any(|sdk| has(&sdk["features"], "edition-2"))
+        || has(&package["features"]["default"], "granary-sdk/edition-2")
 }
 
 fn folder_of(package: &Value) -> Option<&Path> {
@@ -201,6 +219,26 @@ mod tests {
             guest("stock", json!([{ "path": "/w/cart", "kind": "dev" }])),
         ];
         assert_eq!(chosen(&all, "/w/Cargo.toml", None).unwrap(), ["stock", "order", "cart"]);
+    }
+
+    #[test]
+    fn a_guest_is_on_edition_1_unless_its_build_enables_the_feature() {
+        let guest = |name, dependencies| {
+            let mut guest = package(name, &[("cdylib", "cdylib")]);
+            guest["dependencies"] = dependencies;
+            guest
+        };
+        let sdk = |features: Value, kind: Value| json!({ "name": "granary-sdk", "features": features, "kind": kind });
+        let plain = sdk(json!(["uuid"]), Value::Null);
+        let all = [
+            guest("old", json!([plain, sdk(json!(["edition-2"]), json!("dev"))])),
+            guest("new", json!([sdk(json!(["edition-2"]), Value::Null)])),
+            guest("unified", json!([plain, { "path": "/w/new" }])),
+            guest("without-sdk", json!([])),
+        ];
+        let guests = all.iter().filter_map(|package| as_guest(package, &all));
+        let is_edition_1: Vec<bool> = guests.map(|guest| guest.is_rust_edition_1).collect();
+        assert_eq!(is_edition_1, [true, false, false, false]);
     }
 
     #[test]

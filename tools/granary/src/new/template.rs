@@ -34,6 +34,7 @@ pub(super) struct File {
 type Names = Vec<(&'static str, String)>;
 
 const SDK: &str = "vendor/guest-sdk";
+const EDITION: &str = "features = [\"edition-2\"]";
 const MODULE: &str = "[lib]\ncrate-type = [\"cdylib\"]\n";
 const PROFILE: &str = "[profile.release]\n\
     # An integer overflow traps and rolls the call back, instead of committing a wrapped value.\noverflow-checks = true\n";
@@ -96,7 +97,7 @@ impl File {
 /// A crate that is a workspace of its own, so that it builds wherever it is.
 fn manifest(name: &str, sdk: &str) -> String {
     format!(
-        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ path = {sdk} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
+        "{}\n{MODULE}\n[dependencies]\ngranary-sdk = {{ path = {sdk}, {EDITION} }}\n\n[workspace]\nexclude = [\"vendor\"]\n\n{PROFILE}",
         package(name)
     )
 }
@@ -127,7 +128,7 @@ fn presence(name: &str, sdk: &str) -> Vec<File> {
 fn two_crates(example: &str, [callee, caller]: [&str; 2], name: &str, sdk: &str, names: &Names) -> Vec<File> {
     let workspace = format!(
         "[workspace]\nresolver = \"3\"\nmembers = [\"{callee}\", \"{caller}\"]\nexclude = [\"vendor\"]\n\n\
-         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk} }}\n\n{PROFILE}"
+         [workspace.dependencies]\ngranary-sdk = {{ path = {sdk}, {EDITION} }}\n\n{PROFILE}"
     );
     let of_callee = format!(
         "{}\n[lib]\ncrate-type = [\"cdylib\", \"rlib\"]\n\n\
