@@ -5,6 +5,7 @@ import path from 'node:path';
 import { API } from 'typescript/sync';
 import type { Setup } from '../src/runtime/handler.ts';
 import { type Bundle, bundle } from './bundle.ts';
+import { readEdition } from './edition.ts';
 import { readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
 import { writeTsconfig } from './tsconfig.ts';
@@ -13,6 +14,7 @@ const MODULES = '.granary/modules';
 
 export async function build(script: string, sdk: string, enginePath: string): Promise<string[]> {
   if (!fs.existsSync(script)) throw new Error(`${script} does not exist: check \`script\` in grain.toml`);
+  const edition = readEdition();
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
@@ -20,7 +22,7 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   const code = await compiling;
   const bytecode = compile(code, text);
   const built = grains.map((signatures, selected) => {
-    const setup: Setup = { grains, selected, sources, classFields };
+    const setup: Setup = { edition, grains, selected, sources, classFields };
     return { signatures, ...snapshot(engine, code, bytecode, JSON.stringify(setup), positions) };
   });
   const names = built.map(({ name }) => name);

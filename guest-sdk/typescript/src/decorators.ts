@@ -14,6 +14,8 @@ export interface GrainOptions<T = never> {
   placement?: 'primary' | 'prefer-local' | 'random' | 'balanced';
   /** How long a retry gets the stored reply, from `1s` to `30d`. */
   idempotencyWindow?: string;
+  /** How long a message, schedule or callback is retried after a transient failure; `1h` by default. Needs edition 2. */
+  retryFor?: string;
   /** Runs each call on a new instance. */
   stateless?: boolean;
   /** The version of the state; 1 by default. */

@@ -11,14 +11,16 @@ use crate::{Failure, script, toml_error};
 
 /// The file's name, in the guest's folder.
 const NAME: &str = "grain.toml";
+/// The newest edition of the TypeScript SDK.
+const EDITION: u32 = 2;
 
 /// What the file says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GrainToml {
     /// The shell command that makes the module, and the module. Both are relative to the guest's folder.
     Command { build: String, module: PathBuf },
-    /// The TypeScript or JavaScript file that exports the grain types.
-    Script(PathBuf),
+    /// The TypeScript or JavaScript file that exports the grain types, and the edition if one is set.
+    Script { script: PathBuf, edition: Option<u32> },
 }
 
 #[derive(Deserialize)]
@@ -27,6 +29,7 @@ struct Keys {
     build: Option<String>,
     module: Option<PathBuf>,
     script: Option<PathBuf>,
+    edition: Option<u32>,
 }
 
 impl GrainToml {
@@ -41,8 +44,17 @@ impl GrainToml {
         };
         let keys: Keys = toml::from_str(&text).map_err(|error| wrong(&toml_error::describe(error, &text)))?;
         match (keys.build, keys.module, keys.script) {
+            (Some(_), Some(_), None) if keys.edition.is_some() => Err(wrong(
+                &"`edition` applies only to `script`: a module from `build` has its edition in its description",
+            )),
             (Some(build), Some(module), None) => Ok(Some(GrainToml::Command { build, module })),
-            (None, None, Some(script)) => Ok(Some(GrainToml::Script(script))),
+            (None, None, Some(script)) => match keys.edition {
+                Some(edition) if !(1..=EDITION).contains(&edition) => {
+                    let message = format!("unknown edition {edition}: this release supports 1 to {EDITION}");
+                    Err(wrong(&message))
+                }
+                edition => Ok(Some(GrainToml::Script { script, edition })),
+            },
             _ => Err(wrong(&"expected either `script`, or both `build` and `module`")),
         }
     }
@@ -51,7 +63,7 @@ impl GrainToml {
     pub(crate) fn build(&self, folder: &Path) -> Result<Vec<PathBuf>, Failure> {
         match self {
             GrainToml::Command { build, module } => Ok(vec![run(folder, build, module)?]),
-            GrainToml::Script(script) => script::build(folder, script),
+            GrainToml::Script { script, edition } => script::build(folder, script, *edition),
         }
     }
 }
@@ -104,6 +116,27 @@ mod tests {
         std::fs::write(folder.path().join(NAME), utf16).unwrap();
         let settings = GrainToml::read(folder.path()).unwrap().unwrap();
         assert!(matches!(settings, GrainToml::Command { build, .. } if build == "echo x > a.wasm\n"));
+    }
+
+    #[test]
+    fn a_script_may_select_an_edition() {
+        for (line, edition) in [("", None), ("edition = 1", Some(1)), ("edition = 2", Some(2))] {
+            let settings = GrainToml::read(folder(&format!("script = 'a.ts'\n{line}")).path()).unwrap();
+            let script = PathBuf::from("a.ts");
+            assert_eq!(settings, Some(GrainToml::Script { script, edition }));
+        }
+    }
+
+    #[test]
+    fn an_unknown_or_misplaced_edition_is_refused() {
+        for (text, says) in [
+            ("script = 'a.ts'\nedition = 0", "unknown edition 0"),
+            ("script = 'a.ts'\nedition = 3", "unknown edition 3"),
+            ("build = 'make'\nmodule = 'a.wasm'\nedition = 2", "only to `script`"),
+        ] {
+            let failure = GrainToml::read(folder(text).path()).unwrap_err().to_string();
+            assert!(failure.contains(says), "{failure}");
+        }
     }
 
     #[test]

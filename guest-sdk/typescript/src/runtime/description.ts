@@ -2,6 +2,7 @@
 
 import type { Class } from '../classes.ts';
 import { grainOptions, methodOptions, typeName } from '../decorators.ts';
+import { project } from '../edition.ts';
 import { FetchResult } from '../fetch.ts';
 import { stringify } from '../json.ts';
 import { type Decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
@@ -39,6 +40,9 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
 /** The JSON of docs/reference/describe.md. Also gives the topics their names. */
 export function describe(type: Class, { doc, methods, topics }: Signatures): string {
   const options = grainOptions.get(type) ?? {};
+  if (options.retryFor !== undefined && project.edition < 2) {
+    throw new TypeError(`\`retryFor\` of \`${typeName(type)}\` needs \`edition = 2\` in grain.toml`);
+  }
   const declared = topics.flatMap(({ name, event }) => {
     const topic: unknown = Reflect.get(type, name);
     if (!(topic instanceof Topic)) return [];
@@ -58,6 +62,8 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
       return { ...method, kind: 'write', ...decorated };
     }),
     topics: declared.length > 0 ? declared : undefined,
+    edition: project.edition > 1 ? project.edition : undefined,
+    retry_for: options.retryFor,
   };
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
 }

@@ -2,6 +2,7 @@
 
 import { type Class, nameClasses } from '../classes.ts';
 import { type GrainOptions, grainOptions, running, typeName } from '../decorators.ts';
+import { project } from '../edition.ts';
 import { CallError, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
@@ -15,6 +16,7 @@ import { saveState } from './save.ts';
 import { describeError, translateStacks } from './stack.ts';
 
 export interface Setup {
+  edition: number;
   /** All grain types of the script, and the index of this module's. */
   grains: Signatures[];
   selected: number;
@@ -43,7 +45,9 @@ let unhandled: Map<unknown, unknown> | undefined;
 /** Runs before the script's top-level code. */
 export function prepare(): void {
   host.classes = [];
-  translateStacks((JSON.parse(host.setup) as Setup).sources);
+  const { edition, sources }: Setup = JSON.parse(host.setup);
+  project.edition = edition;
+  translateStacks(sources);
 }
 
 /** Runs after it. */

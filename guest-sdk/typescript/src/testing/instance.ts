@@ -16,6 +16,8 @@ export interface Environment {
 export interface Description {
   name: string;
   version: number;
+  edition?: number;
+  retry_for?: string;
   stateless?: boolean;
   durability: string;
   methods: {
