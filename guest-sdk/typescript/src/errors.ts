@@ -1,4 +1,5 @@
-// The exceptions that end a turn without rolling it back.
+// The exceptions that end a turn without a trap. The turn commits, except in edition 2 if `activate` throws, or if a
+// failed call or effect causes the error of a message, schedule or callback, or of a turn below one.
 
 import { type Class, className } from './classes.ts';
 
@@ -11,7 +12,8 @@ const PROPAGATED = 'a call made by the method failed: ';
 
 /**
  * An application error. The turn's changes are committed, and the caller gets `guest_error` with a value: the message,
- * or for a subclass its name and fields.
+ * or for a subclass its name and fields. In edition 2, a `CallError` or an `EffectError` as its `cause` passes that
+ * failure on, which rolls back a message, schedule or callback.
  */
 export class GrainError extends Error {
   /** The HTTP status, from 400 to 599. */
@@ -37,9 +39,21 @@ export function errorValue(error: GrainError): unknown {
   return fields.length > 0 ? { [name]: Object.fromEntries(fields) } : name;
 }
 
+/** The code of the first failed call or effect among an error's causes. */
+export function causeCode(error: Error): string | undefined {
+  // A set visits what is added during the loop, and ends a cycle.
+  const causes = new Set<unknown>([error]);
+  for (const cause of causes) {
+    if (cause instanceof CallError || cause instanceof EffectError) return cause.code;
+    if (cause instanceof Error) causes.add(cause.cause);
+    if (cause instanceof AggregateError) for (const member of cause.errors) causes.add(member);
+  }
+  return undefined;
+}
+
 const RESERVED = { __proto__: null, name: 0, message: 0, stack: 0, cause: 0, status: 0 };
 
-/** A call to a grain failed. Uncaught, it commits the turn and propagates the failure to the caller. */
+/** A call to a grain failed. Uncaught, it propagates the failure to the caller. */
 export class CallError extends Error {
   override name = 'CallError';
 
@@ -69,7 +83,7 @@ export class CallError extends Error {
   }
 }
 
-/** The host refused an effect and recorded nothing. Uncaught, it commits the turn and becomes the caller's error. */
+/** The host refused an effect and recorded nothing. Uncaught, it becomes the caller's error. */
 export class EffectError extends Error {
   override name = 'EffectError';
 

@@ -3,7 +3,7 @@
 import { type Class, nameClasses } from '../classes.ts';
 import { type GrainOptions, grainOptions, running, typeName } from '../decorators.ts';
 import { project } from '../edition.ts';
-import { CallError, EffectError, errorValue, GrainError } from '../errors.ts';
+import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
@@ -31,6 +31,7 @@ const BAD_ARGUMENTS = 0;
 const UNKNOWN_METHOD = 1;
 const GUEST_ERROR = 2;
 const CALL_FAILED = 3;
+const ACTIVATION_FAILED = 4;
 
 let type: new () => Grain;
 let options: GrainOptions<object>;
@@ -87,7 +88,9 @@ function call(name: string, json: string): string | Fault {
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     return method.stringify(settle(instance[name]?.(...args))) ?? 'null';
   } catch (error) {
-    return fault(error);
+    const ended = fault(error);
+    if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
+    return ended;
   }
 }
 
@@ -165,8 +168,10 @@ function fault(error: unknown): Fault {
   if (!isExpected(error)) return abort(error);
   try {
     finish();
-    if (error instanceof GrainError)
-      return [GUEST_ERROR, `${error.message}`, stringify(errorValue(error)), error.status | 0];
+    if (error instanceof GrainError) {
+      const code = project.edition > 1 ? causeCode(error) : undefined;
+      return [GUEST_ERROR, `${error.message}`, stringify(errorValue(error)), error.status | 0, code];
+    }
     const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;
     return [CALL_FAILED, error.message, value, 0, error.code];
   } catch (other) {
