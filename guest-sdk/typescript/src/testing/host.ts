@@ -8,9 +8,12 @@ import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import { stringify, toBase64 } from '../json.ts';
 import { decoder, type Schema } from '../schema.ts';
+import type { Delivery, FailedDelivery } from './deliveries.ts';
 import type { Fault } from './instance.ts';
 import { parseExactly } from './json.ts';
 import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
+
+export type { FailedDelivery };
 
 type GrainType<T = object> = Class<T> | string;
 
@@ -72,6 +75,19 @@ export class TestHost {
     this.#world.runUntil(this.now + milliseconds);
   }
 
+  /**
+   * Lets messages, schedules and callbacks of edition 2 fail from now on. Without this, the call or the `advance` that
+   * runs a failing one throws.
+   */
+  expectFailures(): void {
+    this.#world.deliveries.areFailuresExpected = true;
+  }
+
+  /** Takes the messages, schedules and callbacks of edition 2 that have failed since the last call. */
+  takeFailures(): FailedDelivery[] {
+    return this.#world.deliveries.takeFailures();
+  }
+
   /** Runs a schedule now. */
   runSchedule(type: GrainType, key: string, name: string): void {
     this.#world.runSchedule(this.#find(type, key), name);
@@ -96,11 +112,19 @@ export class TestHost {
   /** The unanswered HTTP requests of all grains. */
   requests(): PendingRequest[] {
     return [...this.#world.grains.values()].flatMap((grain) =>
-      [...grain.effects.fetches].map(([id, { head, body, callback, args }]): PendingRequest => {
+      [...grain.effects.fetches].flatMap(([id, fetch]): PendingRequest | [] => {
+        const { head, body, callback, args, isAnswered } = fetch;
+        if (isAnswered) return [];
+        const source = {
+          take: () => grain.effects.fetches.delete(id),
+          restore: () => void grain.effects.fetches.set(id, { ...fetch, isAnswered: true }),
+        };
         const end = (outcome: unknown) => {
-          if (!grain.effects.fetches.delete(id)) return;
+          const pending = grain.effects.fetches.get(id);
+          if (!pending || pending.isAnswered) return;
           const all = stringify([...(parseExactly(args) as unknown[]), outcome]);
-          this.#deliver({ type: grain.type, key: grain.key, method: callback, args: all }, { kind: 'callback' });
+          const call = { type: grain.type, key: grain.key, method: callback, args: all };
+          this.#deliver(call, { kind: 'callback' }, source);
         };
         const headers = head.headers.map(({ name, value, secret }) => [
           name,
@@ -166,8 +190,8 @@ export class TestHost {
     return this.#world.grain(typeName(type as GrainType), requireString(key, "a grain's key"));
   }
 
-  #deliver(call: Call, caller: Caller): void {
-    this.#world.deliver(call, caller);
+  #deliver(call: Call, caller: Caller, source?: Delivery['source']): void {
+    this.#world.deliveries.deliver({ call, caller, source });
     this.advance(0);
   }
 

@@ -1,6 +1,7 @@
 // The test host's side of the imports in `wit/`.
 
 import { randomBytes } from 'node:crypto';
+import type { CallRecord } from './attempt.ts';
 import type { Instance } from './instance.ts';
 import type { Call, Failure, Turn, World } from './world.ts';
 
@@ -36,25 +37,22 @@ class Arguments {
 export function answerImport(name: string, values: number[], instance: Instance, world: World, turn?: Turn): void {
   const out = values.at(-1) ?? 0;
   const args = new Arguments(values, instance);
-  const invoke = (call: Call): string | Failure =>
-    turn
-      ? world.run(call, { kind: 'grain', type: turn.grain.type, key: turn.grain.key })
-      : { code: 'forbidden', message: 'an upgrade cannot call other grains' };
   switch (name) {
     case 'calls.invoke':
-      writeReply(instance, out, invoke(args.call()));
+      for (const reply of invoke([args.call()], world, turn)) writeReply(instance, out, reply);
       break;
     case 'calls.invoke-all': {
       const [at, count] = [args.number(), args.number()];
       const parts = new Arguments([...new Uint32Array(instance.bytes.buffer, at, count * 8)], instance);
       const [replies] = instance.put(new Uint8Array(count * REPLY_BYTES));
-      for (let index = 0; index < count; index++)
-        writeReply(instance, replies + index * REPLY_BYTES, invoke(parts.call()));
+      const calls = Array.from({ length: count }, () => parts.call());
+      for (const [index, reply] of invoke(calls, world, turn).entries())
+        writeReply(instance, replies + index * REPLY_BYTES, reply);
       new Uint32Array(instance.bytes.buffer, out, 2).set([replies, count]);
       break;
     }
     case 'ids.get':
-      instance.bytes.set(randomBytes(16), out);
+      instance.bytes.set(turn?.attempt?.record.id(args.number()) ?? randomBytes(16), out);
       break;
     case 'caller.get':
       instance.setList(out, JSON.stringify(turn?.caller ?? { kind: 'service', name: null }));
@@ -69,16 +67,26 @@ export function answerImport(name: string, values: number[], instance: Instance,
       instance.setList(out, `${turn?.effects.cursors.get(args.text()) ?? 0}`);
       break;
     case 'effects.schedules': {
-      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, ...rest }]) => ({ name, ...rest }));
+      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, ...rest }]) => ({ name, ...rest }));
       instance.setList(out, JSON.stringify(listed.sort((a, b) => (a.name < b.name ? -1 : 1))));
       break;
     }
     default: {
       const isAllowed = turn && (turn.mayHaveEffects || name === 'events.publish-ephemeral');
       const refusal = { code: 'effect_not_allowed', message: 'this turn commits nothing, so it can have no effects' };
-      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, isAllowed ? effect(name, args, world, turn) : refusal);
+      const outcome = isAllowed ? effect(name, args, world, turn) : refusal;
+      turn?.attempt?.observe([outcome]);
+      writeOutcome(instance, out, name === 'http.fetch' ? 8 : 4, outcome);
     }
   }
+}
+
+function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] {
+  if (!turn) return calls.map(() => ({ code: 'forbidden', message: 'an upgrade cannot call other grains' }));
+  const { type, key } = turn.grain;
+  const run = (call: Call, record?: CallRecord) => world.run(call, { kind: 'grain', type, key }, record);
+  const isWrite = (call: Call) => world.method(call)?.kind === 'write';
+  return turn.attempt?.invoke(calls, isWrite, run) ?? calls.map((call) => run(call));
 }
 
 function effect(name: string, args: Arguments, world: World, turn: Turn): boolean | bigint | Failure {

@@ -3,11 +3,15 @@
 import { randomBytes } from 'node:crypto';
 import type { Caller } from '../context.ts';
 import type { Signatures } from '../schema.ts';
+import { Attempt, type CallRecord, PROPAGATED, type Verdict } from './attempt.ts';
+import { Deliveries } from './deliveries.ts';
 import { answerImport } from './imports.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
 
 /** Ends an exchange of messages that would go on forever. */
 const DELIVERY_LIMIT = 100_000;
+/** The kinds of fault after which the method has run: `guest-error` and `call-failed`. */
+const AFTER_METHOD = [2, 3];
 
 export interface Revision {
   module: WebAssembly.Module;
@@ -27,6 +31,11 @@ export interface Failure {
   message: string;
   error?: string;
   status?: number;
+  /** The code of the failed call or effect that the method passed on. */
+  cause?: string;
+  isCommitted?: boolean;
+  /** Set if the turn was rolled back in or below a delivery of edition 2. */
+  verdict?: Verdict;
 }
 
 export interface Scheduled {
@@ -36,6 +45,8 @@ export interface Scheduled {
   every_ms?: number;
   cron?: string;
   zone?: string;
+  /** Identifies the run that waits for a retry. */
+  retriedRun?: number;
 }
 
 export interface Fetch {
@@ -43,6 +54,8 @@ export interface Fetch {
   body: Uint8Array;
   callback: string;
   args: string;
+  /** Whether its callback waits for a retry. */
+  isAnswered?: boolean;
 }
 
 /** What commits with a grain's memory. */
@@ -70,6 +83,7 @@ export interface Turn {
   effects: Effects;
   messages: { call: Call; caller: Caller; due: number }[];
   deletes: boolean;
+  attempt?: Attempt;
 }
 
 export class World {
@@ -79,7 +93,9 @@ export class World {
   grains = new Map<string, Grain>();
   logs: string[] = [];
   nextFetchId = 1n;
+  deliveries = new Deliveries(this);
   #messages: Turn['messages'] = [];
+  #scheduleRuns = 0;
 
   grain(type: string, key: string): Grain {
     const revision = this.revisions.get(type);
@@ -114,13 +130,16 @@ export class World {
     return instance;
   }
 
-  run(call: Call, caller: Caller): string | Failure {
+  /** `record` is that of a delivery in edition 2, or of a call at any depth below one. */
+  run(call: Call, caller: Caller, record?: CallRecord): string | Failure {
     const misaddressed = this.misaddressed(call);
     if (misaddressed) return misaddressed;
     const grain = this.grain(call.type, call.key);
     if (grain.isBusy) return { code: 'deadlock', message: `deadlock: ${call.type}/${call.key} waits for its caller` };
     const { module, description } = grain.revision;
-    const isWrite = this.method(call)?.kind === 'write' && !description.stateless;
+    const mayCommit = this.method(call)?.kind === 'write';
+    const isWrite = mayCommit && !description.stateless;
+    const attempt = record && new Attempt(record, mayCommit && (description.edition ?? 1) > 1);
     const mayHaveEffects = isWrite && description.durability !== 'volatile';
     const turn = {
       grain,
@@ -129,19 +148,24 @@ export class World {
       effects: structuredClone(grain.effects),
       messages: [],
       deletes: false,
+      attempt,
     };
     const instance = this.instantiate(module, grain.memory, turn);
     grain.isBusy = true;
     try {
       const result = instance.handle('call', call.key, 'test', call.method, call.args);
-      if (typeof result !== 'string' && result.kind < 2) return failureOf(result);
+      const hasRun = typeof result === 'string' || AFTER_METHOD.includes(result.kind);
+      const reply = typeof result === 'string' ? result : failureOf(result);
+      const undone = attempt?.afterReturn(typeof reply === 'string' ? undefined : reply, hasRun);
+      if (undone || !hasRun) return undone ?? reply;
       // A host also keeps what a read has changed, until it loses the memory.
       if (isWrite || grain.memory) grain.memory = instance.bytes;
       this.#commit(turn);
-      return typeof result === 'string' ? result : failureOf(result);
+      return typeof reply === 'string' ? reply : { ...reply, isCommitted: mayCommit };
     } catch (error) {
-      if (error instanceof Trap) return { code: 'trap', message: error.message };
-      throw error;
+      if (!(error instanceof Trap)) throw error;
+      const failure = { code: 'trap', message: error.message };
+      return attempt?.afterTrap(failure) ?? failure;
     } finally {
       grain.isBusy = false;
     }
@@ -154,15 +178,6 @@ export class World {
     grain.memory = undefined;
     effects.schedules.clear();
     effects.fetches.clear();
-  }
-
-  /** Runs a turn that nobody waits for. Where a host would retry and then keep a dead letter, this throws. */
-  deliver(call: Call, caller: Caller): void {
-    const result = this.run(call, caller);
-    if (typeof result !== 'string' && ['trap', 'bad_arguments', 'unknown_method'].includes(result.code)) {
-      if (!result.message.startsWith(PROPAGATED))
-        throw new Error(`${call.type}/${call.key} ${call.method}: ${result.message}`);
-    }
   }
 
   /** Runs the messages and schedules that are due until a time, in order. */
@@ -179,32 +194,51 @@ export class World {
 
   #due(): { at: number; run(): void }[] {
     const messages = this.#messages.map((message, index) => ({
-      at: message.due,
+      at: this.deliveries.isBlocked(message) ? Number.POSITIVE_INFINITY : message.due,
       run: () => {
         this.#messages.splice(index, 1);
-        this.deliver(message.call, message.caller);
+        this.deliveries.deliver(message);
       },
     }));
     const schedules = [...this.grains.values()].flatMap((grain) =>
       [...grain.effects.schedules]
-        .filter(([, { cron }]) => !cron)
+        .filter(([, { cron, retriedRun }]) => !cron && !retriedRun)
         .map(([name, { next_ms }]) => ({ at: next_ms, run: () => this.runSchedule(grain, name) })),
     );
-    return [...messages, ...schedules];
+    return [...this.deliveries.due(), ...messages, ...schedules];
   }
 
-  runSchedule({ type, key, effects }: Grain, name: string): void {
-    const schedule = effects.schedules.get(name);
+  runSchedule(grain: Grain, name: string): void {
+    const { type, key } = grain;
+    const schedule = grain.effects.schedules.get(name);
     if (!schedule) throw new Error(`${type}/${key} has no schedule \`${name}\``);
-    if (schedule.every_ms) schedule.next_ms += schedule.every_ms;
-    else if (!schedule.cron) effects.schedules.delete(name);
-    this.deliver({ type, key, method: schedule.method, args: schedule.args }, { kind: 'schedule', name });
+    if (schedule.retriedRun) throw new Error(`the schedule \`${name}\` of ${type}/${key} awaits a retry: use \`advance\``);
+    const { method, args, next_ms, every_ms, cron } = schedule;
+    let retriedRun: number | undefined;
+    // Each commit replaces `grain.effects` by a copy.
+    const take = () => {
+      const { schedules } = grain.effects;
+      if (schedules.get(name)?.retriedRun !== retriedRun) return false;
+      // The runs that were missed during retries collapse into this one.
+      const intervals = every_ms ? Math.max(Math.floor((this.now - next_ms) / every_ms), 0) + 1 : 0;
+      if (every_ms || cron) schedules.set(name, { ...schedule, next_ms: next_ms + intervals * (every_ms ?? 0) });
+      else schedules.delete(name);
+      return true;
+    };
+    const restore = () => {
+      retriedRun = ++this.#scheduleRuns;
+      grain.effects.schedules.set(name, { ...schedule, retriedRun });
+    };
+    const caller: Caller = { kind: 'schedule', name };
+    this.deliveries.deliver({ call: { type, key, method, args }, caller, source: { take, restore } });
   }
 }
 
-const PROPAGATED = 'a call made by the method failed: ';
-
-function failureOf({ kind, message, error, status, code }: Fault): Failure {
-  if (kind === 3) return { code: code ?? 'guest_error', message: PROPAGATED + message, error };
-  return { code: ['bad_arguments', 'unknown_method'][kind] ?? 'guest_error', message, error, status };
+function failureOf({ kind, message, error, status, code: cause }: Fault): Failure {
+  if (kind === 3) return { code: cause ?? 'guest_error', message: PROPAGATED + message, error, cause };
+  if (kind === 4) {
+    const code = (error === undefined && cause) || 'guest_error';
+    return { code, message: `\`activate\` failed: ${message}`, error, status, cause };
+  }
+  return { code: ['bad_arguments', 'unknown_method'][kind] ?? 'guest_error', message, error, status, cause };
 }

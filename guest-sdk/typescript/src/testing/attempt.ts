@@ -1,0 +1,131 @@
+// One attempt of a delivery in edition 2, or of a call below one: which calls are answered from the record of earlier
+// attempts, and whether the turn commits. The rules are those of host/core/src/replay.rs.
+
+import { createHash, randomBytes } from 'node:crypto';
+import type { Call, Failure } from './world.ts';
+
+export const PROPAGATED = 'a call made by the method failed: ';
+
+/** The codes that a host calls retryable, and the failures of a callee that a later attempt may not have. */
+const TRANSIENT = `deadline deadlock disk_reserve idempotency_full idempotency_in_progress mailbox_full moved no_quorum
+  outbox_full overloaded quota slow_client internal memory_limit trap turn_timeout upgrade_failed`.split(/\s+/);
+
+/** Why a turn was rolled back. `trap` is one that did not directly follow a transient failure. */
+export type Verdict = 'transient' | 'final' | 'trap' | 'partly_applied';
+
+type Reply = string | Failure;
+
+interface Made {
+  call: Call;
+  isWrite: boolean;
+  /** Set once the call has committed. */
+  reply?: Reply;
+  /** The callee's own record. */
+  nested: CallRecord;
+}
+
+/** What the attempts of one turn share. */
+export class CallRecord {
+  readonly calls = new Map<string, Made>();
+  readonly #seed = randomBytes(16);
+
+  /** The bytes of `ctx.newId`. */
+  id(index: number): Uint8Array {
+    return createHash('shake256', { outputLength: 16 }).update(this.#seed).update(`${index}`).digest();
+  }
+
+  /** The IDs of the calls that took effect, at any depth. */
+  required(): string[] {
+    const hasEffect = ({ isWrite, reply, nested }: Made) =>
+      isWrite && (reply !== undefined || nested.required().length > 0);
+    return [...this.calls].flatMap(([id, made]) => (hasEffect(made) ? [id] : []));
+  }
+}
+
+export class Attempt {
+  /** The required calls that this attempt has yet to make. */
+  #missing: Set<string>;
+  /** The IDs of this attempt's calls that are under way or have committed. */
+  #used = new Set<string>();
+  /** Why this attempt can no longer commit. */
+  #stop: Failure | undefined;
+  #transient = new Set<string>();
+  #isLastTransient = false;
+
+  /** The calls of a read, or of an edition 1 type, are only deduplicated: such a turn is not `isStrict`. */
+  constructor(
+    readonly record: CallRecord,
+    readonly isStrict: boolean,
+  ) {
+    this.#missing = new Set(isStrict ? record.required() : []);
+  }
+
+  /** Makes or answers concurrent calls, whose order is free. */
+  invoke(calls: Call[], isWrite: (call: Call) => boolean, run: (call: Call, record: CallRecord) => Reply): Reply[] {
+    const named = calls.map((call) => ({ call, id: this.#reserve(call) }));
+    const replies = named.map(({ call, id }) => {
+      const known = this.record.calls.get(id);
+      const made = known ?? { call, isWrite: isWrite(call), nested: new CallRecord() };
+      if (made.isWrite && !known) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
+      if (made.isWrite && this.#stop) return this.#stop;
+      this.record.calls.set(id, made);
+      const reply = made.reply ?? run(call, made.nested);
+      // A call without an effect gives its ID to the next one that is alike.
+      if (made.isWrite && (typeof reply === 'string' || reply.isCommitted)) made.reply = reply;
+      else this.#used.delete(id);
+      if (typeof reply !== 'string' && reply.verdict === 'partly_applied') this.#stop ??= reply;
+      return reply;
+    });
+    this.observe(replies);
+    return replies;
+  }
+
+  /** Notes the outcomes of concurrent calls, or of one effect. */
+  observe(outcomes: unknown[]): void {
+    const failures = outcomes.filter((outcome) => typeof outcome === 'object') as Failure[];
+    const transient = failures.filter(isTransient);
+    for (const { code } of transient) this.#transient.add(code);
+    this.#isLastTransient = transient.length > 0;
+  }
+
+  /** The failure of a turn that has returned but must be rolled back. `hasRun` is whether its method has. */
+  afterReturn(failure: Failure | undefined, hasRun: boolean): Failure | undefined {
+    if (!this.isStrict) return undefined;
+    if (this.#stop) return this.#stop;
+    if (!failure || (hasRun && failure.cause === undefined)) return this.#partlyApplied('ended without that call');
+    const verdict = failure.cause !== undefined && this.#transient.has(failure.cause) ? 'transient' : 'final';
+    // The prefix would claim that this turn committed.
+    const message = failure.message.slice(failure.message.startsWith(PROPAGATED) ? PROPAGATED.length : 0);
+    return { ...failure, message, verdict };
+  }
+
+  afterTrap(failure: Failure): Failure {
+    return this.#stop ?? { ...failure, verdict: this.#isLastTransient ? 'transient' : 'trap' };
+  }
+
+  /** Names a call by its content, and by its number among those that are alike. */
+  #reserve({ type, key, method, args }: Call): string {
+    const content = JSON.stringify([type, key, method, args]);
+    let number = 0;
+    while (this.#used.has(content + number)) number++;
+    this.#used.add(content + number);
+    this.#missing.delete(content + number);
+    return content + number;
+  }
+
+  #partlyApplied(instead: string): Failure | undefined {
+    const [id = ''] = this.#missing;
+    const missed = this.record.calls.get(id);
+    if (!missed) return undefined;
+    const message = `an earlier attempt called ${nameOf(missed.call)}, but the retry ${instead}`;
+    return { code: 'partly_applied', message, verdict: 'partly_applied' };
+  }
+}
+
+function isTransient({ verdict, isCommitted, code }: Failure): boolean {
+  return verdict ? verdict === 'transient' || verdict === 'trap' : !isCommitted && TRANSIENT.includes(code);
+}
+
+export function nameOf({ type, key, method }: Omit<Call, 'args'>): string {
+  return `\`${method}\` of ${type}/${key}`;
+}

@@ -1,0 +1,137 @@
+// Turns that nobody waits for: their retries, their dead letters, and how their failures reach the test.
+
+import type { Caller } from '../context.ts';
+import { CallRecord, nameOf, PROPAGATED } from './attempt.ts';
+import type { Call, Failure, World } from './world.ts';
+
+// As on a host, which also waits between the attempts after a trap.
+const TRAPS = 5;
+const FIRST_BACKOFF_MS = 200;
+const LONGEST_BACKOFF_MS = 10_000;
+const UNIT_MS: Record<string, number> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+const OUTCOMES = {
+  retried: 'was rolled back for a retry',
+  dead_letter: 'became a dead letter',
+  own_error: 'committed with an error',
+};
+
+/** A message, schedule or callback that has failed at least once. */
+export interface FailedDelivery {
+  type: string;
+  key: string;
+  method: string;
+  /** Of the last failure. If the method passed on a failed call or effect, the code is that one's. */
+  code: string;
+  message: string;
+  /** The number of failed attempts. */
+  attempts: number;
+  /** `retried` means that the retry is pending or has succeeded. Only `own_error` has committed. */
+  outcome: keyof typeof OUTCOMES;
+}
+
+export interface Delivery {
+  call: Call;
+  caller: Caller;
+  /** For a schedule or a callback, which its grain can cancel between attempts. */
+  source?: {
+    /** Consumes it before an attempt. False if it has been cancelled. */
+    take(): boolean;
+    /** Makes it pending again, for a retry. */
+    restore(): void;
+  };
+}
+
+interface Retry extends Delivery {
+  record: CallRecord;
+  firstMs: number;
+  dueMs: number;
+  backoffMs: number;
+  attempts: number;
+  traps: number;
+}
+
+export class Deliveries {
+  areFailuresExpected = false;
+  #retries = new Set<Retry>();
+  #failures = new Map<Retry, FailedDelivery>();
+
+  constructor(readonly world: World) {}
+
+  takeFailures(): FailedDelivery[] {
+    const taken = [...this.#failures.values()];
+    this.#failures.clear();
+    return taken;
+  }
+
+  /** The pending retries. */
+  due(): { at: number; run(): void }[] {
+    return [...this.#retries].map((retry) => ({ at: retry.dueMs, run: () => this.#attempt(retry) }));
+  }
+
+  /** Whether a message has to wait for the retry of an earlier one between the same grains. */
+  isBlocked(message: Delivery): boolean {
+    const pair = ({ call, caller }: Delivery) => JSON.stringify([call.type, call.key, caller]);
+    return [...this.#retries].some((retry) => pair(retry) === pair(message));
+  }
+
+  deliver(delivery: Delivery): void {
+    const { world } = this;
+    const { call, caller, source } = delivery;
+    if ((world.revisions.get(call.type)?.description.edition ?? 1) > 1) {
+      const times = { firstMs: world.now, dueMs: world.now, backoffMs: FIRST_BACKOFF_MS };
+      this.#attempt({ ...delivery, ...times, record: new CallRecord(), attempts: 0, traps: 0 });
+      return;
+    }
+    source?.take();
+    const result = world.run(call, caller);
+    if (typeof result === 'string') return;
+    // A host would retry these and then keep a dead letter.
+    if (['trap', 'bad_arguments', 'unknown_method'].includes(result.code) && !result.message.startsWith(PROPAGATED)) {
+      throw new Error(`${call.type}/${call.key} ${call.method}: ${result.message}`);
+    }
+    world.logs.push(`${nameOf(call)} ${OUTCOMES.own_error}: ${result.code}: ${result.message}`);
+  }
+
+  #attempt(retry: Retry): void {
+    const { call, caller, source, record } = retry;
+    this.#retries.delete(retry);
+    if (source && !source.take()) {
+      const message = 'it was cancelled after its calls had taken effect';
+      if (record.required().length > 0) this.#report(retry, { code: 'partly_applied', message }, 'dead_letter');
+      return;
+    }
+    const result = this.world.run(call, caller, record);
+    if (typeof result === 'string') return;
+    retry.attempts++;
+    const isRetried = this.#planRetry(retry, result);
+    if (isRetried) {
+      source?.restore();
+      this.#retries.add(retry);
+    }
+    this.#report(retry, result, isRetried ? 'retried' : result.isCommitted ? 'own_error' : 'dead_letter');
+  }
+
+  /** Sets the time of the next attempt, and returns whether there is one. */
+  #planRetry(retry: Retry, { verdict }: Failure): boolean {
+    if (verdict === 'trap') return ++retry.traps < TRAPS;
+    if (verdict !== 'transient') return false;
+    const { now, revisions } = this.world;
+    retry.dueMs = now + retry.backoffMs;
+    retry.backoffMs = Math.min(2 * retry.backoffMs, LONGEST_BACKOFF_MS);
+    const retryFor = revisions.get(retry.call.type)?.description.retry_for ?? '1h';
+    const limitMs = Number(retryFor.slice(0, -1)) * (UNIT_MS[retryFor.slice(-1)] ?? Number.NaN);
+    if (Number.isNaN(limitMs)) throw new Error(`invalid \`retryFor\` "${retryFor}": write it like "90s" or "24h"`);
+    return now - retry.firstMs < limitMs;
+  }
+
+  #report(retry: Retry, { code, cause = code, message }: Failure, outcome: FailedDelivery['outcome']): void {
+    const { type, key, method } = retry.call;
+    this.#failures.set(retry, { type, key, method, code: cause, message, attempts: retry.attempts, outcome });
+    if (this.areFailuresExpected) return;
+    throw new Error(
+      `${nameOf(retry.call)} ${OUTCOMES[outcome]}: ${cause}: ${message}\n` +
+        'If the test expects this, call `host.expectFailures()` first, and check `host.takeFailures()`.',
+    );
+  }
+}

@@ -1,0 +1,94 @@
+// Failed messages, schedules and callbacks in edition 2.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import type { Gate, Ledger, Till } from './guests/payments.ts';
+import { build, source } from './project.ts';
+
+const modules = build({ 'payments.ts': source('test/guests/payments.ts') }, '2');
+
+function start(expectsFailures = true) {
+  const host = new TestHost(modules);
+  if (expectsFailures) host.expectFailures();
+  return {
+    host,
+    till: host.grain<Till>('till', 'a'),
+    gate: host.grain<Gate>('gate', 'main'),
+    ledger: host.grain<Ledger>('ledger', 'main'),
+    failures: () => host.takeFailures().map(({ outcome, code, attempts }) => `${outcome} ${code} ${attempts}`),
+  };
+}
+
+test('a transient failure is undone and retried in order, without repeating a call', async () => {
+  for (const [step, entries] of Object.entries({ pay: 3, nested: 3, wrapped: 0 })) {
+    const { host, till, gate, ledger, failures } = start();
+    await till.queue('a', [step, 'note']);
+    host.advance(200);
+    assert.deepEqual(await till.steps(), []);
+    await gate.open();
+    host.advance(400);
+    assert.deepEqual(await till.steps(), [step, 'note']);
+    assert.deepEqual(await host.grain<Till>('till', 'inner').steps(), step === 'nested' ? ['pay'] : []);
+    assert.equal((await ledger.all()).length, entries);
+    assert.deepEqual(failures(), ['retried trap 2']);
+  }
+});
+
+test('other failures commit or become dead letters', async () => {
+  const { host, till, failures } = start();
+  await till.queue('a', ['refused', 'effect', 'own', 'trap', 'handled']);
+  const expected = ['dead_letter guest_error 1', 'dead_letter bad_schedule 1', 'own_error guest_error 1'];
+  assert.deepEqual(failures(), [...expected, 'dead_letter trap 5']);
+  assert.deepEqual(await till.steps(), ['own', 'handled']);
+  await till.queue('a', ['wrapped']);
+  host.advance(120_000);
+  assert.deepEqual(failures(), ['dead_letter trap 12']);
+});
+
+test('a retry that makes another call is stopped', async () => {
+  const { host, till, gate, ledger, failures } = start();
+  await till.queue('a', ['clock']);
+  await gate.open();
+  host.advance(1000);
+  assert.deepEqual(failures(), ['dead_letter partly_applied 2']);
+  assert.deepEqual([await till.steps(), (await ledger.all()).length], [[], 1]);
+});
+
+test('schedules and callbacks are retried, unless they are cancelled', async () => {
+  const { host, till, gate, ledger, failures } = start();
+  await till.repeat();
+  host.advance(1000);
+  assert.equal(await till.stop(), true);
+  host.advance(200);
+  assert.deepEqual(failures(), ['dead_letter partly_applied 1']);
+
+  await till.repeat();
+  await till.request();
+  host.requests()[0]?.respond({});
+  assert.deepEqual(host.requests(), []);
+  host.advance(3000);
+  await gate.open();
+  host.advance(3200);
+  // The callback, the retried run, and the three runs after it.
+  assert.deepEqual([(await till.steps()).length, (await ledger.all()).length], [5, 3 + 15]);
+});
+
+test('a failed `activate` changes nothing, and its message is retried', async () => {
+  const { host, till, gate, ledger } = start();
+  const gated = host.grain<Till>('till', 'gated');
+  await assert.rejects(gated.run('note'), { code: 'trap', message: /^`activate` failed/ });
+  await till.queue('gated', ['note']);
+  await gate.open();
+  host.advance(200);
+  assert.deepEqual([await gated.steps(), await ledger.all()], [['note'], ['activated']]);
+});
+
+test("an unexpected failure fails the test, and a client's call still commits", async () => {
+  for (const [step, says] of Object.entries({ pay: /for a retry/, refused: /dead letter/, own: /with an error/ })) {
+    await assert.rejects(start(false).till.queue('a', [step]), says);
+  }
+  const { till } = start(false);
+  await assert.rejects(till.run('wrapped'), { code: 'guest_error' });
+  assert.deepEqual(await till.steps(), ['wrapped']);
+});

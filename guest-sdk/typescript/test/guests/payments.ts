@@ -1,0 +1,90 @@
+// Deliveries that fail. A gate traps while it is closed, which is a transient failure for its callers.
+
+import { callback, ctx, type FetchResult, GrainError, grain, read } from 'granary-sdk';
+
+@grain
+export class Gate {
+  private isOpen = false;
+
+  open(): void {
+    this.isOpen = true;
+  }
+
+  pass(): void {
+    if (!this.isOpen) throw new Error('closed');
+  }
+
+  refuse(): void {
+    throw new GrainError('refused');
+  }
+}
+
+@grain
+export class Ledger {
+  private entries: string[] = [];
+
+  add(entry: string): void {
+    this.entries.push(entry);
+  }
+
+  @read
+  all(): string[] {
+    return this.entries;
+  }
+}
+
+@grain({ retryFor: '1m' })
+export class Till {
+  private done: string[] = [];
+
+  async activate(): Promise<void> {
+    if (ctx.key !== 'gated') return;
+    ctx.send(Ledger, 'main').add('activated');
+    await ctx.grain(Gate, 'main').pass();
+  }
+
+  queue(to: string, steps: string[]): void {
+    for (const step of steps) ctx.send(Till, to).run(step);
+  }
+
+  repeat(): void {
+    ctx.schedule(Till, 'tick', { every: 1000 }).run('pay');
+  }
+
+  stop(): boolean {
+    return ctx.cancelSchedule('tick');
+  }
+
+  request(): void {
+    ctx.fetch(Till, 'https://payments.example').answered();
+  }
+
+  @callback
+  answered(_result: FetchResult): Promise<void> {
+    return this.run('pay');
+  }
+
+  async run(step: string): Promise<void> {
+    this.done.push(step);
+    const [gate, ledger] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main')];
+    if (step === 'pay') await Promise.all([ledger.add(ctx.newId()), ledger.add('fee'), ledger.add('fee')]);
+    if (step === 'clock') await ledger.add(`${Date.now()}`);
+    if (step === 'pay' || step === 'clock') await gate.pass();
+    if (step === 'nested') await ctx.grain(Till, 'inner').run('pay');
+    if (step === 'handled') await gate.pass().catch(() => {});
+    if (step === 'refused') await gate.refuse();
+    if (step === 'effect') ctx.schedule(Till, 'fast', { every: 1 }).run('note');
+    if (step === 'own') throw new GrainError('own');
+    if (step === 'trap') throw new Error('boom');
+    if (step === 'wrapped') {
+      await gate.pass().catch((cause) => {
+        throw new GrainError('not paid', { cause: new Error('wrapped', { cause }) });
+      });
+    }
+  }
+
+  @read
+  steps(): string[] {
+    return this.done;
+  }
+}
