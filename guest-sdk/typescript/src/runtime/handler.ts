@@ -5,6 +5,7 @@ import { type GrainOptions, grainOptions, running, typeName } from '../decorator
 import { project } from '../edition.ts';
 import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
+import { writeOutput } from '../output.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { drain, resultDecoders } from './calls.ts';
@@ -86,9 +87,9 @@ function call(name: string, json: string): string | Fault {
     instance ??= activate();
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
-    return method.stringify(settle(instance[name]?.(...args))) ?? 'null';
+    return writeOutput(settle(instance[name]?.(...args)), method.stringify, 'the result', name);
   } catch (error) {
-    const ended = fault(error);
+    const ended = fault(error, name);
     if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
     return ended;
   }
@@ -164,13 +165,14 @@ function isExpected(error: unknown): error is GrainError | CallError | EffectErr
   return error instanceof GrainError || error instanceof CallError || error instanceof EffectError;
 }
 
-function fault(error: unknown): Fault {
+function fault(error: unknown, method: string): Fault {
   if (!isExpected(error)) return abort(error);
   try {
     finish();
     if (error instanceof GrainError) {
       const code = project.edition > 1 ? causeCode(error) : undefined;
-      return [GUEST_ERROR, `${error.message}`, stringify(errorValue(error)), error.status | 0, code];
+      const value = writeOutput(errorValue(error), stringify, 'the error', method);
+      return [GUEST_ERROR, `${error.message}`, value, error.status | 0, code];
     }
     const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;
     return [CALL_FAILED, error.message, value, 0, error.code];
