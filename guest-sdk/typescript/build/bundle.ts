@@ -31,10 +31,11 @@ export interface Bundle {
   sources: string[];
 }
 
-export async function bundle(typescript: API, script: string, sdk: string): Promise<Bundle> {
+/** `appended` has code for the ends of the project's files. */
+export async function bundle(typescript: API, script: string, sdk: string, appended?: Map<string, string>): Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
-  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)]);
+  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)], appended);
   const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
   return { text, sources, positions: positionTable(map.mappings, sources) };
 }
@@ -52,6 +53,7 @@ async function run(
   script: string,
   runtime: string,
   preludes: string[],
+  appended?: Map<string, string>,
 ): Promise<{ text: string; map: SourceMap }> {
   const quoted = (file: string) => JSON.stringify(path.resolve(runtime, file));
   const contents = `${preludes.map((file) => `import ${quoted(file)};`).join('')}
@@ -72,7 +74,7 @@ async function run(
       sourcemap: 'external',
       define: { 'process.env.NODE_ENV': '"production"' },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
-      plugins: [builtins, ownFiles(typescript, runtime)],
+      plugins: [builtins, ownFiles(typescript, runtime, appended)],
       tsconfig: TSCONFIG,
       logLevel: 'error',
     })
@@ -82,7 +84,7 @@ async function run(
 }
 
 /** Lists the classes of the project's files for src/classes.ts, and compiles their decorators. */
-function ownFiles(typescript: API, runtime: string): Plugin {
+function ownFiles(typescript: API, runtime: string, appended?: Map<string, string>): Plugin {
   return {
     name: 'granary-classes',
     setup(build) {
@@ -93,7 +95,7 @@ function ownFiles(typescript: API, runtime: string): Plugin {
         const names = new Set([...text.matchAll(CLASS)].map((match) => match[1]));
         // The pattern also matches in comments and functions, hence `typeof`.
         const entries = [...names].map((name) => `[${relative}, "${name}", typeof ${name} == "function" && ${name}]`);
-        const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});`;
+        const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});${appended?.get(file) ?? ''}`;
         return {
           contents: text.includes('@') ? withoutDecorators(typescript, file, contents) : contents,
           loader: 'ts',

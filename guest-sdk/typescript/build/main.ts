@@ -6,7 +6,7 @@ import { API } from 'typescript/sync';
 import type { Setup } from '../src/runtime/handler.ts';
 import { type Bundle, bundle } from './bundle.ts';
 import { readEdition } from './edition.ts';
-import { readSignatures } from './signatures.ts';
+import { type Declarations, readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
 import { writeTsconfig } from './tsconfig.ts';
 
@@ -18,7 +18,7 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const { text, positions, sources, grains, classFields } = await read(script, sdk);
+  const { text, positions, sources, grains, classFields } = await read(script, sdk, edition);
   const code = await compiling;
   const bytecode = compile(code, text);
   const built = grains.map((signatures, selected) => {
@@ -38,10 +38,18 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   return names.map((name) => path.join(MODULES, `${name}.wasm`));
 }
 
-async function read(script: string, sdk: string): Promise<Bundle & Pick<Setup, 'grains' | 'classFields'>> {
+async function read(script: string, sdk: string, edition: number): Promise<Bundle & Declarations> {
   const typescript = new API({ cwd: process.cwd() });
   try {
-    return { ...(await bundle(typescript, script, sdk)), ...readSignatures(typescript, script) };
+    let declarations: Declarations;
+    try {
+      declarations = readSignatures(typescript, script, edition);
+    } catch (error) {
+      // If the bundler fails too, its message is the better one: it names the alternative to a Node.js module.
+      await bundle(typescript, script, sdk);
+      throw error;
+    }
+    return { ...(await bundle(typescript, script, sdk, declarations.hidden?.registrations)), ...declarations };
   } finally {
     typescript.close();
   }

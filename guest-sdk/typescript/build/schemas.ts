@@ -10,6 +10,7 @@ import {
   TypeFlags,
 } from 'typescript/sync';
 import type { Schema } from '../src/schema.ts';
+import type { HiddenFields } from './private.ts';
 
 /** A generic type can expand forever. The host accepts 64 levels of JSON, about two for each type. */
 const DEPTH_LIMIT = 30;
@@ -45,12 +46,15 @@ export function isPublic(member: TsSymbol): boolean {
 export class Schemas {
   #checker: Checker;
   #use: 'input' | 'output';
+  /** Unset in edition 1. */
+  #hidden: HiddenFields | undefined;
   /** The types that are being derived, outermost first. */
   #open: Type[] = [];
   #recursive = new Map<Type, string>();
   #definitions: Record<string, Schema> = {};
 
-  constructor(checker: Checker, use: 'input' | 'output') {
+  constructor(checker: Checker, use: 'input' | 'output', hidden?: HiddenFields) {
+    this.#hidden = hidden;
     this.#checker = checker;
     this.#use = use;
   }
@@ -184,11 +188,17 @@ export class Schemas {
     const [toJson] = this.#use === 'output' ? this.#signaturesOf(type.getProperty('toJSON')) : [];
     if (toJson && omitted.length === 0) return this.#derive(toJson.getReturnType());
 
+    const hidden = this.#use === 'output' && this.#hidden ? this.#hidden.of(type) : [];
+    if (!hidden) {
+      this.#refuse(type, 'whose private fields cannot be omitted: return a plain object, or give it a `toJSON` method');
+    }
+
     const properties: [string, Schema][] = [];
     const required: string[] = [];
     for (const member of type.getProperties()) {
       const isInherited = isClass && member.flags & (SymbolFlags.Method | SymbolFlags.Accessor);
       if (isInherited || omitted.includes(member.name) || /^(#|__[#@])/.test(member.name)) continue;
+      if (hidden.includes(member.name)) continue;
       const declared = this.#checker.getTypeOfSymbol(member);
       const mayBeAbsent = (declared.isUnionType() ? declared.getTypes() : [declared]).some(
         ({ flags }) => flags & NOTHING,

@@ -15,12 +15,24 @@ import type { Setup } from '../src/runtime/handler.ts';
 import type { Schema, Signatures } from '../src/schema.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
+import { HiddenFields } from './private.ts';
 import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
 
-export function readSignatures(api: API, script: string): Pick<Setup, 'grains' | 'classFields'> {
+export interface Declarations extends Pick<Setup, 'grains' | 'classFields'> {
+  hidden?: HiddenFields;
+}
+
+/** What the schemas of a project are derived from. */
+interface Types {
+  checker: Checker;
+  thrown: ThrownErrors;
+  hidden?: HiddenFields;
+}
+
+export function readSignatures(api: API, script: string, edition: number): Declarations {
   const config = path.resolve(TSCONFIG);
   const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   if (!project) throw new Error('cannot read tsconfig.json');
@@ -40,7 +52,8 @@ export function readSignatures(api: API, script: string): Pick<Setup, 'grains' |
   const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
   reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
-  const thrown = new ThrownErrors(checker, files);
+  const hidden = edition > 1 ? new HiddenFields(checker, files) : undefined;
+  const types = { checker, thrown: new ThrownErrors(checker, files), hidden };
   const module = checker.getSymbolOfSourceFile(path.resolve(script));
   const found = new Map<TsSymbol, string>();
   for (const exported of module ? checker.getExportsOfModule(module) : []) {
@@ -52,8 +65,8 @@ export function readSignatures(api: API, script: string): Pick<Setup, 'grains' |
   if (found.size === 0) {
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
   }
-  const grains = [...found].map(([symbol, exported]) => ({ exported, ...readClass(checker, thrown, symbol) }));
-  return { grains, classFields: readClassFields(checker, files) };
+  const grains = [...found].map(([symbol, exported]) => ({ exported, ...readClass(types, symbol) }));
+  return { grains, classFields: readClassFields(checker, files), hidden };
 }
 
 /** A project that has not selected the grain's types may use such a global in code that never runs, and still builds. */
@@ -76,12 +89,13 @@ function isDecorated(symbol: TsSymbol, name: string): boolean {
   return modifiers.some((modifier) => modifier.kind === SyntaxKind.Decorator && pattern.test(modifier.getText()));
 }
 
-function readClass(checker: Checker, thrown: ThrownErrors, symbol: TsSymbol): Omit<Signatures, 'exported'> {
+function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'> {
+  const { checker } = types;
   const instance = checker.getDeclaredTypeOfSymbol(symbol);
   const members = instance.getProperties();
   const isCallable = (member: TsSymbol) =>
     member.flags & SymbolFlags.Method && isPublic(member) && !/^(_|activate$)/.test(member.name);
-  const methods = members.filter(isCallable).map((method) => readMethod(checker, thrown, method));
+  const methods = members.filter(isCallable).map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   const topics = checker.getTypeOfSymbol(symbol).getProperties();
   return {
@@ -92,12 +106,13 @@ function readClass(checker: Checker, thrown: ThrownErrors, symbol: TsSymbol): Om
       const type = checker.getTypeOfSymbol(member);
       if (!type.isTypeReference() || type.getSymbol()?.name !== 'Topic') return [];
       const [event] = checker.getTypeArguments(type);
-      return [{ name: member.name, event: schemaOf(checker, event, 'output', member, 'the event') }];
+      return [{ name: member.name, event: schemaOf(types, event, 'output', member, 'the event') }];
     }),
   };
 }
 
-function readMethod(checker: Checker, thrown: ThrownErrors, method: TsSymbol): Signatures['methods'][0] {
+function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
+  const { checker, thrown, hidden } = types;
   const [signature, ...overloads] = checker.getTypeOfSymbol(method).getNonNullableType().getCallSignatures();
   if (!signature || overloads.length > 0) throw problem(method, 'a method cannot have overloads');
   if (signature.hasRestParameter) throw problem(method, 'a method cannot have a rest parameter: use an array');
@@ -108,7 +123,7 @@ function readMethod(checker: Checker, thrown: ThrownErrors, method: TsSymbol): S
     // A destructured parameter has no name.
     const name = param.name.startsWith('__') ? (all.length > 1 ? `options${index + 1}` : 'options') : param.name;
     const what = `the parameter \`${name}\``;
-    const schema = schemaOf(checker, checker.getTypeOfSymbol(param), required ? 'input' : 'optional', method, what);
+    const schema = schemaOf(types, checker.getTypeOfSymbol(param), required ? 'input' : 'optional', method, what);
     return { name: name.replace(/^_+(?=.)/, ''), schema, required };
   });
   const result = checker.getAwaitedType(signature.getReturnType());
@@ -117,20 +132,20 @@ function readMethod(checker: Checker, thrown: ThrownErrors, method: TsSymbol): S
     name: method.name,
     doc: checker.getDocumentationCommentOfSymbol(method),
     params,
-    result: schemaOf(checker, result, 'output', method, 'the result'),
+    result: schemaOf(types, result, 'output', method, 'the result'),
     error:
-      errors.length > 0 ? explained(method, 'an error', () => new Schemas(checker, 'output').ofErrors(errors)) : null,
+      errors.length > 0 ? explained(method, 'an error', () => new Schemas(checker, 'output', hidden).ofErrors(errors)) : null,
   };
 }
 
 function schemaOf(
-  checker: Checker,
+  { checker, hidden }: Types,
   type: Type | undefined,
   use: 'input' | 'optional' | 'output',
   member: TsSymbol,
   what: string,
 ): Schema {
-  const schemas = new Schemas(checker, use === 'output' ? use : 'input');
+  const schemas = new Schemas(checker, use === 'output' ? use : 'input', hidden);
   return type ? explained(member, what, () => schemas.of(type, use === 'optional')) : {};
 }
 

@@ -1,12 +1,26 @@
 // Writes what a grain gives to its callers and subscribers: results, errors and events.
 
 import { project } from './edition.ts';
+import { setHiding } from './private.ts';
 
 type Write = (value: unknown) => string | undefined;
 
-/** In edition 2, throws for a number that JSON cannot represent. The message calls the value "`what` of `name`". */
+/**
+ * In edition 2, omits private fields, and throws for a number that JSON cannot represent. `what` and `name` describe
+ * the value in that error.
+ */
 export function writeOutput(value: unknown, write: Write, what: string, name: string): string {
   if (project.edition < 2 || value === undefined) return write(value) ?? 'null';
+  if (typeof value !== 'object') return writeFinite(value, write, what, name);
+  const wasHiding = setHiding(true);
+  try {
+    return writeFinite(value, write, what, name);
+  } finally {
+    setHiding(wasHiding);
+  }
+}
+
+function writeFinite(value: unknown, write: Write, what: string, name: string): string {
   const json = write(value) ?? 'null';
   // Such a number has become `null`, so most values need no search.
   const found = json.includes('null') ? findNonFinite(value) : undefined;

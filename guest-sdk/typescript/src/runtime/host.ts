@@ -81,6 +81,8 @@ interface Host {
   positions: ArrayBuffer;
   /** The classes of the project's files, which code appended by build/bundle.ts lists here. */
   classes: [file: string, name: string, type: Class | false][];
+  /** Likewise, the classes with fields that outputs omit. */
+  hidden: [type: Class, fields: string[]][];
   /** For engine/exports.c. Unset while top-level code runs. */
   handler?: unknown[];
 }
