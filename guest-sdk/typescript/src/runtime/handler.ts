@@ -9,6 +9,7 @@ import { writeOutput } from '../output.ts';
 import { hideFields } from '../private.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
+import { resetLocaleWarning } from '../web/locales.ts';
 import { drain, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { describe, type Method, prepareMethods } from './description.ts';
@@ -83,6 +84,7 @@ export function abort(error: unknown, prefix = 'Uncaught'): never {
 }
 
 function call(name: string, json: string): string | Fault {
+  resetLocaleWarning();
   const method = methods.get(name);
   const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];

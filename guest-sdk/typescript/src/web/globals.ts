@@ -7,6 +7,7 @@ import { explainAbsence } from './alternatives.ts';
 import { structuredClone } from './clone.ts';
 import { console } from './console.ts';
 import { TextDecoder, TextEncoder } from './encoding.ts';
+import { guardLocales } from './locales.ts';
 
 const RANDOM_BYTES_LIMIT = 65536;
 
@@ -57,4 +58,5 @@ for (const [name, value] of Object.entries(globals)) {
   Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
 }
 Math.random = host.random;
+guardLocales();
 prepare();

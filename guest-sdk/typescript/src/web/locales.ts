@@ -1,0 +1,71 @@
+// The engine has no locale data, and its `toLocale...` methods ignore their arguments. Edition 2 refuses the arguments
+// that would change the result, and edition 1 warns of them.
+
+import { project } from '../edition.ts';
+import { host } from '../runtime/host.ts';
+
+const WARN = 3;
+/** The languages whose case mappings differ from Unicode's default. */
+const SPECIAL_CASING = ['az', 'aze', 'el', 'ell', 'hy', 'hye', 'lt', 'lit', 'tr', 'tur'];
+
+/** Whether the engine's result is right for these arguments. */
+type Honours = (locales: unknown, options: unknown) => boolean;
+
+let hasWarned = false;
+
+/** Allows another warning. */
+export function resetLocaleWarning(): void {
+  if (hasWarned) hasWarned = false;
+}
+
+function isDefault(locales: unknown): boolean {
+  return locales === undefined || (Array.isArray(locales) && locales.length === 0);
+}
+
+function given(options: unknown): [string, unknown][] {
+  return Object.entries(options ?? {}).filter(([, value]) => value !== undefined);
+}
+
+const plain: Honours = (locales, options) => isDefault(locales) && given(options).length === 0;
+
+/** A grain's local time is UTC. */
+const utc: Honours = (locales, options) =>
+  isDefault(locales) && given(options).every(([name, value]) => name === 'timeZone' && value === 'UTC');
+
+const defaultCasing: Honours = (locales) => {
+  const first: unknown = Array.isArray(locales) ? locales[0] : locales;
+  if (typeof first !== 'string') return isDefault(locales);
+  const [language = ''] = first.toLowerCase().split('-');
+  return /^[a-z]{2,3}$/.test(language) && !SPECIAL_CASING.includes(language);
+};
+
+function refuse(name: string): void {
+  const advice = 'a grain has no locale data, so format and sort in the client, or use a package that brings its own';
+  if (project.edition > 1) throw new RangeError(`\`${name}\` cannot honour this locale or these options: ${advice}`);
+  if (!hasWarned) host.log(WARN, `\`${name}\` ignores its locale and options, and throws in edition 2: ${advice}`);
+  hasWarned = true;
+}
+
+/** `position` is that of the parameter `locales`, which `options` follows. */
+function guard(prototype: object, name: string, honours: Honours, position = 0): void {
+  const original: (...args: unknown[]) => unknown = Reflect.get(prototype, name);
+  // A method has the right name, and is not a constructor.
+  const { [name]: value } = {
+    [name](...args: unknown[]): unknown {
+      if (args.length > position && !honours(args[position], args[position + 1])) refuse(name);
+      return original.apply(this, args);
+    },
+  };
+  Object.defineProperty(value, 'length', { value: original.length });
+  Object.defineProperty(prototype, name, { value, writable: true, configurable: true });
+}
+
+export function guardLocales(): void {
+  const typedArray = Object.getPrototypeOf(Uint8Array.prototype);
+  for (const prototype of [Number.prototype, BigInt.prototype, Array.prototype, typedArray]) {
+    guard(prototype, 'toLocaleString', plain);
+  }
+  for (const name of ['toLocaleString', 'toLocaleDateString', 'toLocaleTimeString']) guard(Date.prototype, name, utc);
+  for (const name of ['toLocaleUpperCase', 'toLocaleLowerCase']) guard(String.prototype, name, defaultCasing);
+  guard(String.prototype, 'localeCompare', plain, 1);
+}

@@ -1,0 +1,91 @@
+// The edition setting, and what it changes in results and locales.
+
+import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { test } from 'node:test';
+import { TestHost } from 'granary-sdk/testing';
+import { Instance } from '../src/testing/instance.ts';
+import type { Sample } from './guests/editions.ts';
+import { build, buildWithOutput, source } from './project.ts';
+
+const files = { 'sample.ts': source('test/guests/editions.ts') };
+const [first, second] = [buildWithOutput(files, ''), buildWithOutput(files, '2')];
+
+function start({ modules }: { modules: string }) {
+  const host = new TestHost(modules);
+  return { host, sample: host.grain<Sample>('sample', 'a') };
+}
+
+function instantiate({ modules }: { modules: string }): Instance {
+  const module = new WebAssembly.Module(fs.readFileSync(`${modules}/sample.wasm`));
+  return new Instance(module, { now: () => 0, random: (length) => new Uint8Array(length), log() {}, imported() {} });
+}
+
+test('the module records edition 2, and a project without an edition gets a warning', () => {
+  assert.deepEqual([instantiate(first).describe().edition, instantiate(second).describe().edition], [undefined, 2]);
+  assert.match(first.output, /warning: building with edition 1[\s\S]*`edition = 2`/);
+  assert.equal(second.output, '');
+  const retrying = "import { grain } from 'granary-sdk';\n@grain({ retryFor: '2h' })\nexport class A { a() {} }";
+  const isSilentlyRefused = ({ message }: Error) => message.includes('needs `edition = 2`') && !/warning/.test(message);
+  assert.throws(() => build({ 'a.ts': retrying }, '1'), isSilentlyRefused);
+});
+
+test('a host can measure a new grain with a method that does not exist', () => {
+  const instance = instantiate(second);
+  assert.equal((instance.handle('call', 'a', 'test', '', '[]') as { kind: number }).kind, 1);
+  assert.notEqual(instance.handle('save'), 'null');
+});
+
+test("edition 1 logs a delivery's error", async () => {
+  const { host, sample } = start(first);
+  await sample.queue();
+  assert.match(host.logs.join(), /`deny` of sample\/a committed with an error: guest_error/);
+});
+
+test('NaN and infinities in a result trap in edition 2', async () => {
+  const { sample } = start(second);
+  assert.deepEqual(await sample.ratios(2), { ratios: [null, 0.5] });
+  await assert.rejects(sample.ratios(0), { code: 'trap', message: /`ratios` has Infinity at `.ratios\[1\]`/ });
+  for (const code of ['NaN', 'new Map([[1, new Set([-1 / 0])]])', '({ toJSON: () => NaN })']) {
+    await assert.rejects(sample.evaluate(code), { code: 'trap', message: /the result of `evaluate` has/ });
+  }
+  assert.deepEqual(await start(first).sample.ratios(0), { ratios: [null, null] });
+});
+
+test('outputs omit private fields in edition 2', async () => {
+  const { host, sample } = start(second);
+  const raw = (built: typeof first) => instantiate(built).handle('call', 'a', 'test', 'names', '[]') as string;
+  assert.deepEqual(JSON.parse(raw(second)), [{ name: 'b', role: 'guest', note: null }]);
+  assert.match(raw(first), /password/);
+  assert.deepEqual(await sample.person(), { name: 'a', note: null });
+  assert.deepEqual(host.takeEvents('sample', 'a', 'people'), [{ name: 'a', note: null }]);
+  await assert.rejects(sample.deny(), { error: { Denied: { reason: 'no' } } });
+  assert.doesNotMatch(JSON.stringify(instantiate(second).describe()), /password|secret/);
+  assert.match(await sample.ownJson(), /password/);
+  const local = 'export default class A { a() { class B { private b = 1; } return new B(); } }';
+  assert.throws(() => build({ 'a.ts': local }, '2'), /`B`, whose private fields cannot be omitted/);
+});
+
+test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {
+  const [old, { sample }] = [start(first), start(second)];
+  const refused = [
+    "(1234.5).toLocaleString('en-US', { style: 'currency', currency: 'USD' })",
+    "5n.toLocaleString('de')",
+    "new Date(0).toLocaleString('de')",
+    "new Date(0).toLocaleDateString(undefined, { timeZone: 'America/New_York' })",
+    "new Date(0).toLocaleTimeString([], { timeStyle: 'short' })",
+    "'a2'.localeCompare('a10', undefined, { numeric: true })",
+    "'i'.toLocaleUpperCase('tr-TR')",
+    "'I'.toLocaleLowerCase(['az'])",
+    "[1].toLocaleString('de')",
+    "new Uint8Array(1).toLocaleString('de')",
+  ];
+  for (const code of refused) await assert.rejects(sample.evaluate(code), /RangeError: `\w+` cannot honour/);
+  await old.sample.evaluate(`[${refused}]`);
+  assert.equal(await old.sample.evaluate("(1234.5).toLocaleString('de')"), '1234.5');
+  assert.equal(old.host.logs.length, 2);
+
+  const honoured = `['i'.toLocaleUpperCase('en-US'), 'a'.localeCompare('b'), [1, 2n].toLocaleString(),
+    new Date(0).toLocaleDateString([], { timeZone: 'UTC' })]`;
+  assert.deepEqual(await sample.evaluate(honoured), ['I', -1, '1,2', '01/01/1970']);
+});
