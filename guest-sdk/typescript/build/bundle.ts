@@ -32,7 +32,12 @@ export interface Bundle {
 }
 
 /** `appended` has code for the ends of the project's files. */
-export async function bundle(typescript: API, script: string, sdk: string, appended?: Map<string, string>): Promise<Bundle> {
+export async function bundle(
+  typescript: API,
+  script: string,
+  sdk: string,
+  appended?: Map<string, string>,
+): Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
   const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)], appended);

@@ -37,6 +37,8 @@ export class HiddenFields {
 }
 
 function hiddenFieldsOf(type: Type): string[] {
-  const fields = type.getProperties().filter(({ flags, name }) => flags & SymbolFlags.Property && !/^(#|__[#@])/.test(name));
+  const fields = type
+    .getProperties()
+    .filter(({ flags, name }) => flags & SymbolFlags.Property && !/^(#|__[#@])/.test(name));
   return fields.filter((field) => !isPublic(field)).map(({ name }) => name);
 }

@@ -134,7 +134,9 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
     params,
     result: schemaOf(types, result, 'output', method, 'the result'),
     error:
-      errors.length > 0 ? explained(method, 'an error', () => new Schemas(checker, 'output', hidden).ofErrors(errors)) : null,
+      errors.length > 0
+        ? explained(method, 'an error', () => new Schemas(checker, 'output', hidden).ofErrors(errors))
+        : null,
   };
 }
 

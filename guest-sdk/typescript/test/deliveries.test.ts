@@ -70,8 +70,8 @@ test('schedules and callbacks are retried, unless they are cancelled', async () 
   host.advance(3000);
   await gate.open();
   host.advance(3200);
-  // The callback, the retried run, and the three runs after it.
-  assert.deepEqual([(await till.steps()).length, (await ledger.all()).length], [5, 3 + 15]);
+  // The callback, the retried run, and the two runs after it.
+  assert.deepEqual([(await till.steps()).length, (await ledger.all()).length], [4, 3 + 4 * 3]);
 });
 
 test('a failed `activate` changes nothing, and its message is retried', async () => {

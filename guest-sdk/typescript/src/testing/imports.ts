@@ -67,7 +67,10 @@ export function answerImport(name: string, values: number[], instance: Instance,
       instance.setList(out, `${turn?.effects.cursors.get(args.text()) ?? 0}`);
       break;
     case 'effects.schedules': {
-      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, ...rest }]) => ({ name, ...rest }));
+      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, ...rest }]) => ({
+        name,
+        ...rest,
+      }));
       instance.setList(out, JSON.stringify(listed.sort((a, b) => (a.name < b.name ? -1 : 1))));
       break;
     }

@@ -212,7 +212,8 @@ export class World {
     const { type, key } = grain;
     const schedule = grain.effects.schedules.get(name);
     if (!schedule) throw new Error(`${type}/${key} has no schedule \`${name}\``);
-    if (schedule.retriedRun) throw new Error(`the schedule \`${name}\` of ${type}/${key} awaits a retry: use \`advance\``);
+    if (schedule.retriedRun)
+      throw new Error(`the schedule \`${name}\` of ${type}/${key} awaits a retry: use \`advance\``);
     const { method, args, next_ms, every_ms, cron } = schedule;
     let retriedRun: number | undefined;
     // Each commit replaces `grain.effects` by a copy.

@@ -1,4 +1,5 @@
 // What the editions treat differently, apart from retries.
+// biome-ignore-all lint/correctness/noUnusedPrivateClassMembers: the tests look for these fields in results
 
 import { ctx, GrainError, grain, topic } from 'granary-sdk';
 
