@@ -186,7 +186,13 @@ export class Schemas {
     const isClass = (type.getSymbol()?.flags ?? 0) & SymbolFlags.Class;
     if (isClass && this.#use === 'input') this.#refuse(type, 'a class, which JSON cannot construct: use an interface');
     const [toJson] = this.#use === 'output' ? this.#signaturesOf(type.getProperty('toJSON')) : [];
-    if (toJson && omitted.length === 0) return this.#derive(toJson.getReturnType());
+    if (toJson && omitted.length === 0) {
+      // `JSON.stringify` does not call the `toJSON` of such a result, which is what omits the fields.
+      if (this.#hidden?.of(toJson.getReturnType())?.length) {
+        this.#refuse(type, 'whose `toJSON` returns an instance with private fields: return a plain object');
+      }
+      return this.#derive(toJson.getReturnType());
+    }
 
     const hidden = this.#use === 'output' && this.#hidden ? this.#hidden.of(type) : [];
     if (!hidden) {

@@ -64,6 +64,10 @@ test('outputs omit private fields in edition 2', async () => {
   assert.match(await sample.ownJson(), /password/);
   const local = 'export default class A { a() { class B { private b = 1; } return new B(); } }';
   assert.throws(() => build({ 'a.ts': local }, '2'), /`B`, whose private fields cannot be omitted/);
+  const wrapped = `class B { private b = 1; }
+    class C { toJSON() { return new B(); } }
+    export default class A { a() { return new C(); } }`;
+  assert.throws(() => build({ 'a.ts': wrapped }, '2'), /`C`, whose `toJSON` returns an instance with private fields/);
 });
 
 test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {
