@@ -191,10 +191,11 @@ impl Caller {
         }
     }
 
-    /// Keeps the calls of a turn that is rolled back, for its retry.
-    pub(super) fn save_record(&self) {
+    /// Keeps the calls of a turn that is rolled back, for its retry. `cause` is the code that it has passed on.
+    pub(super) fn save_record(&self, cause: Option<&str>) {
         if let (Some(key), Some(attempt)) = (&self.once, self.attempt.take()) {
-            self.place.catalog.known().records.insert(key.clone(), attempt.record);
+            let record = attempt.into_record(cause);
+            self.place.catalog.known().records.insert(key.clone(), record);
         }
     }
 

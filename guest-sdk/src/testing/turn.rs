@@ -210,7 +210,7 @@ impl Place {
             }
             Err(panic) if panic.is::<Trapped>() => {
                 drop(attempt);
-                caller.save_record();
+                caller.save_record(None);
                 return Err(failure("trap", "trap injected by the test"));
             }
             Err(panic) => {
@@ -219,7 +219,7 @@ impl Place {
             }
         };
         drop(attempt);
-        caller.save_record();
+        caller.save_record(Some(&undone.cause));
         let failure = undone.failure.clone();
         request.tracking.ending.replace(Some(Ending::Undone(undone)));
         Err(failure)

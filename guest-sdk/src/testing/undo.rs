@@ -84,18 +84,26 @@ pub(super) struct Made {
     is_required: bool,
     /// The reply of a call that committed.
     reply: Option<Reply>,
+    /// A failure that the turn handled before it made a call with an effect, such as a fallback. Retries get it again.
+    handled: Option<Failure>,
 }
 
 /// The calls of a background turn of an edition 2 type.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    pub(super) record: Record,
+    record: Record,
     /// The keys of required calls that this attempt has yet to make.
     missing: BTreeSet<String>,
     /// Why this attempt can no longer commit.
     divergence: Option<Failure>,
     /// For each code with which a call failed, whether any of those failures was transient.
     transient: BTreeMap<String, bool>,
+    /// Counts the groups of concurrent calls.
+    step: u32,
+    /// The step of each of this attempt's writing calls, and its failure unless it committed.
+    steps: BTreeMap<String, (u32, Option<Failure>)>,
+    /// For each code, the last step in which a call failed with it.
+    failed_in: BTreeMap<String, u32>,
 }
 
 impl Attempt {
@@ -106,17 +114,21 @@ impl Attempt {
             record,
             divergence: None,
             transient: BTreeMap::new(),
+            step: 0,
+            steps: BTreeMap::new(),
+            failed_in: BTreeMap::new(),
         }
     }
 
     /// Answers the recorded ones among these concurrent calls, and refuses new writing calls that come too early.
     pub(super) fn prepare(&mut self, catalog: &Catalog, requests: &mut [Request]) {
+        self.step += 1;
         for key in requests.iter().filter_map(|request| request.once.as_ref()) {
             self.missing.remove(key);
         }
         for request in requests.iter_mut().filter(|request| is_write(catalog, request)) {
             if let Some(made) = request.once.as_ref().and_then(|key| self.record.get(key)) {
-                request.tracking.preset.clone_from(&made.reply);
+                request.tracking.preset = made.handled.clone().map(Err).or_else(|| made.reply.clone());
                 continue;
             }
             if self.divergence.is_none() {
@@ -137,7 +149,12 @@ impl Attempt {
             Err(_) if undone.is_some() => Committed::No,
             Err(failure) => committed(failure),
         };
+        if let Some(key) = request.once.as_ref().filter(|_| is_write(catalog, request)) {
+            let failure = reply.as_ref().err().filter(|_| committed != Committed::Yes);
+            self.steps.insert(key.clone(), (self.step, failure.cloned()));
+        }
         if let Err(Failure { code, .. }) = reply {
+            self.failed_in.insert(code.clone(), self.step);
             *self.transient.entry(code.clone()).or_default() |= match undone {
                 Some(class) => class != Class::Final,
                 None => committed != Committed::Yes && is_transient(code),
@@ -155,8 +172,25 @@ impl Attempt {
             name: name(request),
             is_required: committed != Committed::No || is_partial || was_required,
             reply: (committed == Committed::Yes).then(|| reply.clone()),
+            handled: None,
         };
         self.record.insert(key.clone(), made);
+    }
+
+    /// The record for the next attempt. `cause` is the code of the failure that the turn has passed on.
+    pub(super) fn into_record(mut self, cause: Option<&str>) -> Record {
+        let blamed = cause.and_then(|code| self.failed_in.get(code));
+        let has_effect = |key| self.record.get(key).is_some_and(|made: &Made| made.is_required);
+        let effects = self.steps.iter().filter(|(key, _)| has_effect(*key));
+        let last_effect = effects.map(|(_, (step, _))| *step).max();
+        for (key, (step, failure)) in self.steps {
+            match self.record.get_mut(&key) {
+                Some(made) if blamed == Some(&step) => made.handled = None,
+                Some(made) if Some(step) < last_effect && failure.is_some() => made.handled = failure,
+                _ => {}
+            }
+        }
+        self.record
     }
 
     /// The failure of a retry that did something else, if a required call is missing.

@@ -41,6 +41,12 @@ impl Payer {
         is_paid.then_some(()).ok_or("unpaid")
     }
 
+    /// Falls back on the ledger `a`, and then needs `down` after all.
+    pub fn pay_somewhere(&mut self, ctx: &Context) -> Result<(), CallError> {
+        book(ctx, "down", 1).or_else(|_| book(ctx, "a", 1))?;
+        Ok(book(ctx, "down", 2)?)
+    }
+
     pub fn pay_by_old(&mut self, ctx: &Context) -> Result<(), CallError> {
         ctx.grain::<OldPayer>("old").pay()
     }
@@ -120,6 +126,16 @@ fn paid(host: &Host, key: &str) -> Vec<u64> {
 fn recover(host: &Host) {
     host.set_config::<Ledger>("up", "");
     host.advance(10 * SECOND);
+}
+
+#[test]
+fn a_retry_takes_the_same_fallback_although_the_first_choice_is_back() {
+    let host = with_types(Host::new());
+    host.outside().send::<Payer>("p").pay_somewhere().unwrap();
+    host.advance(SECOND);
+    recover(&host);
+    one_failure(&host, Retried, "trap");
+    assert_eq!((entries(&host, "a"), entries(&host, "down")), (vec![1], vec![2]));
 }
 
 #[test]

@@ -21,7 +21,7 @@ function start(expectsFailures = true) {
 }
 
 test('a transient failure is undone and retried in order, without repeating a call', async () => {
-  for (const [step, entries] of Object.entries({ pay: 3, nested: 3, wrapped: 0 })) {
+  for (const [step, entries] of Object.entries({ pay: 3, nested: 3, wrapped: 0, fallback: 1 })) {
     const { host, till, gate, ledger, failures } = start();
     await till.queue('a', [step, 'note']);
     host.advance(200);

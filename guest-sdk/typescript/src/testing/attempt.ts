@@ -20,6 +20,8 @@ interface Made {
   isWrite: boolean;
   /** Set once the call has committed. */
   reply?: Reply;
+  /** A failure that the turn handled before it made a call with an effect, such as a fallback. Retries get it again. */
+  handled?: Failure | undefined;
   /** The callee's own record. */
   nested: CallRecord;
 }
@@ -51,6 +53,12 @@ export class Attempt {
   #stop: Failure | undefined;
   #transient = new Set<string>();
   #isLastTransient = false;
+  /** Counts the effects, and the groups of concurrent calls. */
+  #step = 0;
+  /** The step and the reply of each of this attempt's writing calls. */
+  #made = new Map<string, { made: Made; step: number; reply: Reply }>();
+  /** For each code, the last step that failed with it. */
+  #failedIn = new Map<string, number>();
 
   /** The calls of a read, or of an edition 1 type, are only deduplicated: such a turn is not `isStrict`. */
   constructor(
@@ -69,7 +77,8 @@ export class Attempt {
       if (made.isWrite && !known) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
       if (made.isWrite && this.#stop) return this.#stop;
       this.record.calls.set(id, made);
-      const reply = made.reply ?? run(call, made.nested);
+      const reply = made.handled ?? made.reply ?? run(call, made.nested);
+      if (made.isWrite) this.#made.set(id, { made, step: this.#step, reply });
       // A call without an effect gives its ID to the next one that is alike.
       if (made.isWrite && (typeof reply === 'string' || reply.isCommitted)) made.reply = reply;
       else this.#used.delete(id);
@@ -86,11 +95,14 @@ export class Attempt {
     const transient = failures.filter(isTransient);
     for (const { code } of transient) this.#transient.add(code);
     this.#isLastTransient = transient.length > 0;
+    for (const { code } of failures) this.#failedIn.set(code, this.#step);
+    this.#step++;
   }
 
   /** The failure of a turn that has returned but must be rolled back. `hasRun` is whether its method has. */
   afterReturn(failure: Failure | undefined, hasRun: boolean): Failure | undefined {
     if (!this.isStrict) return undefined;
+    this.#noteHandled(failure?.cause);
     if (this.#stop) return this.#stop;
     if (!failure || (hasRun && failure.cause === undefined)) return this.#partlyApplied('ended without that call');
     const verdict = failure.cause !== undefined && this.#transient.has(failure.cause) ? 'transient' : 'final';
@@ -100,7 +112,18 @@ export class Attempt {
   }
 
   afterTrap(failure: Failure): Failure {
+    if (this.isStrict) this.#noteHandled(undefined);
     return this.#stop ?? { ...failure, verdict: this.#isLastTransient ? 'transient' : 'trap' };
+  }
+
+  /** `cause` is the code that the turn has passed on, which is taken to mean the last failure with that code. */
+  #noteHandled(cause: string | undefined): void {
+    const blamed = cause === undefined ? undefined : this.#failedIn.get(cause);
+    const lastEffect = this.record.required().reduce((last, id) => Math.max(last, this.#made.get(id)?.step ?? 0), 0);
+    for (const { made, step, reply } of this.#made.values()) {
+      if (step === blamed) made.handled = undefined;
+      else if (step < lastEffect && typeof reply !== 'string' && !reply.isCommitted) made.handled = reply;
+    }
   }
 
   /** Names a call by its content, and by its number among those that are alike. */

@@ -10,7 +10,7 @@ export class Gate {
     this.isOpen = true;
   }
 
-  pass(): void {
+  pass(_again?: boolean): void {
     if (!this.isOpen) throw new Error('closed');
   }
 
@@ -69,7 +69,8 @@ export class Till {
     const [gate, ledger] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main')];
     if (step === 'pay') await Promise.all([ledger.add(ctx.newId()), ledger.add('fee'), ledger.add('fee')]);
     if (step === 'clock') await ledger.add(`${Date.now()}`);
-    if (step === 'pay' || step === 'clock') await gate.pass();
+    if (step === 'fallback') await gate.pass().catch(() => ledger.add('fallback'));
+    if (step === 'pay' || step === 'clock' || step === 'fallback') await gate.pass(step === 'fallback');
     if (step === 'nested') await ctx.grain(Till, 'inner').run('pay');
     if (step === 'handled') await gate.pass().catch(() => {});
     if (step === 'refused') await gate.refuse();
