@@ -1,7 +1,7 @@
 //! Messages and schedules in a cluster whose hosts die, freeze and hand grains over.
 
 use granary_tests::courier::{self, call, check_numbered, read, send, until_received};
-use granary_tests::{Cluster, Request, built, wait};
+use granary_tests::{Cluster, Request, built, payer, wait};
 use serde_json::json;
 
 fn start() -> Cluster {
@@ -113,6 +113,22 @@ fn a_host_that_joins_later_gets_the_schedules_with_the_grains() {
 }
 
 #[test]
+fn the_record_of_a_failed_turn_crosses_hosts_and_survives_a_fail_over() {
+    let mut cluster = Cluster::start(3);
+    cluster.deploy("payer");
+    for (key, to) in [("order", 0), ("card", 1), ("relay", 1), ("fee", 2), ("bank", 2)] {
+        payer::set_mode(&cluster.hosts[2], key, "works");
+        cluster.migrate(2, &format!("payer/{key}"), to);
+    }
+    let fail_over = |cluster: &mut Cluster| {
+        cluster.hosts[0].kill();
+        cluster.hosts[0].start_again();
+        cluster.settle();
+    };
+    payer::a_payment_survives_a_long_outage(&mut cluster, |cluster| &cluster.hosts[2], fail_over);
+}
+
+#[test]
 fn a_cluster_with_an_older_host_refuses_effects() {
     let cluster = Cluster::start_sabotaged(2, "older-wire");
     cluster.deploy("counter");
@@ -124,6 +140,9 @@ fn a_cluster_with_an_older_host_refuses_effects() {
         refused["detail"].as_str().unwrap().contains("format level 2"),
         "{refused}"
     );
+    let refused = client.deploy("payer", &built::module_bytes("payer"));
+    let detail = refused.problem(422, "bad_module")["detail"].to_string();
+    assert!(detail.contains("edition 2 needs format level 3"), "{detail}");
     client
         .send(&send("counter/a/add", json!([1])))
         .problem(409, "effect_not_allowed");

@@ -40,6 +40,7 @@ mod query_results;
 mod repeats;
 mod residency;
 mod restart;
+mod retries;
 mod rights;
 mod same_calls;
 mod schedules;

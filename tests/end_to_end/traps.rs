@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 
 const MESSAGE: &str = "asked to trap";
 
-/// The problem has nothing of the trap but a request ID, under which the log has it.
-fn check_concealed(host: &Host, problem: &Value, code: &str) {
+fn assert_only_the_log_has_details(host: &Host, problem: &Value, code: &str) {
     let (id, detail) = (
         problem["request_id"].as_str().unwrap(),
         problem["detail"].as_str().unwrap(),
@@ -35,7 +34,7 @@ fn end_users_get_a_request_id_in_place_of_a_traps_details() {
         courier::call(&host, &count.to_string(), "set_broken", json!([true])).expect(200);
         count.to_string()
     };
-    let check = |problem: &Value, code: &str| check_concealed(&host, problem, code);
+    let check = |problem: &Value, code: &str| assert_only_the_log_has_details(&host, problem, code);
     let token = keys.token(json!({"sub": "ann"}));
     let (bearer, mut user) = (format!("Bearer {token}"), Client::new(host.address()));
     let mut socket = Socket::open(&host);

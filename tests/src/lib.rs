@@ -25,6 +25,7 @@ pub mod network;
 pub mod occupied;
 pub mod openssl;
 pub mod past;
+pub mod payer;
 pub mod port;
 pub mod postgres;
 pub mod procfs;
