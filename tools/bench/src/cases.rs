@@ -8,6 +8,7 @@ pub(crate) mod compared;
 mod crash;
 mod effects;
 mod growth;
+mod neighbours;
 mod overload;
 pub(crate) mod presence;
 mod resident;
@@ -89,6 +90,7 @@ pub(crate) const ALL: &[Case] = &[
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),
+    ("neighbours", neighbours::measure),
     ("streams", streams::idle),
     ("room", streams::room),
     ("pipelined", streams::pipelined),

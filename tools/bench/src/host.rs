@@ -140,8 +140,13 @@ impl Server {
 
     /// Sends one request that only the data folder's owner may make.
     pub(crate) fn request_as_owner(&self, method: &str, path: &str) -> Outcome<String> {
+        self.send_as_owner(method, path, b"")
+    }
+
+    /// The same with a body.
+    pub(crate) fn send_as_owner(&self, method: &str, path: &str, body: &[u8]) -> Outcome<String> {
         let socket = self.folder().join("admin.sock");
-        request(UnixStream::connect(socket)?, method, path, "", b"")
+        request(UnixStream::connect(socket)?, method, path, "", body)
     }
 
     /// A metric with its labels, or the sum over all of them when none are named; 0 when it isn't there.
