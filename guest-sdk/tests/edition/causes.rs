@@ -108,12 +108,12 @@ fn host() -> Host {
 
 #[track_caller]
 fn check(case: &str, outcome: DeliveryOutcome, code: &str) {
-    println!("{case}");
+    // The case is also the key, so that a failure names it.
     let host = host();
-    host.outside().send::<Till>("1").run(case.into()).unwrap();
+    host.outside().send::<Till>(case).run(case.into()).unwrap();
     host.settle();
     one_failure(&host, outcome, code);
-    let turns = host.state("1", |till: &Till| till.turns);
+    let turns = host.state(case, |till: &Till| till.turns);
     assert_eq!(turns, (outcome == OwnError).then_some(1));
 }
 
