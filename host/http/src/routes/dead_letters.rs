@@ -7,7 +7,6 @@ use axum::extract::{Extension, RawQuery, State};
 use axum::http::{Method, Uri, header};
 use axum::response::{IntoResponse, Response};
 use granary_api::effects::{DeadLetterPage, Resolved, ResolvedPage};
-use granary_api::states::GrainFailure;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainKey, GrainName};
 use granary_core::system::Resolution;
@@ -15,6 +14,7 @@ use granary_services::scheduler::DeadLetterFilter;
 
 use super::effects::dead_letter;
 use super::grains::{cursor, key_of};
+use super::import::grain_failure;
 use super::invoke::deployed;
 use crate::access::Act;
 use crate::api::{Caller, Shared};
@@ -71,12 +71,8 @@ pub(super) async fn resolve_page(State(api): Shared, verb: Method, uri: Uri) -> 
     let after = options.text("cursor").map(key_of).transpose()?;
     deployed(&api, &kind).await?;
     let page = api.services.scheduler.resolve_page(&kind, after, &resolution).await?;
-    let failures = page.failures.into_iter().map(|(grain, failure)| GrainFailure {
-        key: grain.key.as_str().into(),
-        code: failure.code.as_str().into(),
-        retryable: failure.code.is_retryable(),
-        detail: failure.detail,
-    });
+    let failures = page.failures.iter();
+    let failures = failures.map(|(grain, failure)| grain_failure(&grain.key, failure));
     let page = ResolvedPage {
         count: page.resolved.count,
         skipped: page.resolved.skipped,
