@@ -2,10 +2,11 @@
 
 import { type Class, className } from './classes.ts';
 import { running, typeName } from './decorators.ts';
+import { project } from './edition.ts';
 import { accepted } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
-import { stringifyArguments } from './json.ts';
-import { call } from './runtime/calls.ts';
+import { writeArguments } from './output.ts';
+import { call, parameterNames } from './runtime/calls.ts';
 import { host } from './runtime/host.ts';
 
 /** An end user with a verified token. */
@@ -53,13 +54,19 @@ type Callbacks<T> = {
 };
 
 /** An object on which any method can be called. */
-export function forwarding<T>(forward: (method: string, args: string) => unknown): T {
+export function forwarding<T>(forward: (method: string, args: unknown[]) => unknown): T {
   // Without the exception for `then`, returning or awaiting the object would call the grain.
   const get = (_: object, method: string | symbol) =>
-    typeof method === 'string' && method !== 'then'
-      ? (...args: unknown[]) => forward(method, stringifyArguments(args))
-      : undefined;
+    typeof method === 'string' && method !== 'then' ? (...args: unknown[]) => forward(method, args) : undefined;
   return new Proxy({}, { get }) as T;
+}
+
+/** Like `forwarding`, with the arguments as JSON. */
+function methodsOf<T>(type: Class<unknown> | string, forward: (method: string, args: string) => unknown): T {
+  return forwarding((method, args) => {
+    const names = () => parameterNames.get(`${typeName(type as Class)}/${method}`);
+    return forward(method, writeArguments(args, method, project.edition, names));
+  });
 }
 
 /** Converting instead would let a missing key address a grain named "undefined". */
@@ -128,14 +135,17 @@ export const ctx = {
   /** Calls another grain. Calls that are pending together run in parallel. */
   grain<T>(type: Class<T> | string, key: string): Client<T> {
     requireString(key, "a grain's key");
-    return forwarding((method, args) => call(typeName(type as Class), key, method, args));
+    return methodsOf(type, (method, args) => call(typeName(type as Class), key, method, args));
   },
 
   /** Sends a message, which commits with this turn and takes effect exactly once. `after` delays it. */
   send<T>(type: Class<T> | string, key: string, { after = 0 }: { after?: number } = {}): Sender<T> {
     requireString(key, "a grain's key");
     const delay = milliseconds(after, 'after');
-    return forwarding((method, args) => void accepted(host.send(typeName(type as Class), key, method, args, delay)));
+    return methodsOf(
+      type,
+      (method, args) => void accepted(host.send(typeName(type as Class), key, method, args, delay)),
+    );
   },
 
   /** Schedules a method of this grain, given its class, replacing any schedule of that name. */
@@ -143,7 +153,7 @@ export const ctx = {
     requireOwnClass(type, 'a grain can only schedule its own methods');
     requireString(name, "a schedule's name");
     const encoded = encodeTiming(timing);
-    return forwarding((method, args) => void accepted(host.schedule(name, ...encoded, method, args)));
+    return methodsOf(type, (method, args) => void accepted(host.schedule(name, ...encoded, method, args)));
   },
 
   /** Cancels a schedule and returns whether it existed. */
@@ -161,7 +171,7 @@ export const ctx = {
   fetch<T>(type: Class<T>, url: string | { href: string }, options: FetchOptions = {}): Callbacks<T> {
     requireOwnClass(type, "a request's callback must be one of the grain's own methods");
     const request = encodeRequest(`${url}`, options);
-    return forwarding((method, args) => accepted(host.fetch(...request, method, args)));
+    return methodsOf(type, (method, args) => accepted(host.fetch(...request, method, args)));
   },
 
   /** Cancels a request, so that its callback never runs, and returns whether it was pending. */

@@ -1,6 +1,7 @@
 // The request and the result of `ctx.fetch`.
 
-import { fromBase64, stringify } from './json.ts';
+import { fromBase64 } from './json.ts';
+import { writeBody } from './output.ts';
 
 export interface FetchOptions {
   /** The default is `GET`, or `POST` with a body. */
@@ -63,7 +64,7 @@ export function encodeRequest(url: string, options: FetchOptions): [head: string
   if (options.bearerSecret) given.authorization = { secret: options.bearerSecret, prefix: 'Bearer ' };
   const hasType = Object.keys(given).some((name) => name.toLowerCase() === 'content-type');
   if (options.json !== undefined && !hasType) given['content-type'] = 'application/json';
-  const body = options.json === undefined ? options.body : stringify(options.json);
+  const body = options.json === undefined ? options.body : writeBody(options.json);
   const head = {
     method: options.method ?? (body === undefined ? 'GET' : 'POST'),
     url,

@@ -46,10 +46,33 @@ test('NaN and infinities in a result trap in edition 2', async () => {
   const { sample } = start(second);
   assert.deepEqual(await sample.ratios(2), { ratios: [null, 0.5] });
   await assert.rejects(sample.ratios(0), { code: 'trap', message: /`ratios` has Infinity at `.ratios\[1\]`/ });
-  for (const code of ['NaN', 'new Map([[1, new Set([-1 / 0])]])', '({ toJSON: () => NaN })']) {
+  for (const code of ['NaN', 'new Map([[1, new Set([-1 / 0])]])', '({ toJSON: () => NaN })', '[new Date(NaN)]']) {
     await assert.rejects(sample.evaluate(code), { code: 'trap', message: /the result of `evaluate` has/ });
   }
   assert.deepEqual(await start(first).sample.ratios(0), { ratios: [null, null] });
+});
+
+test('NaN and infinities in arguments, events and request bodies throw in edition 2', async () => {
+  const [old, { sample }] = [start(first).sample, start(second)];
+  const names = {
+    call: 'the argument `value` of `take`',
+    message: 'the argument `value` of `take`',
+    schedule: 'the argument `value` of `take`',
+    callback: 'the argument `value` of `answered`',
+    body: 'the option `json` of `ctx.fetch`',
+    event: 'an event of `values`',
+    ephemeral: 'an event of `values`',
+  };
+  for (const [how, name] of Object.entries(names)) {
+    await sample.pass(how, 2);
+    const says = `TypeError: ${name} has Infinity at \`.ratios[0]\``;
+    await assert.rejects(sample.pass(how, 0), ({ message }: Error) => message.includes(says));
+    await old.pass(how, 0);
+  }
+  await assert.rejects(sample.pass('untyped', 0), /argument 2 of `take` has Infinity/);
+  await assert.rejects(sample.take('', Number.NaN), /TypeError: the argument `value` of `take` has NaN, which/);
+  assert.equal(await old.take('', Number.NaN), null);
+  assert.equal(await sample.take('null', null), null);
 });
 
 test('outputs omit private fields in edition 2', async () => {

@@ -19,6 +19,8 @@ let pending: Pending[] | undefined;
 
 /** For the types that this script defines, by `TYPE/METHOD`. */
 export const resultDecoders = new Map<string, Decoder>();
+/** Likewise. */
+export const parameterNames = new Map<string, string[]>();
 
 export function call(...call: Pending['call']): Promise<unknown> {
   if (!host.handler) throw new Error('top-level code cannot call grains: do that in `activate` or in a method');

@@ -10,7 +10,7 @@ import { hideFields } from '../private.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
-import { drain, resultDecoders } from './calls.ts';
+import { drain, parameterNames, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { describe, type Method, prepareMethods } from './description.ts';
 import { host } from './host.ts';
@@ -64,8 +64,10 @@ export function start(exported: Record<string, Class>): void {
   let description = '';
   grains.forEach((signatures, index) => {
     const found = exported[signatures.exported] as Class;
-    for (const { name, result } of signatures.methods) {
-      resultDecoders.set(`${typeName(found)}/${name}`, nativeDecoder(result));
+    for (const { name, params, result } of signatures.methods) {
+      const [method, names] = [`${typeName(found)}/${name}`, params.map((param) => param.name)];
+      resultDecoders.set(method, nativeDecoder(result));
+      parameterNames.set(method, names);
     }
     if (index !== selected) return;
     type = found as typeof type;

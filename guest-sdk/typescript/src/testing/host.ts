@@ -7,6 +7,7 @@ import { type Caller, type Client, forwarding, requireString, type User } from '
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
 import { stringify, toBase64 } from '../json.ts';
+import { writeArguments } from '../output.ts';
 import { decoder, type Schema } from '../schema.ts';
 import type { Delivery, FailedDelivery } from './deliveries.ts';
 import type { Fault } from './instance.ts';
@@ -57,14 +58,15 @@ export class TestHost {
     const caller: Caller = identity
       ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
       : { kind: 'service', name: null };
-    return forwarding(async (method, args) => {
+    return forwarding(async (method, values) => {
       const { revision, type: name } = this.#find(type, key);
+      const signature = revision.signatures.methods.find((other) => other.name === method);
+      const names = () => signature?.params.map((param) => param.name);
+      const args = writeArguments(values, method, revision.description.edition ?? 1, names);
       const call = { type: name, key, method, args };
       const result = this.#authorize(call, caller) ?? this.#world.run(call, caller);
       this.advance(0);
-      if (typeof result === 'string') {
-        return decode(revision.signatures.methods.find((other) => other.name === method)?.result, result);
-      }
+      if (typeof result === 'string') return decode(signature?.result, result);
       const error = new CallError(result.code, result.message, result.error && parseExactly(result.error));
       throw Object.assign(error, { status: result.status });
     });

@@ -1,7 +1,7 @@
 // What the editions treat differently, apart from retries.
 // biome-ignore-all lint/correctness/noUnusedPrivateClassMembers: the tests look for these fields in results
 
-import { ctx, GrainError, grain, topic } from 'granary-sdk';
+import { callback, ctx, type FetchResult, GrainError, grain, topic } from 'granary-sdk';
 
 class Person {
   protected role = 'admin';
@@ -26,6 +26,7 @@ class Denied extends GrainError {
 @grain
 export class Sample {
   static people = topic<Person>();
+  static values = topic<unknown>();
 
   person(): Person {
     Sample.people.publish(new Person('a', 'x'));
@@ -47,6 +48,26 @@ export class Sample {
   ratios(divisor: number): { ratios: (number | null)[] } {
     return { ratios: [null, 1 / divisor] };
   }
+
+  /** Passes on `1 / divisor`. */
+  async pass(how: string, divisor: number): Promise<void> {
+    const value = { ratios: [1 / divisor] };
+    if (how === 'call') await ctx.grain(Sample, 'b').take('', value);
+    if (how === 'untyped') await ctx.grain<Sample>('other', 'b').take('', value);
+    if (how === 'message') ctx.send(Sample, 'b').take('', value);
+    if (how === 'schedule') ctx.schedule(Sample, 'later', { after: 1 }).take('', value);
+    if (how === 'callback') ctx.fetch(Sample, 'https://a.example').answered(value);
+    if (how === 'body') ctx.fetch(Sample, 'https://a.example', { json: value }).answered(null);
+    if (how === 'event') Sample.values.publish(value);
+    if (how === 'ephemeral') Sample.values.publishEphemeral(value);
+  }
+
+  take(_label: string, value: unknown): unknown {
+    return value;
+  }
+
+  @callback
+  answered(_value: unknown, _result: FetchResult): void {}
 
   evaluate(code: string): unknown {
     return new Function(`return ${code}`)();
