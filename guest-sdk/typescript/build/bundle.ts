@@ -31,16 +31,16 @@ export interface Bundle {
   sources: string[];
 }
 
-/** `appended` has code for the ends of the project's files. */
+/** `replaced` has texts to use in place of files, by their real paths. */
 export async function bundle(
   typescript: API,
   script: string,
   sdk: string,
-  appended?: Map<string, string>,
+  replaced?: Map<string, string>,
 ): Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
-  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)], appended);
+  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)], replaced);
   const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
   return { text, sources, positions: positionTable(map.mappings, sources) };
 }
@@ -58,7 +58,7 @@ async function run(
   script: string,
   runtime: string,
   preludes: string[],
-  appended?: Map<string, string>,
+  replaced?: Map<string, string>,
 ): Promise<{ text: string; map: SourceMap }> {
   const quoted = (file: string) => JSON.stringify(path.resolve(runtime, file));
   const contents = `${preludes.map((file) => `import ${quoted(file)};`).join('')}
@@ -79,7 +79,7 @@ async function run(
       sourcemap: 'external',
       define: { 'process.env.NODE_ENV': '"production"' },
       alias: { 'granary-sdk': path.join(runtime, 'index.ts') },
-      plugins: [builtins, ownFiles(typescript, runtime, appended)],
+      plugins: [builtins, ownFiles(typescript, runtime, replaced)],
       tsconfig: TSCONFIG,
       logLevel: 'error',
     })
@@ -89,18 +89,20 @@ async function run(
 }
 
 /** Lists the classes of the project's files for src/classes.ts, and compiles their decorators. */
-function ownFiles(typescript: API, runtime: string, appended?: Map<string, string>): Plugin {
+function ownFiles(typescript: API, runtime: string, replaced?: Map<string, string>): Plugin {
   return {
     name: 'granary-classes',
     setup(build) {
       build.onLoad({ filter: /\.[cm]?[jt]s$/, namespace: 'file' }, ({ path: file }) => {
         if (file.includes('/node_modules/') || file.startsWith(runtime + path.sep)) return undefined;
-        const text = readText(file);
+        // Also checks the encoding of a file that is replaced.
+        const original = readText(file);
+        const text = replaced?.get(file) ?? original;
         const relative = JSON.stringify(path.relative('.', file));
         const names = new Set([...text.matchAll(CLASS)].map((match) => match[1]));
         // The pattern also matches in comments and functions, hence `typeof`.
         const entries = [...names].map((name) => `[${relative}, "${name}", typeof ${name} == "function" && ${name}]`);
-        const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});${appended?.get(file) ?? ''}`;
+        const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});`;
         return {
           contents: text.includes('@') ? withoutDecorators(typescript, file, contents) : contents,
           loader: 'ts',

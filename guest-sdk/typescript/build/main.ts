@@ -49,7 +49,7 @@ async function read(script: string, sdk: string, edition: number): Promise<Bundl
       await bundle(typescript, script, sdk);
       throw error;
     }
-    return { ...(await bundle(typescript, script, sdk, declarations.hidden?.registrations)), ...declarations };
+    return { ...(await bundle(typescript, script, sdk, declarations.hidden?.sources)), ...declarations };
   } finally {
     typescript.close();
   }

@@ -1,44 +1,140 @@
-// Finds the `private` and `protected` fields that src/private.ts omits from outputs in edition 2.
+// Finds the `private` and `protected` fields that src/private.ts omits from outputs in edition 2, and adds the code
+// that registers them to the sources. An instance is then recognized at run time, whatever its declared type.
 
-import { isClassDeclaration, type SourceFile } from 'typescript/ast';
+import fs from 'node:fs';
+import {
+  isBlock,
+  isClassDeclaration,
+  isClassExpression,
+  isNewExpression,
+  isReturnStatement,
+  type Node,
+  type SourceFile,
+  SyntaxKind,
+} from 'typescript/ast';
 import { type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/sync';
 import { isPublic } from './schemas.ts';
 
-/** The top-level classes of the project's files, which are the only ones that the bundle can name. */
-export class HiddenFields {
-  #classes = new Set<TsSymbol | undefined>();
-  /** By file, the code that registers its classes. */
-  readonly registrations = new Map<string, string>();
+const FUNCTIONS = [
+  SyntaxKind.ArrowFunction,
+  SyntaxKind.Constructor,
+  SyntaxKind.FunctionDeclaration,
+  SyntaxKind.FunctionExpression,
+  SyntaxKind.GetAccessor,
+  SyntaxKind.MethodDeclaration,
+  SyntaxKind.SetAccessor,
+];
 
+/** It has no line break, so that stack traces keep their lines. */
+type Insertion = [at: number, code: string];
+type Parts = Node & { name?: { text?: string }; body?: Node; modifiers?: Node[] };
+
+export class HiddenFields {
+  #checker: Checker;
+  /** The classes that register themselves. */
+  #classes = new Set<TsSymbol | undefined>();
+  /** By real path, the text to bundle in place of a file's own. */
+  readonly sources = new Map<string, string>();
+
+  /** `files` are all that the script imports, apart from packages and the SDK. */
   constructor(checker: Checker, files: SourceFile[]) {
-    for (const file of files.filter(({ fileName }) => /(?<!\.d)\.[cm]?ts$/.test(fileName))) {
-      let code = '';
-      for (const node of file.statements) {
-        if (!isClassDeclaration(node) || !node.name) continue;
-        const type = checker.getTypeAtLocation(node);
-        const [name, fields] = [node.name.text, hiddenFieldsOf(type)];
-        this.#classes.add(type.getSymbol());
-        // A subclass may have made all of its base's fields public.
-        if (fields.length === 0 && (type.getBaseTypes() ?? []).every((base) => !hiddenFieldsOf(base).length)) continue;
-        // A class with `declare` may not exist.
-        code += `typeof ${name} == "function" && __granary.hidden.push([${name}, ${JSON.stringify(fields)}]);`;
-      }
-      this.registrations.set(file.fileName, code);
+    this.#checker = checker;
+    const implementations = files.filter(({ isDeclarationFile }) => !isDeclarationFile);
+    const nodes = implementations.map((file) => ({ file, all: descendants(file, (node) => !isAmbient(node)) }));
+    // All classes come first, because a file may construct those of a later one.
+    const ofClasses = nodes.map(({ all }) => all.flatMap((node) => this.#registerClass(node)));
+    for (const [index, { file, all }] of nodes.entries()) {
+      const others = all.flatMap((node) => [...this.#registerConstructed(node), ...wrapToJsonResults(node)]);
+      // An expression may end where its class's body does, and the sort keeps this order.
+      const insertions = [...others, ...(ofClasses[index] ?? [])];
+      if (insertions.length > 0) this.sources.set(fs.realpathSync(file.fileName), insert(file.text, insertions));
     }
   }
 
-  /** The fields that outputs of a type omit, or `undefined` if it has some that cannot be omitted. */
+  /** The fields that outputs of a type omit, or `undefined` if it has some that may not be omitted. */
   of(type: Type): string[] | undefined {
-    const fields = hiddenFieldsOf(type);
-    const parts = type.isIntersectionType() ? type.getTypes() : [type];
-    const isCovered = (part: Type) => this.#classes.has(part.getSymbol()) || hiddenFieldsOf(part).length === 0;
-    return fields.length === 0 || parts.every(isCovered) ? fields : undefined;
+    const fields = fieldsOf(type, false);
+    const isCovered = (part: Type) => this.#classes.has(part.getSymbol()) || fieldsOf(part, false).length === 0;
+    return fields.length === 0 || partsOf(type).every(isCovered) ? fields : undefined;
+  }
+
+  /** A static block also reaches the classes that have no name outside a function. */
+  #registerClass(node: Node): Insertion[] {
+    if (!isClassDeclaration(node) && !isClassExpression(node)) return [];
+    // The type of a mixin is an intersection with that of its base.
+    const symbol = partsOf(this.#checker.getTypeAtLocation(node))[0]?.getSymbol();
+    if (!symbol) return [];
+    this.#classes.add(symbol);
+    const type = this.#checker.getDeclaredTypeOfSymbol(symbol);
+    const hidden = fieldsOf(type, false);
+    const inherited = (type.getBaseTypes() ?? []).flatMap((base) => fieldsOf(base, false));
+    // A subclass may make a protected field public.
+    const revealed = fieldsOf(type, true).filter((name) => inherited.includes(name));
+    if (hidden.length + revealed.length === 0) return [];
+    return [
+      [node.end - 1, `;static{__granary.hideFields(this,${JSON.stringify(hidden)},${JSON.stringify(revealed)})}`],
+    ];
+  }
+
+  /** A package's class is registered where the script constructs it. */
+  #registerConstructed(node: Node): Insertion[] {
+    if (!isNewExpression(node)) return [];
+    const type = this.#checker.getTypeAtLocation(node);
+    const symbol = type.getSymbol();
+    const hidden =
+      symbol && symbol.flags & SymbolFlags.Class && !this.#classes.has(symbol) ? fieldsOf(type, false) : [];
+    return hidden.length > 0
+      ? around(node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},[]))`)
+      : [];
   }
 }
 
-function hiddenFieldsOf(type: Type): string[] {
+/** `JSON.stringify` does not call the `toJSON` of what a `toJSON` has returned, which is what omits the fields. */
+function wrapToJsonResults(node: Node): Insertion[] {
+  const { name = (node.parent as Parts).name, body } = node as Parts;
+  if (!FUNCTIONS.includes(node.kind) || name?.text !== 'toJSON' || !body) return [];
+  const returned = (statement: Node) => (isReturnStatement(statement) ? (statement.expression ?? []) : []);
+  const results = isBlock(body) ? descendants(body, ({ kind }) => !FUNCTIONS.includes(kind)).flatMap(returned) : [body];
+  return results.flatMap((result) => around(result, ' __granary.shown((', '),this)'));
+}
+
+function partsOf(type: Type): readonly Type[] {
+  return type.isIntersectionType() ? type.getTypes() : [type];
+}
+
+function isAmbient(node: Node): boolean {
+  return (node as Parts).modifiers?.some(({ kind }) => kind === SyntaxKind.DeclareKeyword) ?? false;
+}
+
+/** Skips the nodes that are not wanted, with everything in them. */
+function descendants(root: Node, isWanted: (node: Node) => boolean): Node[] {
+  const found: Node[] = [];
+  const visit = (node: Node): void => {
+    if (!isWanted(node)) return;
+    found.push(node);
+    node.forEachChild(visit);
+  };
+  root.forEachChild(visit);
+  return found;
+}
+
+function around(node: Node, before: string, after: string): Insertion[] {
+  return [
+    [node.getStart(), before],
+    [node.end, after],
+  ];
+}
+
+function insert(text: string, insertions: Insertion[]): string {
+  const sorted = insertions.toSorted(([a], [b]) => a - b);
+  const parts = sorted.map(([at, code], index) => text.slice(sorted[index - 1]?.[0] ?? 0, at) + code);
+  return parts.join('') + text.slice(sorted.at(-1)?.[0]);
+}
+
+/** The names of a type's public fields, or of its `private` and `protected` ones. */
+function fieldsOf(type: Type, arePublic: boolean): string[] {
   const fields = type
     .getProperties()
     .filter(({ flags, name }) => flags & SymbolFlags.Property && !/^(#|__[#@])/.test(name));
-  return fields.filter((field) => !isPublic(field)).map(({ name }) => name);
+  return fields.filter((field) => isPublic(field) === arePublic).map(({ name }) => name);
 }

@@ -52,7 +52,12 @@ export function readSignatures(api: API, script: string, edition: number): Decla
   const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
   reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
-  const hidden = edition > 1 ? new HiddenFields(checker, files) : undefined;
+  const bundled = () =>
+    program
+      .getSourceFileNames()
+      .filter(isScriptFile)
+      .flatMap((file) => program.getSourceFile(file) ?? []);
+  const hidden = edition > 1 ? new HiddenFields(checker, bundled()) : undefined;
   const types = { checker, thrown: new ThrownErrors(checker, files), hidden };
   const module = checker.getSymbolOfSourceFile(path.resolve(script));
   const found = new Map<TsSymbol, string>();
@@ -79,8 +84,13 @@ function reportAbsentGlobals(uses: string[], types: readonly string[] = []): voi
   );
 }
 
+/** Unlike the project's own files, this includes those that it imports from other directories. */
+function isScriptFile(file: string): boolean {
+  return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file);
+}
+
 function isOwnFile(file: string): boolean {
-  return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file) && file.startsWith(process.cwd());
+  return isScriptFile(file) && file.startsWith(process.cwd());
 }
 
 function isDecorated(symbol: TsSymbol, name: string): boolean {

@@ -3,16 +3,21 @@
 
 import type { Class } from './classes.ts';
 
-const namesByPrototype = new Map<object, string[]>();
+/** Weak, because a function may declare a class each time that it runs. */
+const namesByPrototype = new WeakMap<object, string[]>();
 let isHiding = false;
 
 /**
  * Hides fields through `toJSON`, so that the native `JSON.stringify` finds instances at any depth and other values cost
- * nothing. The script's own uses of `JSON.stringify` see no such method.
+ * nothing. The script's own uses of `JSON.stringify` see no such method. `revealed` are those that only a base hides.
  */
-export function hideFields({ prototype }: Class, names: string[]): void {
-  namesByPrototype.set(prototype, names);
-  if ('toJSON' in prototype || [Array, Map, Set].some((type) => prototype instanceof type)) return;
+export function hideFields(type: Class, names: string[], revealed: string[]): Class {
+  const { prototype } = type;
+  if (namesByPrototype.has(prototype)) return type;
+  // The build does not know the base of a mixin.
+  const inherited = (hiddenNames(prototype) ?? []).filter((name) => !revealed.includes(name));
+  namesByPrototype.set(prototype, [...new Set([...inherited, ...names])]);
+  if ('toJSON' in prototype || isCollection(prototype)) return type;
   Object.defineProperty(prototype, 'toJSON', {
     configurable: true,
     get: () => (isHiding ? toJSON : undefined),
@@ -20,6 +25,20 @@ export function hideFields({ prototype }: Class, names: string[]): void {
       Object.defineProperty(this, 'toJSON', { value, enumerable: true, writable: true, configurable: true });
     },
   });
+  return type;
+}
+
+/** What a `toJSON` method of `owner` returns in place of `value`. */
+export function shown(value: unknown, owner: unknown): unknown {
+  if (!isHiding || typeof value !== 'object' || value === null) return value;
+  if (!hiddenNames(value) || isCollection(value)) return value;
+  const { toJSON: convert } = value as { toJSON?: unknown };
+  return (value !== owner && typeof convert === 'function' ? convert : toJSON).call(value);
+}
+
+/** The JSON of a collection has only its items. */
+function isCollection(object: object): boolean {
+  return [Array, Map, Set].some((type) => object instanceof type);
 }
 
 function toJSON(this: object): object {
@@ -27,11 +46,16 @@ function toJSON(this: object): object {
 }
 
 export function publicEntries(object: object): [string, unknown][] {
+  const names = hiddenNames(object);
+  return names ? Object.entries(object).filter(([name]) => !names.includes(name)) : Object.entries(object);
+}
+
+function hiddenNames(object: object): string[] | undefined {
   for (let prototype = Object.getPrototypeOf(object); prototype; prototype = Object.getPrototypeOf(prototype)) {
     const names = namesByPrototype.get(prototype);
-    if (names) return Object.entries(object).filter(([name]) => !names.includes(name));
+    if (names) return names;
   }
-  return Object.entries(object);
+  return undefined;
 }
 
 /** Sets whether instances hide their fields, and returns the previous setting. */

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
 import { Instance } from '../src/testing/instance.ts';
 import type { Sample } from './guests/editions.ts';
+import type { Hiding } from './guests/hiding.ts';
 import { build, buildWithOutput, source } from './project.ts';
 
 const files = { 'sample.ts': source('test/guests/editions.ts') };
@@ -16,8 +17,8 @@ function start({ modules }: { modules: string }) {
   return { host, sample: host.grain<Sample>('sample', 'a') };
 }
 
-function instantiate({ modules }: { modules: string }): Instance {
-  const module = new WebAssembly.Module(fs.readFileSync(`${modules}/sample.wasm`));
+function instantiate({ modules }: { modules: string }, type = 'sample'): Instance {
+  const module = new WebAssembly.Module(fs.readFileSync(`${modules}/${type}.wasm`));
   return new Instance(module, { now: () => 0, random: (length) => new Uint8Array(length), log() {}, imported() {} });
 }
 
@@ -85,8 +86,38 @@ test('outputs omit private fields in edition 2', async () => {
   await assert.rejects(sample.deny(), { error: { Denied: { reason: 'no' } } });
   assert.doesNotMatch(JSON.stringify(instantiate(second).describe()), /password|secret/);
   assert.match(await sample.ownJson(), /password/);
-  const local = 'export default class A { a() { class B { private b = 1; } return new B(); } }';
-  assert.throws(() => build({ 'a.ts': local }, '2'), /`B`, whose private fields cannot be omitted/);
+});
+
+test('private fields are omitted whatever the declared type, and wherever the class is declared', async () => {
+  const built = buildWithOutput({ 'hiding.ts': source('test/guests/hiding.ts') }, '2');
+  const host = new TestHost(built.modules);
+  const [hiding, all] = [host.grain<Hiding>('hiding', 'a'), Array(9).fill({ name: 'a' })];
+  // A client would remove the fields that the interface lacks.
+  assert.deepEqual(JSON.parse(instantiate(built, 'hiding').handle('call', 'a', '', 'named', '[]') as string), all);
+  assert.deepEqual(await hiding.anything(), { all });
+  assert.deepEqual(host.takeEvents('hiding', 'a', 'seen'), [all]);
+  await assert.rejects(hiding.deny(), { error: { Denied: { people: all } } });
+  for (const json of await hiding.ownJson()) assert.match(json, /secret/);
+});
+
+test("the private fields of a package's class and of one outside the project are omitted or refused", async () => {
+  const others = {
+    '../shared.ts': '\ufeffexport default class { name = "é"; private secret = 1; toString = () => ""}',
+    'vault.js': 'export class Vault { name = "a"; secret = 1; }',
+    'vault.d.ts': 'export class Vault { name: string; private secret; }',
+  };
+  const script = (method: string) => `import Shared from '../shared.ts';
+    import * as vault from './vault.js';
+    declare class Absent { private secret: number; }
+    export default class A { ${method} }`;
+  const modules = build(
+    { 'a.ts': script('a(): unknown { return [new Shared(), new vault.Vault()]; }'), ...others },
+    '2',
+  );
+  assert.deepEqual(await new TestHost(modules).grain<{ a(): unknown }>('a', 'a').a(), [{ name: 'é' }, { name: 'a' }]);
+  // The package may also construct instances itself.
+  const declared = { 'a.ts': script('a() { return new vault.Vault(); }'), ...others };
+  assert.throws(() => build(declared, '2'), /`Vault`, whose private fields cannot be omitted/);
   const wrapped = `class B { private b = 1; }
     class C { toJSON() { return new B(); } }
     export default class A { a() { return new C(); } }`;

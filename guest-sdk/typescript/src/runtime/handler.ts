@@ -6,7 +6,7 @@ import { project } from '../edition.ts';
 import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
-import { hideFields } from '../private.ts';
+import { hideFields, shown } from '../private.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
@@ -49,7 +49,8 @@ let unhandled: Map<unknown, unknown> | undefined;
 /** Runs before the script's top-level code. */
 export function prepare(): void {
   host.classes = [];
-  host.hidden = [];
+  host.hideFields = hideFields;
+  host.shown = shown;
   const { edition, sources }: Setup = JSON.parse(host.setup);
   project.edition = edition;
   translateStacks(sources);
@@ -59,7 +60,6 @@ export function prepare(): void {
 export function start(exported: Record<string, Class>): void {
   const { grains, selected, classFields }: Setup = JSON.parse(host.setup);
   nameClasses(host.classes.splice(0), classFields);
-  for (const [type, names] of host.hidden.splice(0)) hideFields(type, names);
   host.setup = '';
   let description = '';
   grains.forEach((signatures, index) => {

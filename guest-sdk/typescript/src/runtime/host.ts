@@ -1,6 +1,7 @@
 // The engine's native functions, from engine/imports.c. Text must be passed as strings, and bytes as `Uint8Array`.
 
 import type { Class } from '../classes.ts';
+import type { hideFields, shown } from '../private.ts';
 import type { Decoder } from '../schema.ts';
 
 export type Failure = [code: string, message: string, error?: string];
@@ -81,8 +82,9 @@ interface Host {
   positions: ArrayBuffer;
   /** The classes of the project's files, which code appended by build/bundle.ts lists here. */
   classes: [file: string, name: string, type: Class | false][];
-  /** Likewise, the classes with fields that outputs omit. */
-  hidden: [type: Class, fields: string[]][];
+  /** For the code that build/private.ts adds. */
+  hideFields: typeof hideFields;
+  shown: typeof shown;
   /** For engine/exports.c. Unset while top-level code runs. */
   handler?: unknown[];
 }
