@@ -1,7 +1,8 @@
-// One attempt of a delivery in edition 2, or of a call below one: which calls are answered from the record of earlier
-// attempts, and whether the turn commits. The rules are those of host/core/src/replay.rs.
+// One attempt of a delivery or of a call with an idempotency key, or of a call below those: which calls are answered
+// from the record of earlier attempts, and whether the turn commits. The rules are those of host/core/src/replay.rs.
 
 import { createHash, randomBytes } from 'node:crypto';
+import { CallError } from '../errors.ts';
 import type { Call, Failure } from './world.ts';
 
 export const PROPAGATED = 'a call made by the method failed: ';
@@ -20,6 +21,10 @@ interface Made {
   isWrite: boolean;
   /** Set once the call has committed. */
   reply?: Reply;
+  /** Whether it has failed in a way that leaves open if it committed. */
+  isInDoubt?: boolean;
+  /** Whether only attempts that crashed have made it. They leave no record, so a retry need not make it. */
+  isForgotten?: boolean;
   /** A failure that the turn handled before it made a call with an effect, such as a fallback. Retries get it again. */
   handled?: Failure | undefined;
   /** The callee's own record. */
@@ -29,17 +34,22 @@ interface Made {
 /** What the attempts of one turn share. */
 export class CallRecord {
   readonly calls = new Map<string, Made>();
+  /** The reply that the grain has stored, once the turn has committed. */
+  stored?: Reply;
   readonly #seed = randomBytes(16);
+
+  /** `isBackground` is whether the turn is a delivery of edition 2, or a call at any depth below one. */
+  constructor(readonly isBackground: boolean) {}
 
   /** The bytes of `ctx.newId`. */
   id(index: number): Uint8Array {
     return createHash('shake256', { outputLength: 16 }).update(this.#seed).update(`${index}`).digest();
   }
 
-  /** The IDs of the calls that took effect, at any depth. */
+  /** The IDs of the calls that took effect or may have, at any depth. */
   required(): string[] {
-    const hasEffect = ({ isWrite, reply, nested }: Made) =>
-      isWrite && (reply !== undefined || nested.required().length > 0);
+    const hasEffect = ({ isWrite, isInDoubt, isForgotten, reply, nested }: Made) =>
+      isWrite && !isForgotten && (reply !== undefined || isInDoubt || nested.required().length > 0);
     return [...this.calls].flatMap(([id, made]) => (hasEffect(made) ? [id] : []));
   }
 }
@@ -49,6 +59,8 @@ export class Attempt {
   #missing: Set<string>;
   /** The IDs of this attempt's calls that are under way or have committed. */
   #used = new Set<string>();
+  /** The calls that this attempt has added to the record. */
+  #added: Made[] = [];
   /** Why this attempt can no longer commit. */
   #stop: Failure | undefined;
   #transient = new Set<string>();
@@ -60,7 +72,7 @@ export class Attempt {
   /** For each code, the last step that failed with it. */
   #failedIn = new Map<string, number>();
 
-  /** The calls of a read, or of an edition 1 type, are only deduplicated: such a turn is not `isStrict`. */
+  /** Only a writing background turn of edition 2 is `isStrict`. The calls of any other are only deduplicated. */
   constructor(
     readonly record: CallRecord,
     readonly isStrict: boolean,
@@ -73,14 +85,18 @@ export class Attempt {
     const named = calls.map((call) => ({ call, id: this.#reserve(call) }));
     const replies = named.map(({ call, id }) => {
       const known = this.record.calls.get(id);
-      const made = known ?? { call, isWrite: isWrite(call), nested: new CallRecord() };
-      if (made.isWrite && !known) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
+      const made = known ?? { call, isWrite: isWrite(call), nested: new CallRecord(this.record.isBackground) };
+      const isNew = !known || known.isForgotten;
+      if (made.isWrite && isNew) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
       if (made.isWrite && this.#stop) return this.#stop;
       this.record.calls.set(id, made);
+      made.isForgotten = false;
+      if (isNew) this.#added.push(made);
       const reply = made.handled ?? made.reply ?? run(call, made.nested);
       if (made.isWrite) this.#made.set(id, { made, step: this.#step, reply });
       // A call without an effect gives its ID to the next one that is alike.
       if (made.isWrite && (typeof reply === 'string' || reply.isCommitted)) made.reply = reply;
+      else if (made.isWrite && isInDoubt(reply as Failure)) made.isInDoubt = true;
       else this.#used.delete(id);
       if (typeof reply !== 'string' && reply.verdict === 'partly_applied') this.#stop ??= reply;
       return reply;
@@ -116,6 +132,10 @@ export class Attempt {
     return this.#stop ?? { ...failure, verdict: this.#isLastTransient ? 'transient' : 'trap' };
   }
 
+  afterCrash(): void {
+    for (const made of this.#added) made.isForgotten = true;
+  }
+
   /** `cause` is the code that the turn has passed on, which is taken to mean the last failure with that code. */
   #noteHandled(cause: string | undefined): void {
     const blamed = cause === undefined ? undefined : this.#failedIn.get(cause);
@@ -147,6 +167,10 @@ export class Attempt {
 
 function isTransient({ verdict, isCommitted, code }: Failure): boolean {
   return verdict ? verdict === 'transient' || verdict === 'trap' : !isCommitted && TRANSIENT.includes(code);
+}
+
+function isInDoubt({ verdict, code, message }: Failure): boolean {
+  return !verdict && TRANSIENT.includes(code) && new CallError(code, message).committed === 'unknown';
 }
 
 export function nameOf({ type, key, method }: Omit<Call, 'args'>): string {

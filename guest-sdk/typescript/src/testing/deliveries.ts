@@ -2,6 +2,7 @@
 
 import type { Caller } from '../context.ts';
 import { CallRecord, nameOf, PROPAGATED } from './attempt.ts';
+import type { Link } from './loops.ts';
 import type { Call, Failure, World } from './world.ts';
 
 // As on a host, which also waits between the attempts after a trap.
@@ -33,6 +34,8 @@ export interface FailedDelivery {
 export interface Delivery {
   call: Call;
   caller: Caller;
+  /** The delivery that sent or scheduled it. */
+  cause?: Link | undefined;
   /** For a schedule or a callback, which its grain can cancel between attempts. */
   source?: {
     /** Consumes it before an attempt. False if it has been cancelled. */
@@ -77,14 +80,14 @@ export class Deliveries {
 
   deliver(delivery: Delivery): void {
     const { world } = this;
-    const { call, caller, source } = delivery;
-    if ((world.revisions.get(call.type)?.description.edition ?? 1) > 1) {
+    const { call, source } = delivery;
+    if (this.#edition(call) > 1) {
       const times = { firstMs: world.now, dueMs: world.now, backoffMs: FIRST_BACKOFF_MS };
-      this.#attempt({ ...delivery, ...times, record: new CallRecord(), attempts: 0, traps: 0 });
+      this.#attempt({ ...delivery, ...times, record: new CallRecord(true), attempts: 0, traps: 0 });
       return;
     }
     source?.take();
-    const result = world.run(call, caller);
+    const result = this.#run(delivery, world.hasFault(call) ? new CallRecord(false) : undefined);
     if (typeof result === 'string') return;
     // A host would retry these and then keep a dead letter.
     if (['trap', 'bad_arguments', 'unknown_method'].includes(result.code) && !result.message.startsWith(PROPAGATED)) {
@@ -93,15 +96,29 @@ export class Deliveries {
     world.logs.push(`${nameOf(call)} ${OUTCOMES.own_error}: ${result.code}: ${result.message}`);
   }
 
+  #edition({ type }: Call): number {
+    return this.world.revisions.get(type)?.description.edition ?? 1;
+  }
+
+  #run({ call, caller, cause }: Delivery, record: CallRecord | undefined): string | Failure {
+    const { world } = this;
+    return world.loops.run(call, cause, world.now, this.#edition(call), () => {
+      // A host repeats a delivery that fails on its way, and recognizes the repeat of one that has committed.
+      const fault = world.takeFault(call);
+      if (fault !== undefined && fault !== 'reply_lost') world.run(call, caller, record, fault);
+      return world.run(call, caller, record);
+    });
+  }
+
   #attempt(retry: Retry): void {
-    const { call, caller, source, record } = retry;
+    const { source, record } = retry;
     this.#retries.delete(retry);
     if (source && !source.take()) {
       const message = 'it was cancelled after its calls had taken effect';
       if (record.required().length > 0) this.#report(retry, { code: 'partly_applied', message }, 'dead_letter');
       return;
     }
-    const result = this.world.run(call, caller, record);
+    const result = this.#run(retry, record);
     if (typeof result === 'string') return;
     retry.attempts++;
     const isRetried = this.#planRetry(retry, result);

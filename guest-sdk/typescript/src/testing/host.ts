@@ -9,14 +9,23 @@ import { CallError } from '../errors.ts';
 import { stringify, toBase64 } from '../json.ts';
 import { writeArguments } from '../output.ts';
 import { decoder, type Schema } from '../schema.ts';
+import { CallRecord } from './attempt.ts';
 import type { Delivery, FailedDelivery } from './deliveries.ts';
+import type { InjectedFault } from './faults.ts';
 import type { Fault } from './instance.ts';
 import { parseExactly } from './json.ts';
 import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
 
-export type { FailedDelivery };
+export type { FailedDelivery, InjectedFault };
 
 type GrainType<T = object> = Class<T> | string;
+
+export interface ClientOptions {
+  /** Calls as this end user. */
+  user?: string | User;
+  /** Sends this key with every write, so that a retry repeats nothing that has taken effect. */
+  idempotencyKey?: string;
+}
 
 /** An HTTP request that a grain has made. Answering it runs the callback. */
 export interface PendingRequest {
@@ -32,6 +41,8 @@ export interface PendingRequest {
 
 export class TestHost {
   #world = new World();
+  /** The last call with each idempotency key. */
+  #keyed = new Map<string, { call: Call; record: CallRecord }>();
 
   /** `modules` is a directory that `granary build` wrote. */
   constructor(modules = '.granary/modules') {
@@ -52,7 +63,7 @@ export class TestHost {
    * A client with service rights, or that of an end user. A call delivers the messages that it causes before it
    * resolves. A failed one rejects with a `CallError`, which also has the `status` of an application error.
    */
-  grain<T>(type: GrainType<T>, key: string, { user }: { user?: string | User } = {}): Client<T> {
+  grain<T>(type: GrainType<T>, key: string, { user, idempotencyKey }: ClientOptions = {}): Client<T> {
     requireString(key, "a grain's key");
     const identity = typeof user === 'string' ? { subject: user, claims: {} } : user;
     const caller: Caller = identity
@@ -64,7 +75,7 @@ export class TestHost {
       const names = () => signature?.params.map((param) => param.name);
       const args = writeArguments(values, method, revision.description.edition ?? 1, names);
       const call = { type: name, key, method, args };
-      const result = this.#authorize(call, caller) ?? this.#world.run(call, caller);
+      const result = this.#authorize(call, caller) ?? this.#call(call, caller, idempotencyKey);
       this.advance(0);
       if (typeof result === 'string') return decode(signature?.result, result);
       const error = new CallError(result.code, result.message, result.error && parseExactly(result.error));
@@ -88,6 +99,20 @@ export class TestHost {
   /** Takes the messages, schedules and callbacks of edition 2 that have failed since the last call. */
   takeFailures(): FailedDelivery[] {
     return this.#world.deliveries.takeFailures();
+  }
+
+  /** Makes the next call or delivery to a grain fail. The grains that its method calls keep their changes. */
+  failNext(type: GrainType, key: string, fault: InjectedFault): void {
+    if (typeof fault !== 'string') requireCount(fault.crashAfterCalls, '`crashAfterCalls`');
+    this.#find(type, key).fault = fault;
+  }
+
+  /**
+   * Sets how many turns messages and schedules may take to cause each other, without time passing, before they count
+   * as an endless loop. The default is 10,000, or 100,000 in edition 1.
+   */
+  limitLoops(turns: number): void {
+    this.#world.loops.limit = requireCount(turns, 'the limit');
   }
 
   /** Runs a schedule now. */
@@ -169,7 +194,7 @@ export class TestHost {
     const json = typeof state === 'string' ? state : stringify(state);
     succeeded(instance.handle('load', key, 'test', version ?? revision.description.version, json));
     succeeded(instance.handle('check', key, 'test'));
-    Object.assign(grain, { revision, memory: instance.bytes });
+    Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
   }
 
   /** Deploys the modules of a directory and upgrades their grains. Throws if one fails. */
@@ -190,6 +215,19 @@ export class TestHost {
 
   #find(type: GrainType<unknown>, key: string): Grain {
     return this.#world.grain(typeName(type as GrainType), requireString(key, "a grain's key"));
+  }
+
+  #call(call: Call, caller: Caller, idempotencyKey: string | undefined): string | Failure {
+    if (idempotencyKey === undefined || this.#world.method(call)?.kind !== 'write')
+      return this.#world.run(call, caller);
+    const scope = stringify([call.type, call.key, caller.kind === 'user' && caller.subject, idempotencyKey]);
+    const { call: earlier, record } = this.#keyed.get(scope) ?? { call, record: new CallRecord(false) };
+    if (record.stored !== undefined && (earlier.method !== call.method || earlier.args !== call.args)) {
+      const message = 'the idempotency key was already used with a different method or arguments';
+      return { code: 'idempotency_mismatch', message };
+    }
+    this.#keyed.set(scope, { call, record });
+    return this.#world.run(call, caller, record);
   }
 
   #deliver(call: Call, caller: Caller, source?: Delivery['source']): void {
@@ -215,7 +253,7 @@ export class TestHost {
     if (!rule.hook) return undefined;
     const hook = { ...call, method: rule.hook };
     const args = stringify(this.#world.method(hook)?.params.length ? [{ call: call.method }] : []);
-    const verdict = this.#world.run({ ...hook, args }, caller);
+    const verdict = this.#world.runTurn({ ...hook, args }, caller);
     return verdict === 'true' ? undefined : typeof verdict === 'string' ? forbidden : verdict;
   }
 }
@@ -226,6 +264,11 @@ function decode(schema: Schema | undefined, json: string): unknown {
   } catch {
     throw new TypeError(`${json} does not fit its declared type`);
   }
+}
+
+function requireCount(value: number, what: string): number {
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new RangeError(`${what} must be an integer that is not negative, not ${value}`);
 }
 
 function succeeded(result: string | Fault): string {

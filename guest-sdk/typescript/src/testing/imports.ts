@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { CallRecord } from './attempt.ts';
+import { Crash } from './faults.ts';
 import type { Instance } from './instance.ts';
 import type { Call, Failure, Turn, World } from './world.ts';
 
@@ -67,7 +68,7 @@ export function answerImport(name: string, values: number[], instance: Instance,
       instance.setList(out, `${turn?.effects.cursors.get(args.text()) ?? 0}`);
       break;
     case 'effects.schedules': {
-      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, ...rest }]) => ({
+      const listed = [...(turn?.effects.schedules ?? [])].map(([name, { args, retriedRun, cause, ...rest }]) => ({
         name,
         ...rest,
       }));
@@ -87,7 +88,10 @@ export function answerImport(name: string, values: number[], instance: Instance,
 function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] {
   if (!turn) return calls.map(() => ({ code: 'forbidden', message: 'an upgrade cannot call other grains' }));
   const { type, key } = turn.grain;
-  const run = (call: Call, record?: CallRecord) => world.run(call, { kind: 'grain', type, key }, record);
+  const run = (call: Call, record?: CallRecord) => {
+    if (turn.callsBeforeCrash-- <= 0) throw new Crash();
+    return world.run(call, { kind: 'grain', type, key }, record);
+  };
   const isWrite = (call: Call) => world.method(call)?.kind === 'write';
   return turn.attempt?.invoke(calls, isWrite, run) ?? calls.map((call) => run(call));
 }
@@ -95,6 +99,7 @@ function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] 
 function effect(name: string, args: Arguments, world: World, turn: Turn): boolean | bigint | Failure {
   const { type, key, revision } = turn.grain;
   const { schedules, fetches, events, cursors } = turn.effects;
+  const cause = world.loops.current;
   const refuse = (call: Call) =>
     world.misaddressed(call) ??
     (world.method(call)?.kind === 'read' ? { code: 'effect_not_allowed', message: 'the method is a read' } : undefined);
@@ -102,7 +107,7 @@ function effect(name: string, args: Arguments, world: World, turn: Turn): boolea
     case 'effects.send': {
       const call = args.call();
       const due = world.now + args.number();
-      return refuse(call) ?? turn.messages.push({ call, caller: { kind: 'grain', type, key }, due }) > 0;
+      return refuse(call) ?? turn.messages.push({ call, caller: { kind: 'grain', type, key }, due, cause }) > 0;
     }
     case 'effects.schedule': {
       const [schedule, kind, ms, cron, zone] = [args.text(), args.number(), args.number(), args.text(), args.text()];
@@ -110,7 +115,7 @@ function effect(name: string, args: Arguments, world: World, turn: Turn): boolea
       if (kind === 2 && ms < SHORTEST_INTERVAL_MS)
         return { code: 'bad_schedule', message: 'the interval is too short' };
       const timing = [{}, { next_ms: ms }, { every_ms: ms }, { cron, zone }][kind];
-      const entry = { method: call.method, args: call.args, next_ms: world.now + ms, ...timing };
+      const entry = { method: call.method, args: call.args, next_ms: world.now + ms, cause, ...timing };
       return refuse(call) ?? Boolean(schedules.set(schedule, entry));
     }
     case 'effects.cancel':

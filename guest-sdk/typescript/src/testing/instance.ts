@@ -131,6 +131,7 @@ export class Instance {
 
   /** Calls a function of the interface `handler`. */
   handle(name: 'call' | 'save' | 'load' | 'check', ...args: (string | number)[]): string | Fault {
+    this.#lastError = '';
     const at = this.run(HANDLER + name, ...args.flatMap((arg) => (typeof arg === 'string' ? this.put(arg) : arg)));
     const { bytes, view } = this;
     const text = (offset: number) => UTF8.decode(this.list(at + offset));

@@ -4,12 +4,12 @@ import { randomBytes } from 'node:crypto';
 import type { Caller } from '../context.ts';
 import type { Signatures } from '../schema.ts';
 import { Attempt, type CallRecord, PROPAGATED, type Verdict } from './attempt.ts';
-import { Deliveries } from './deliveries.ts';
+import { Deliveries, type Delivery } from './deliveries.ts';
+import { CRASHED, Crash, type InjectedFault, REPLY_LOST, refusal, TRAPPED } from './faults.ts';
 import { answerImport } from './imports.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
+import { type Link, Loops } from './loops.ts';
 
-/** Ends an exchange of messages that would go on forever. */
-const DELIVERY_LIMIT = 100_000;
 /** The kinds of fault after which the method has run: `guest-error` and `call-failed`. */
 const AFTER_METHOD = [2, 3];
 
@@ -47,6 +47,7 @@ export interface Scheduled {
   zone?: string;
   /** Identifies the run that waits for a retry. */
   retriedRun?: number;
+  cause?: Link | undefined;
 }
 
 export interface Fetch {
@@ -58,7 +59,7 @@ export interface Fetch {
   isAnswered?: boolean;
 }
 
-/** What commits with a grain's memory. */
+/** What commits with a grain's memory. A turn copies the collections, and replaces their entries to change them. */
 export interface Effects {
   schedules: Map<string, Scheduled>;
   fetches: Map<bigint, Fetch>;
@@ -72,8 +73,13 @@ export interface Grain {
   revision: Revision;
   /** Unset for a grain without a state. */
   memory?: Uint8Array;
+  /** The instance that has `memory` as its own, if any. */
+  instance?: Instance;
   effects: Effects;
-  isBusy: boolean;
+  /** The turn that is running. */
+  turn?: Turn;
+  /** For its next call. */
+  fault?: InjectedFault;
 }
 
 export interface Turn {
@@ -81,9 +87,10 @@ export interface Turn {
   caller: Caller;
   mayHaveEffects: boolean;
   effects: Effects;
-  messages: { call: Call; caller: Caller; due: number }[];
+  messages: (Delivery & { due: number })[];
   deletes: boolean;
   attempt?: Attempt;
+  callsBeforeCrash: number;
 }
 
 export class World {
@@ -94,7 +101,11 @@ export class World {
   logs: string[] = [];
   nextFetchId = 1n;
   deliveries = new Deliveries(this);
+  loops = new Loops();
+  /** In the order in which they are due. */
   #messages: Turn['messages'] = [];
+  /** By length, the buffers that turns no longer need for a rollback. Allocating one takes longer than most turns. */
+  #spares = new Map<number, Uint8Array>();
   #scheduleRuns = 0;
 
   grain(type: string, key: string): Grain {
@@ -102,7 +113,7 @@ export class World {
     if (!revision)
       throw new Error(`no type \`${type}\` is built: export its class from the script, and run \`granary build\``);
     const effects = { schedules: new Map(), fetches: new Map(), events: [], cursors: new Map() };
-    const grain = this.grains.get(`${type}/${key}`) ?? { type, key, revision, effects, isBusy: false };
+    const grain = this.grains.get(`${type}/${key}`) ?? { type, key, revision, effects };
     this.grains.set(`${type}/${key}`, grain);
     return grain;
   }
@@ -119,93 +130,143 @@ export class World {
   }
 
   /** An instance with a grain's memory. Dropping it undoes whatever it ran. */
-  instantiate(module: WebAssembly.Module, memory?: Uint8Array, turn?: Turn): Instance {
+  instantiate(module: WebAssembly.Module, memory?: Uint8Array, grain?: Grain): Instance {
     const instance = new Instance(module, {
       now: () => this.now,
       random: randomBytes,
       log: (_, message) => this.logs.push(message),
-      imported: (name, args, instance) => answerImport(name, args, instance, this, turn),
+      imported: (name, args, instance) => answerImport(name, args, instance, this, grain?.turn),
     });
     if (memory) instance.restore(memory);
     return instance;
   }
 
-  /** `record` is that of a delivery in edition 2, or of a call at any depth below one. */
-  run(call: Call, caller: Caller, record?: CallRecord): string | Failure {
+  hasFault({ type, key }: Call): boolean {
+    return this.grains.get(`${type}/${key}`)?.fault !== undefined;
+  }
+
+  takeFault({ type, key }: Call): InjectedFault | undefined {
+    const grain = this.grains.get(`${type}/${key}`);
+    const fault = grain?.fault;
+    if (grain) grain.fault = undefined;
+    return fault;
+  }
+
+  /** `record` is shared by the attempts of a delivery or of a call with an idempotency key, or of a call below those. */
+  run(call: Call, caller: Caller, record?: CallRecord, fault = this.takeFault(call)): string | Failure {
+    const refused = refusal(fault, record?.stored !== undefined);
+    if (refused) return refused;
+    const reply = record?.stored ?? this.runTurn(call, caller, record, fault);
+    const isCommitted = typeof reply === 'string' ? this.method(call)?.kind === 'write' : reply.isCommitted;
+    if (record && isCommitted) record.stored = reply;
+    return fault === 'reply_lost' ? REPLY_LOST : reply;
+  }
+
+  runTurn(call: Call, caller: Caller, record?: CallRecord, fault?: InjectedFault): string | Failure {
     const misaddressed = this.misaddressed(call);
     if (misaddressed) return misaddressed;
     const grain = this.grain(call.type, call.key);
-    if (grain.isBusy) return { code: 'deadlock', message: `deadlock: ${call.type}/${call.key} waits for its caller` };
+    if (grain.turn) return { code: 'deadlock', message: `deadlock: ${call.type}/${call.key} waits for its caller` };
     const { module, description } = grain.revision;
     const mayCommit = this.method(call)?.kind === 'write';
     const isWrite = mayCommit && !description.stateless;
-    const attempt = record && new Attempt(record, mayCommit && (description.edition ?? 1) > 1);
-    const mayHaveEffects = isWrite && description.durability !== 'volatile';
+    const attempt = record && new Attempt(record, record.isBackground && mayCommit && (description.edition ?? 1) > 1);
     const turn = {
       grain,
       caller,
-      mayHaveEffects,
-      effects: structuredClone(grain.effects),
+      mayHaveEffects: isWrite && description.durability !== 'volatile',
+      effects: copyOf(grain.effects),
       messages: [],
       deletes: false,
       attempt,
+      callsBeforeCrash: typeof fault === 'object' ? fault.crashAfterCalls : Number.POSITIVE_INFINITY,
     };
-    const instance = this.instantiate(module, grain.memory, turn);
-    grain.isBusy = true;
+    const instance = this.#takeInstance(grain) ?? this.instantiate(module, grain.memory, grain);
+    grain.turn = turn;
     try {
       const result = instance.handle('call', call.key, 'test', call.method, call.args);
+      if (fault === 'trap') throw new Trap(TRAPPED);
+      if (typeof fault === 'object') throw new Crash();
       const hasRun = typeof result === 'string' || AFTER_METHOD.includes(result.kind);
       const reply = typeof result === 'string' ? result : failureOf(result);
       const undone = attempt?.afterReturn(typeof reply === 'string' ? undefined : reply, hasRun);
       if (undone || !hasRun) return undone ?? reply;
       // A host also keeps what a read has changed, until it loses the memory.
-      if (isWrite || grain.memory) grain.memory = instance.bytes;
+      if (isWrite || grain.memory) this.#keepInstance(grain, instance);
       this.#commit(turn);
       return typeof reply === 'string' ? reply : { ...reply, isCommitted: mayCommit };
     } catch (error) {
+      if (error instanceof Crash) {
+        attempt?.afterCrash();
+        return CRASHED;
+      }
       if (!(error instanceof Trap)) throw error;
       const failure = { code: 'trap', message: error.message };
       return attempt?.afterTrap(failure) ?? failure;
     } finally {
-      grain.isBusy = false;
+      grain.turn = undefined;
     }
+  }
+
+  /** Leaves the grain with a copy of its memory, so that dropping the instance rolls the turn back. */
+  #takeInstance(grain: Grain): Instance | undefined {
+    const { instance } = grain;
+    if (!instance) return undefined;
+    const { bytes } = instance;
+    grain.memory = this.#spares.get(bytes.length) ?? new Uint8Array(bytes.length);
+    this.#spares.delete(bytes.length);
+    grain.memory.set(bytes);
+    grain.instance = undefined;
+    return instance;
+  }
+
+  #keepInstance(grain: Grain, instance: Instance): void {
+    if (grain.memory) this.#spares.set(grain.memory.length, grain.memory);
+    Object.assign(grain, { instance, memory: instance.bytes });
   }
 
   #commit({ grain, effects, messages, deletes }: Turn): void {
     grain.effects = effects;
-    this.#messages.push(...messages);
+    for (const message of messages) {
+      this.#messages.splice(this.#messages.findLastIndex(({ due }) => due <= message.due) + 1, 0, message);
+    }
     if (!deletes) return;
-    grain.memory = undefined;
+    Object.assign(grain, { instance: undefined, memory: undefined });
     effects.schedules.clear();
     effects.fetches.clear();
   }
 
   /** Runs the messages and schedules that are due until a time, in order. */
   runUntil(end: number): void {
-    for (let count = 0; count < DELIVERY_LIMIT; count++) {
-      const due = this.#due().filter(({ at }) => at <= end);
-      const first = due.sort((a, b) => a.at - b.at)[0];
-      this.now = Math.max(this.now, first?.at ?? end);
-      if (!first) return;
-      first.run();
+    try {
+      for (let next = this.#next(); next && next.at <= end; next = this.#next()) {
+        this.now = Math.max(this.now, next.at);
+        next.run();
+      }
+      this.now = Math.max(this.now, end);
+    } finally {
+      this.loops.reset();
     }
-    throw new Error(`messages or schedules are still due after ${DELIVERY_LIMIT} turns`);
   }
 
-  #due(): { at: number; run(): void }[] {
-    const messages = this.#messages.map((message, index) => ({
-      at: this.deliveries.isBlocked(message) ? Number.POSITIVE_INFINITY : message.due,
-      run: () => {
+  /** What is due first. At the same time, retries come before messages, and those before schedules. */
+  #next(): { at: number; run(): void } | undefined {
+    const due = this.deliveries.due();
+    const index = this.#messages.findIndex((message) => !this.deliveries.isBlocked(message));
+    const message = this.#messages[index];
+    if (message) {
+      const run = () => {
         this.#messages.splice(index, 1);
         this.deliveries.deliver(message);
-      },
-    }));
-    const schedules = [...this.grains.values()].flatMap((grain) =>
-      [...grain.effects.schedules]
-        .filter(([, { cron, retriedRun }]) => !cron && !retriedRun)
-        .map(([name, { next_ms }]) => ({ at: next_ms, run: () => this.runSchedule(grain, name) })),
-    );
-    return [...this.deliveries.due(), ...messages, ...schedules];
+      };
+      due.push({ at: message.due, run });
+    }
+    for (const grain of this.grains.values()) {
+      for (const [name, { cron, retriedRun, next_ms }] of grain.effects.schedules) {
+        if (!cron && !retriedRun) due.push({ at: next_ms, run: () => this.runSchedule(grain, name) });
+      }
+    }
+    return due.reduce((first, other) => (first && first.at <= other.at ? first : other), due[0]);
   }
 
   runSchedule(grain: Grain, name: string): void {
@@ -214,7 +275,7 @@ export class World {
     if (!schedule) throw new Error(`${type}/${key} has no schedule \`${name}\``);
     if (schedule.retriedRun)
       throw new Error(`the schedule \`${name}\` of ${type}/${key} awaits a retry: use \`advance\``);
-    const { method, args, next_ms, every_ms, cron } = schedule;
+    const { method, args, next_ms, every_ms, cron, cause } = schedule;
     let retriedRun: number | undefined;
     // Each commit replaces `grain.effects` by a copy.
     const take = () => {
@@ -231,8 +292,12 @@ export class World {
       grain.effects.schedules.set(name, { ...schedule, retriedRun });
     };
     const caller: Caller = { kind: 'schedule', name };
-    this.deliveries.deliver({ call: { type, key, method, args }, caller, source: { take, restore } });
+    this.deliveries.deliver({ call: { type, key, method, args }, caller, cause, source: { take, restore } });
   }
+}
+
+function copyOf({ schedules, fetches, events, cursors }: Effects): Effects {
+  return { schedules: new Map(schedules), fetches: new Map(fetches), events: [...events], cursors: new Map(cursors) };
 }
 
 function failureOf({ kind, message, error, status, code: cause }: Fault): Failure {

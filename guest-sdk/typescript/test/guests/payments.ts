@@ -69,6 +69,7 @@ export class Till {
     const [gate, ledger] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main')];
     if (step === 'pay') await Promise.all([ledger.add(ctx.newId()), ledger.add('fee'), ledger.add('fee')]);
     if (step === 'clock') await ledger.add(`${Date.now()}`);
+    if (step === 'random') await ledger.add(crypto.randomUUID());
     if (step === 'fallback') await gate.pass().catch(() => ledger.add('fallback'));
     if (step === 'pay' || step === 'clock' || step === 'fallback') await gate.pass(step === 'fallback');
     if (step === 'nested') await ctx.grain(Till, 'inner').run('pay');
