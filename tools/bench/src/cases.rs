@@ -87,6 +87,7 @@ pub(crate) const ALL: &[Case] = &[
     ("turn", turn::measure),
     ("state", state::measure),
     ("typescript", typescript::measure),
+    ("typescript-input", typescript::input::measure),
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),

@@ -58,6 +58,11 @@ impl Server {
         Server::started_by(Command::new(binary()?), flags)
     }
 
+    /// Like [`Server::bare`], with another binary.
+    pub(crate) fn of_binary(binary: &Path, flags: &[&str]) -> Outcome<Server> {
+        Server::started_by(Command::new(binary), flags)
+    }
+
     fn started_by(mut command: Command, flags: &[&str]) -> Outcome<Server> {
         let folder = tempfile::Builder::new()
             .prefix("granary-bench-")

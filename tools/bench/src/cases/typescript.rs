@@ -1,5 +1,7 @@
 //! TypeScript grains: W1 against the Rust counter, memory, garbage, and computing against V8.
 
+pub(super) mod input;
+
 use std::collections::BTreeMap;
 use std::process::Command;
 
