@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::forwarding::ForwardLimit;
+pub(super) use self::forwarding::ForwardPermit;
 use super::scheduling_delay;
 use crate::activation::cohort;
 

@@ -9,16 +9,15 @@ use granary_base::timeout;
 use granary_cluster::{CallError, Handle, Route, WireVersion};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::id::{Ballot, GrainType, HostId};
+use granary_core::id::{Ballot, GrainId, GrainType, HostId};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::Calls;
-use super::admission::is_from_outside;
+use super::admission::{ForwardPermit, is_from_outside};
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
 use super::local::refine_fingerprint;
 use crate::activation::adapt_to_host;
@@ -105,7 +104,7 @@ impl Calls {
                 Attempt::Replied(self.serve_here(cluster, envelope, sender).await)
             }
             Route::There(to, forward_state) => {
-                let _permit = match self.permit_to_forward(to, envelope).await {
+                let _permit = match self.permit_to_forward((to, id), envelope).await {
                     Ok(permit) => permit,
                     Err(failure) => return Attempt::Unsent(failure),
                 };
@@ -239,9 +238,9 @@ impl Calls {
     /// Waits until a client's call may be sent to `to`. Other requests need no permit.
     async fn permit_to_forward(
         &self,
-        to: HostId,
+        to: (HostId, GrainId),
         envelope: &Envelope,
-    ) -> Result<Option<OwnedSemaphorePermit>, CallFailure> {
+    ) -> Result<Option<ForwardPermit>, CallFailure> {
         if !is_from_outside(envelope) {
             return Ok(None);
         }

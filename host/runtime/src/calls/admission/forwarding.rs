@@ -3,50 +3,83 @@
 //! A call that is queued on its grain's host holds one of the connection's RPC streams. Without a limit, queued calls
 //! could take them all and block the calls of running turns, which the queue is waiting for. Waiting here rather than
 //! for a stream also means that the peer is told how much of the deadline is really left.
+//!
+//! The first calls are not counted by grain, which keeps them cheap. The remaining permits are shared fairly, so that a
+//! slow or flooded grain leaves some for the peer's other grains.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use granary_base::fair_permits::{FairPermits, Permit};
 use granary_base::timeout;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::HostId;
+use granary_core::id::{GrainId, HostId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Three quarters of the 1,024 concurrent RPCs that a peer accepts.
 const CALLS_PER_PEER: usize = 768;
+/// Of those, the permits that any grain may take.
+const COMMON: usize = 256;
 /// From this many peers on, those without outstanding calls are forgotten.
 const REMEMBERED_PEERS: usize = 1024;
 
 /// The permits for forwarded calls, by peer.
 #[derive(Debug, Default)]
-pub(in crate::calls) struct ForwardLimit(Mutex<HashMap<HostId, Arc<Semaphore>>>);
+pub(in crate::calls) struct ForwardLimit(Mutex<HashMap<HostId, Peer>>);
+
+#[derive(Debug)]
+struct Peer {
+    common: Arc<Semaphore>,
+    fair: Arc<FairPermits<GrainId>>,
+}
+
+/// The right to have one call outstanding, until it is dropped.
+#[derive(Debug)]
+pub(in crate::calls) enum ForwardPermit {
+    Common { _permit: OwnedSemaphorePermit },
+    Fair { _permit: Permit<GrainId> },
+}
 
 impl ForwardLimit {
     /// Waits for a permit to forward a call, for at most half of the time that it has `left`.
     pub(in crate::calls) async fn acquire(
         &self,
-        peer: HostId,
+        (peer, grain): (HostId, GrainId),
         left: impl FnOnce() -> Duration,
-    ) -> Result<OwnedSemaphorePermit, CallFailure> {
-        match timeout::lazy(|| left() / 2, self.permits(peer).acquire_owned()).await {
-            Ok(permit) => Ok(permit.expect("the semaphore is never closed")),
+    ) -> Result<ForwardPermit, CallFailure> {
+        let fair = match self.try_common(peer) {
+            Ok(_permit) => return Ok(ForwardPermit::Common { _permit }),
+            Err(fair) => fair,
+        };
+        // Boxed, to keep the future of every call small.
+        match Box::pin(timeout::lazy(|| left() / 2, fair.acquire(&grain, &(), 1))).await {
+            Ok(_permit) => Ok(ForwardPermit::Fair { _permit }),
             Err(_) => {
-                let detail = format!(
-                    "the grain's host is overloaded, with {CALLS_PER_PEER} calls from this host outstanding: retry later"
-                );
+                let detail = "the grain or its host is overloaded, with too many calls from this host outstanding: \
+                              retry later";
                 Err(CallFailure::before(Code::Overloaded, detail))
             }
         }
     }
 
-    fn permits(&self, peer: HostId) -> Arc<Semaphore> {
+    /// Takes a common permit, or else returns where to wait for another.
+    fn try_common(&self, peer: HostId) -> Result<OwnedSemaphorePermit, Arc<FairPermits<GrainId>>> {
         let mut peers = self.0.lock().expect("no panic under this lock");
         if peers.len() >= REMEMBERED_PEERS && !peers.contains_key(&peer) {
-            peers.retain(|_, permits| Arc::strong_count(permits) > 1);
+            peers.retain(|_, peer| peer.is_in_use());
         }
-        let new = || Arc::new(Semaphore::new(CALLS_PER_PEER));
-        peers.entry(peer).or_insert_with(new).clone()
+        let peer = peers.entry(peer).or_insert_with(|| Peer {
+            common: Arc::new(Semaphore::new(COMMON)),
+            fair: Arc::new(FairPermits::new(CALLS_PER_PEER - COMMON)),
+        });
+        peer.common.clone().try_acquire_owned().map_err(|_| peer.fair.clone())
+    }
+}
+
+impl Peer {
+    fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.common) > 1 || Arc::strong_count(&self.fair) > 1 || self.fair.held() > 0
     }
 }
 
@@ -56,21 +89,45 @@ mod tests {
 
     use super::*;
 
+    const SLOW: HostId = HostId([0xff; 16]);
+
+    fn left() -> Duration {
+        Duration::from_secs(10)
+    }
+
+    fn grain(number: usize) -> GrainId {
+        GrainId((number as u128).to_le_bytes())
+    }
+
     #[tokio::test(start_paused = true)]
     async fn calls_to_a_slow_peer_wait_and_are_refused_while_other_peers_are_unaffected() {
-        let (limit, slow, left) = (ForwardLimit::default(), HostId([0xff; 16]), || Duration::from_secs(10));
-        let mut outstanding = Vec::new();
-        for _ in 0..CALLS_PER_PEER {
-            outstanding.push(limit.acquire(slow, left).await.unwrap());
+        let (limit, mut outstanding) = (ForwardLimit::default(), Vec::new());
+        for number in 0..CALLS_PER_PEER {
+            outstanding.push(limit.acquire((SLOW, grain(number)), left).await.unwrap());
         }
-        let began = Instant::now();
+        let (began, call) = (Instant::now(), |peer| limit.acquire((peer, grain(0)), left));
         for other in 0..2 * REMEMBERED_PEERS as u128 {
-            drop(limit.acquire(HostId(other.to_le_bytes()), left).await.unwrap());
+            drop(call(HostId(other.to_le_bytes())).await.unwrap());
         }
         assert!(limit.0.lock().unwrap().len() <= REMEMBERED_PEERS);
-        assert_eq!(limit.acquire(slow, left).await.unwrap_err().code, Code::Overloaded);
+        assert_eq!(call(SLOW).await.unwrap_err().code, Code::Overloaded);
         assert_eq!(began.elapsed(), left() / 2);
-        let (next, ()) = tokio::join!(biased; limit.acquire(slow, left), async { drop(outstanding.pop()) });
+        let (next, ()) = tokio::join!(biased; call(SLOW), async { drop(outstanding.pop()) });
         assert!(next.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn flooded_grains_leave_permits_for_the_other_grains_of_their_host() {
+        let (limit, mut outstanding) = (ForwardLimit::default(), Vec::new());
+        for flooded in 0..10 {
+            while let Ok(permit) = limit.acquire((SLOW, grain(flooded)), left).await {
+                outstanding.push(permit);
+            }
+        }
+        let began = Instant::now();
+        for other in 10..100 {
+            outstanding.push(limit.acquire((SLOW, grain(other)), left).await.unwrap());
+        }
+        assert_eq!(began.elapsed(), Duration::ZERO);
     }
 }
