@@ -233,3 +233,21 @@ fn a_call_does_not_overtake_the_refused_one_that_it_names() {
         (call(next, json!({"after": last}))["op"] == "result").then_some(())
     });
 }
+
+#[test]
+fn live_reads_of_a_busy_grain_do_not_hold_up_those_of_others() {
+    let host = Host::start();
+    host.deploy("probe");
+    let backlog = || host.metric("granary_backlog_requests").unwrap();
+    let mut socket = Socket::open(&host);
+    let sleep = json!({"args": [50_000], "timeout": "60s"});
+    socket.request("call", 1000, "probe/busy/sleep_ms", sleep);
+    wait::until("the long turn is queued", || (backlog() >= 1.0).then_some(()));
+    for id in 0..300 {
+        socket.request("watch", id, "probe/busy/option", json!({"args": {"a": id}}));
+    }
+    wait::until_equal("all are open", Some(300.0), || host.metric("granary_watches"));
+    socket.request("watch", 300, "probe/idle/get", json!({}));
+    assert_eq!(socket.expect("value")["id"], 300);
+    assert!(backlog() < 128.0, "{}", backlog());
+}

@@ -16,10 +16,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use granary_base::fair_permits::FairPermits;
 use granary_cluster::Handle;
 use granary_core::api::{CallFailure, Code};
 use granary_core::backoff::Backoff;
-use granary_core::id::{GrainId, GrainName, HostId, Revision};
+use granary_core::id::{GrainId, GrainName, GrainType, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
 use granary_core::stream::{Input, Notice};
@@ -27,7 +28,7 @@ use granary_core::system::{Claim, Cursor, Publication};
 use granary_runtime::activation::Parts;
 use granary_runtime::calls::{Calls, Invocation};
 use granary_runtime::modules::TypeRevisions;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 pub use self::inbox::{Inbox, Shared, Update};
 use self::links::Link;
@@ -37,6 +38,7 @@ use self::watches::{Watch, WatchKey};
 use crate::claims::Claims;
 
 /// Requests in flight for all feeds. After a fail-over thousands are due at once, and calls must still be served.
+/// They are shared among types and then grains, because a request may wait for a long turn.
 const PARALLEL: usize = 256;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const LONGEST_RETRY: Duration = Duration::from_secs(2);
@@ -50,7 +52,7 @@ const STREAM_BYTES: u64 = 32 << 10;
 pub struct Streams {
     calls: Arc<Calls>,
     claims: Arc<Claims>,
-    requests: Semaphore,
+    requests: FairPermits<GrainType, GrainId>,
     state: Mutex<State>,
 }
 
@@ -99,7 +101,7 @@ impl Streams {
         Arc::new(Streams {
             calls,
             claims,
-            requests: Semaphore::new(PARALLEL),
+            requests: FairPermits::new(PARALLEL),
             state: Mutex::default(),
         })
     }
@@ -233,13 +235,13 @@ impl Streams {
     /// the host has ended.
     async fn request<F: Future<Output = Reply>>(
         self: &Arc<Self>,
-        grain: GrainId,
+        (kind, grain): (&GrainType, GrainId),
         ask: impl Fn() -> F,
     ) -> Option<Reply> {
         self.until_registered(grain).await?;
         let mut backoff = BACKOFF;
         while !self.calls.has_stopped_effects() {
-            let permit = self.requests.acquire().await.ok()?;
+            let permit = self.requests.acquire(kind, &grain, 1).await;
             let reply = Box::pin(ask()).await;
             drop(permit);
             if let Some(by) = reply.by {

@@ -116,7 +116,8 @@ impl Streams {
     async fn keep_declaring(self: Arc<Self>, grain: GrainId) -> Option<()> {
         loop {
             let (declared, version) = self.next_declaration(grain)?;
-            let reply = self.request(grain, || self.send_declaration(declared.clone())).await?;
+            let send = || self.send_declaration(declared.clone());
+            let reply = self.request((&declared.grain.kind, grain), send).await?;
             if let Err(failure) = &reply.result {
                 tracing::warn!(grain = %declared.grain, %failure, "cannot tell a grain about its users");
             }
@@ -162,7 +163,7 @@ impl Streams {
         while !self.calls.has_stopped_effects() {
             let revoked = match self.parts().modules.find(&grain.kind).await {
                 Ok(revisions) => {
-                    let _permit = self.requests.acquire().await;
+                    let _permit = self.requests.acquire(&grain.kind, &grain.id(), 1).await;
                     let declared = revocation(&grain, claim, &revisions.current());
                     Box::pin(self.send_declaration(declared)).await.result
                 }

@@ -129,7 +129,7 @@ impl Streams {
         let work = Work::System(Arc::new(SystemWork::ReadTopic(topic.clone(), cursor)));
         let (calls, id) = (&self.calls, RequestId([0; 16]));
         let read = || calls.serve(calls.envelope(id, grain.clone(), work.clone(), None, REQUEST_TIMEOUT));
-        let reply = self.request(grain.id(), read).await?;
+        let reply = self.request((&grain.kind, grain.id()), read).await?;
         self.parts().metrics.topic_reads.inc();
         let invalid = |error| CallFailure::before(Code::Internal, format!("invalid reply from {grain}: {error}"));
         let run = reply.result.and_then(|bytes| Run::from_bytes(&bytes).map_err(invalid));

@@ -125,10 +125,8 @@ impl Streams {
             self.with_watch((grain, &key, id), Watch::begin)??;
             let (began, mut reply) = (tokio::time::Instant::now(), None);
             if is_current() {
-                reply = Some(
-                    self.request(grain, || self.calls.invoke(Invocation::clone(&call)))
-                        .await?,
-                );
+                let read = || self.calls.invoke(Invocation::clone(&call));
+                reply = Some(self.request((&call.grain.kind, grain), read).await?);
                 self.parts().metrics.watch_evaluations.inc();
             }
             // After a deploy the arguments may mean something else. The watchers then open the read again, unless a
