@@ -7,13 +7,12 @@
 mod dead_letters;
 mod deliveries;
 mod polling;
+mod wake_ups;
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_base::clock::wall_millis;
-use granary_base::fair_permits::FairPermits;
 use granary_cluster::Router;
 use granary_core::api::CallFailure;
 use granary_core::id::GrainName;
@@ -30,9 +29,6 @@ use crate::fetch::FetchService;
 use crate::local_host::LocalHost;
 use crate::streams::Streams;
 
-/// Wake-ups in flight. A million schedules may be due at once, and calls must still be served. One type gets at most
-/// half of them, so that its turns cannot overflow the mailbox of a grain that they all call.
-const PARALLEL: usize = 512;
 /// Probes in flight for one grain's marks.
 const PROBES: usize = 16;
 /// The longest sleep while anything is waiting. Timers do not notice when the wall clock is set.
@@ -111,33 +107,17 @@ impl Scheduler {
         let (due, bell) = (self.host.parts.storage.due(), Arc::new(Notify::new()));
         let rings = bell.clone();
         due.listen(move || rings.notify_one());
-        let mut tasks = JoinSet::new();
-        // Grains with a wake-up in flight, and whether they have become due again since it was sent.
-        let mut waking: HashMap<GrainName, bool> = HashMap::new();
-        let (permits, mut number) = (FairPermits::new(PARALLEL), 0_u64);
+        let (mut tasks, mut wake_ups) = (JoinSet::new(), WakeUps::new());
         while !self.host.calls.has_stopped_effects() {
-            number += 1;
-            let (admitted, mut wait_ms) = {
-                let (mut index, now_ms) = (due.lock(), wall_millis());
-                let admit = |kind: &_| permits.try_acquire(kind, &number, 1);
-                let admitted = index.pop_admitted(now_ms, |grain| self.rank(grain), admit);
-                (admitted, index.wait_ms(now_ms))
-            };
-            if let Some((grain, permit)) = admitted {
-                // More grains may be waiting for admission.
-                wait_ms = Some(0);
-                if let Some(is_due_again) = waking.get_mut(&grain) {
-                    *is_due_again = true;
-                } else {
-                    waking.insert(grain.clone(), false);
-                    let wake = self.clone().wake(grain);
-                    tasks.spawn(async move { (wake.await, permit) });
-                }
+            let now = (Instant::now(), wall_millis());
+            let (grain, wait_ms) = wake_ups.step(&mut due.lock(), now, |grain| self.rank(grain));
+            if let Some(grain) = grain {
+                tasks.spawn(self.clone().wake(grain));
             }
-            let mut finish = |done: Result<(GrainName, _), _>| {
-                let (grain, _permit) = done.expect("a wake-up does not panic");
-                if waking.remove(&grain) == Some(true) {
-                    due.hint(&grain, Agenda::at(0));
+            let mut finish = |done: Result<GrainName, _>| {
+                let grain = done.expect("a wake-up does not panic");
+                if let Some(agenda) = wake_ups.finish(&grain, Instant::now()) {
+                    due.hint(&grain, agenda);
                 }
             };
             if wait_ms == Some(0) {

@@ -61,16 +61,18 @@ impl DueIndex {
     /// `rank` counts the replicas that go first. Each gets half a second, and normally the commit that it causes
     /// replaces the entry here before that time is up.
     pub fn pop(&mut self, wall_ms: u64, rank: impl FnOnce(&GrainName) -> u64) -> Option<GrainName> {
-        self.pop_admitted(wall_ms, rank, |_| Some(())).map(|(grain, ())| grain)
+        self.pop_admitted(wall_ms, rank, |_| Some(()), drop)
+            .map(|(grain, ())| grain)
     }
 
     /// Like [`DueIndex::pop`], but only for a grain whose type `admit` gives a permit. The others wait in order, without
-    /// standing in the way of other types.
+    /// standing in the way of other types. `on_held` gets a grain that begins to wait.
     pub fn pop_admitted<P>(
         &mut self,
         wall_ms: u64,
         rank: impl FnOnce(&GrainName) -> u64,
         mut admit: impl FnMut(&GrainType) -> Option<P>,
+        on_held: impl FnOnce(GrainName),
     ) -> Option<(GrainName, P)> {
         let mut held = self.held.iter();
         if let Some((name, permit)) = held.find_map(|(kind, held)| Some((&held.by_time.first()?.1, admit(kind)?))) {
@@ -94,10 +96,25 @@ impl DueIndex {
             return Some((grain, permit));
         }
         let (since_ms, by_time) = (self.observe(wall_ms), BTreeSet::new());
-        let held = self.held.entry(grain.kind).or_insert(Held { since_ms, by_time });
+        let held = self
+            .held
+            .entry(grain.kind.clone())
+            .or_insert(Held { since_ms, by_time });
         held.by_time.insert((due, name.clone()));
         self.by_grain.insert(name, due);
+        on_held(grain);
         None
+    }
+
+    /// Removes a grain if it is waiting for admission, and returns whether it was.
+    pub fn take_held(&mut self, grain: &GrainName) -> bool {
+        let entry = self.by_grain.get_key_value(grain.to_string().as_str());
+        let entry = entry.zip(self.held.get(&grain.kind));
+        let is_held = entry.is_some_and(|((name, due), held)| held.by_time.contains(&(*due, name.clone())));
+        if is_held {
+            self.remove(grain);
+        }
+        is_held
     }
 
     /// The types that have due grains waiting for admission, and for how many milliseconds they have had some.

@@ -144,7 +144,7 @@ fn due_grains_that_are_not_admitted_hold_up_no_other_type() {
     }
     let mut pop = |only: Option<&GrainType>| {
         let admit = |kind: &GrainType| only.is_none_or(|only| kind == only).then_some(());
-        index.pop_admitted(10, |_| 0, admit).map(|(grain, ())| grain)
+        index.pop_admitted(10, |_| 0, admit, drop).map(|(grain, ())| grain)
     };
     assert_eq!([(); 4].map(|()| pop(Some(&other))), [None, None, None, Some(late)]);
     assert_eq!(pop(None), Some(grain("c")));
