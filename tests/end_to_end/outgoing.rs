@@ -286,6 +286,20 @@ fn a_callback_that_traps_is_retried_without_sending_again() {
 }
 
 #[test]
+fn a_grain_sends_no_request_while_a_large_response_waits_for_its_callback() {
+    let (host, server) = start(&[]);
+    call(&host, "a/set_broken", json!([true]));
+    let large = json!({"url": server.url("/mirror"), "method": "POST", "body": "x", "repeat_body": 800_000});
+    fetch(&host, "a", large);
+    wait::until("the callback has been retried", || {
+        (host.metric("granary_failed_turns_total") >= Some(2.0)).then_some(())
+    });
+    fetch(&host, "a", json!({"url": server.url("/next")}));
+    server.keys("/next", 1);
+    assert!(host.metric("granary_failed_turns_total") >= Some(5.0));
+}
+
+#[test]
 fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
     let (mut host, server) = start(&[]);
     for round in ["crash", "restart"] {
@@ -312,4 +326,20 @@ fn after_a_crash_or_restart_a_request_is_repeated_unless_it_is_at_most_once() {
         assert_eq!(results(&host, &once, 1)[0]["code"], "unknown");
         assert_eq!(server.received(&format!("/{once}")).len(), 1);
     }
+}
+
+#[test]
+fn a_paused_grain_sends_no_requests_whose_responses_would_have_to_wait() {
+    let (host, server) = start(&[]);
+    call(&host, "paused/set_broken", json!([false]));
+    granary(&host, &["deliveries", "pause", "fetcher/paused"]).ok();
+    call(&host, "paused/fetch_many", json!([{"url": server.url("/later")}, 3]));
+    wait::until_equal("the host has the requests", Some(3.0), || {
+        host.metric("granary_outgoing_pending")
+    });
+    fetch(&host, "other", json!({"url": server.url("/now")}));
+    results(&host, "other", 1);
+    assert_eq!(server.received("/later").len(), 0);
+    granary(&host, &["deliveries", "resume", "fetcher/paused"]).ok();
+    results(&host, "paused", 3);
 }

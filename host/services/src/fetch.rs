@@ -8,6 +8,7 @@
 
 mod formats;
 mod sender;
+mod waiting;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use granary_outgoing::{NotAdmitted, Origin, Owner, PendingRequest};
 use tokio::sync::Notify;
 
 use self::sender::{Callback, Sender};
+use self::waiting::WaitingResponses;
 use crate::claims::Claims;
 use crate::local_host::LocalHost;
 
@@ -36,6 +38,7 @@ const STREAM_CHECK: Duration = Duration::from_secs(1);
 pub(crate) struct FetchService {
     host: Arc<LocalHost>,
     claims: Arc<Claims>,
+    waiting: WaitingResponses,
 }
 
 /// One request that this host has taken charge of.
@@ -54,6 +57,7 @@ impl FetchService {
         Arc::new(FetchService {
             host: host.clone(),
             claims: claims.clone(),
+            waiting: WaitingResponses::default(),
         })
     }
 
@@ -154,6 +158,7 @@ impl Task {
     /// Retries until the callback has run or has become a dead letter.
     async fn complete(&self, (mut callback, mut memory): Callback) {
         let (calls, grain, mut backoff) = (&self.service.host.calls, &self.grain, BACKOFF);
+        let mut waiting = None;
         while !calls.has_stopped_effects() {
             let complete = CompleteFetch {
                 id: self.id,
@@ -170,6 +175,8 @@ impl Task {
                 Ok(false) => {}
                 Err(failure) => tracing::debug!(%grain, %failure, "cannot run a request's callback; will retry"),
             }
+            let count = || self.service.waiting.add(self.owner.grain, callback.args.len());
+            waiting = memory.as_ref().map(|_| waiting.unwrap_or_else(count));
             tokio::time::sleep(backoff.advance()).await;
         }
     }

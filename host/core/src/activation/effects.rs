@@ -16,8 +16,8 @@ use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
 use crate::system::{
-    Aftermath, Awake, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, Resolution, Shipment,
-    SystemWork, Task, TurnEffects, Verdict,
+    Aftermath, Awake, Claimed, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, Resolution,
+    Shipment, SystemWork, Task, TurnEffects, Verdict,
 };
 use crate::time::Time;
 
@@ -157,6 +157,12 @@ impl Activation {
             } => ledger.is_pending(target, *generation, *number).to_bytes(),
             SystemWork::List { after } => ledger.listing(*after).to_bytes(),
             SystemWork::ClaimFetch(claim) => match ledger.answer_claim(claim) {
+                // The response would occupy its sender's memory for as long as the pause lasts.
+                None | Some(Claimed::Granted(_)) if ledger.is_paused() => {
+                    let paused = CallFailure::before(Code::EffectNotAllowed, "the grain's deliveries are paused");
+                    self.reply(now, Running::of(Some(request)), Err(paused), RestsOn::State, 0, out);
+                    return true;
+                }
                 Some(claimed) => claimed.to_bytes(),
                 None => return false,
             },

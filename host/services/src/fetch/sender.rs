@@ -10,12 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_base::telemetry::Metrics;
+use granary_core::api::Code;
 use granary_core::stream::Notice;
 use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message, Publication};
 use granary_outgoing::{Attempts, Failure, FailureCode, Grant, Labels, Outcome, Request, ResponseMemory, Slot, Step};
 
 use super::formats::{chunk_event, idempotency_key, with_result};
-use super::{RETRY_DELAY, Task};
+use super::{BACKOFF, RETRY_DELAY, Task};
 use crate::claims::Held;
 
 /// The state that a request keeps from one attempt to the next.
@@ -49,7 +50,7 @@ impl<'a> Sender<'a> {
     /// Returns `None` if the request is gone or the host stops. The claim is held until `self` is dropped.
     pub(super) async fn run(&mut self, mut replaces: Option<Claim>) -> Option<Callback> {
         let (task, service) = (self.task, &self.task.service);
-        let (host, mut holder) = (&service.host, replaces);
+        let (host, mut holder, mut paused) = (&service.host, replaces, BACKOFF);
         while !host.calls.has_stopped_effects() {
             if let Some(claim) = holder.take() {
                 service.claims.until_released(&host.parts, claim).await;
@@ -66,6 +67,12 @@ impl<'a> Sender<'a> {
                     (replaces, holder) = (current, current);
                     continue;
                 }
+                // Not before the claim: the waiting responses may need a stored callback to finish first.
+                Ok(Claimed::Granted(fetch)) if !service.waiting.has_room(task.owner.grain) => {
+                    drop((slot, fetch));
+                    Box::pin(service.waiting.until_room(task.owner.grain)).await;
+                    continue;
+                }
                 Ok(Claimed::Granted(fetch)) => {
                     self.bytes = Some(fetch.cost());
                     let Some(slot) = slot.resize(fetch.cost()) else {
@@ -79,7 +86,11 @@ impl<'a> Sender<'a> {
                 Err(failure) => {
                     tracing::debug!(grain = %task.grain, %failure, "cannot claim an HTTP request; will retry");
                     drop(slot);
-                    RETRY_DELAY
+                    match failure.code {
+                        // The grain is paused, perhaps for days.
+                        Code::EffectNotAllowed => paused.advance(),
+                        _ => RETRY_DELAY,
+                    }
                 }
             };
             tokio::time::sleep(delay).await;

@@ -58,7 +58,7 @@ impl Ledger {
     }
 
     /// Whether the grain neither sends messages nor runs messages, schedules or callbacks.
-    pub(super) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state.as_ref().is_some_and(|state| state.paused_ms.is_some())
     }
 
