@@ -4,13 +4,17 @@
 //! announcing a length costs a client as much as it costs the host. A reply holds its share until its last byte is
 //! handed to the system, so that a client that doesn't read is paid for, too.
 //!
+//! An end user can hold only a part of it, or one user's slow uploads would keep all other large requests out.
+//!
 //! **Not here:** small bodies and replies, which the limit on connections bounds; arguments in mailboxes and guests'
 //! memory.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
+use granary_base::fair_permits::{FairPermits, Permit};
 use granary_core::api::Code;
 use prometheus::{IntCounter, IntGauge};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -28,6 +32,10 @@ const UNIT: usize = 1 << 10;
 pub(crate) struct Memory {
     room: Arc<Semaphore>,
     units: usize,
+    /// The same units again, for the shares of end users.
+    users: Arc<FairPermits<Arc<str>>>,
+    /// The end user whose shares this handle makes.
+    user: Option<Arc<str>>,
     wait: Duration,
     used_bytes: IntGauge,
     refused: IntCounter,
@@ -38,18 +46,38 @@ pub(crate) struct Memory {
 pub(crate) struct Share {
     memory: Memory,
     permit: Option<OwnedSemaphorePermit>,
+    of_user: Vec<Permit<Arc<str>>>,
 }
 
 impl Memory {
     /// Room for `limit` bytes. A request that finds none waits for `wait` at most.
-    pub(crate) fn new(limit: usize, wait: Duration, used_bytes: IntGauge, refused: IntCounter) -> Memory {
+    pub(crate) fn new(
+        (limit, body_limit): (usize, usize),
+        wait: Duration,
+        used_bytes: IntGauge,
+        refused: IntCounter,
+    ) -> Memory {
         let units = (limit / UNIT).min(Semaphore::MAX_PERMITS);
         Memory {
             room: Arc::new(Semaphore::new(units)),
             units,
+            // A user gets over a third of this, so the largest body always leaves room to ask for its reply.
+            users: Arc::new(FairPermits::new(units.max((body_limit / UNIT).saturating_mul(4)))),
+            user: None,
             wait,
             used_bytes,
             refused,
+        }
+    }
+
+    /// The memory as it is available to an end user, or all of it for other callers.
+    pub(crate) fn for_user(&self, user: Option<&Arc<str>>) -> Cow<'_, Memory> {
+        match user {
+            Some(user) => Cow::Owned(Memory {
+                user: Some(user.clone()),
+                ..self.clone()
+            }),
+            None => Cow::Borrowed(self),
         }
     }
 
@@ -57,6 +85,7 @@ impl Memory {
         Share {
             memory: self.clone(),
             permit: None,
+            of_user: Vec::new(),
         }
     }
 
@@ -101,6 +130,8 @@ impl Share {
         let Memory {
             room,
             units,
+            users,
+            user,
             wait,
             used_bytes,
             refused,
@@ -108,14 +139,20 @@ impl Share {
         let held = self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let more = bytes.div_ceil(UNIT).saturating_sub(held);
         let wanted = u32::try_from(more).ok().filter(|_| held + more <= *units);
-        let found = match wanted {
-            Some(wanted) => timeout(*wait, room.clone().acquire_many_owned(wanted)).await.ok(),
-            None => None,
+        let acquire = async {
+            let (wanted, mut of_user) = (wanted?, None);
+            // First, so that a user who is over the limit does not stand in the queue of all requests.
+            if let Some(user) = user {
+                of_user = Some(users.acquire(user, &(), more).await);
+            }
+            Some((room.clone().acquire_many_owned(wanted).await.ok()?, of_user))
         };
-        let Some(Ok(permit)) = found else {
+        // Boxed, to keep the future of every call small.
+        let Ok(Some((permit, of_user))) = Box::pin(timeout(*wait, acquire)).await else {
             refused.inc();
             return false;
         };
+        self.of_user.extend(of_user);
         used_bytes.add((more * UNIT) as i64);
         match &mut self.permit {
             Some(held) => held.merge(permit),
@@ -147,7 +184,7 @@ impl AsRef<[u8]> for Kept {
 pub(crate) fn of(limit: usize) -> Memory {
     let gauge = IntGauge::new("used", "used").unwrap();
     let counter = IntCounter::new("refused", "refused").unwrap();
-    Memory::new(limit, Duration::from_millis(20), gauge, counter)
+    Memory::new((limit, limit / 32), Duration::from_millis(20), gauge, counter)
 }
 
 #[cfg(test)]
@@ -186,6 +223,20 @@ mod tests {
         assert_eq!(second.bytes(), 50 << 10);
         second.grow(70 << 10).await.unwrap();
         assert_eq!((second.bytes(), memory.used_bytes()), (70 << 10, 70 << 10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_user_cannot_take_all_of_it() {
+        let (memory, mut replies) = (of(3200 << 10), Vec::new());
+        let [ann, bob] = ["ann", "bob"].map(|user| memory.for_user(Some(&user.into())));
+        let reply = || vec![b'x'; 100 << 10];
+        while let Some(kept) = ann.keep(reply()).await {
+            replies.push(kept);
+        }
+        assert_eq!(replies.len(), 12);
+        assert!(bob.keep(reply()).await.is_some() && memory.keep(reply()).await.is_some());
+        replies.pop();
+        assert!(ann.keep(reply()).await.is_some());
     }
 
     #[tokio::test]

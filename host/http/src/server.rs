@@ -158,7 +158,8 @@ fn bound_connections(config: &mut HttpConfig) {
 /// The memory for large bodies and replies.
 pub(super) fn memory(config: &HttpConfig, metrics: &Metrics) -> Memory {
     let (bytes, refused) = (metrics.memory_bytes.clone(), metrics.memory_refused.clone());
-    Memory::new(config.body_memory_limit, config.body_memory_wait, bytes, refused)
+    let limits = (config.body_memory_limit, config.body_limit);
+    Memory::new(limits, config.body_memory_wait, bytes, refused)
 }
 
 /// [`Server::serve`], for any listener and any host behind it. Returns the listener and the connections at rest if the

@@ -21,6 +21,7 @@ use crate::api::{Api, Caller};
 use crate::arguments::path::grain_type;
 use crate::arguments::{body, query};
 use crate::error::HttpError;
+use crate::memory::Memory;
 use crate::{Response, arguments, full, headers};
 
 /// The pause between lookups of a type while there is no quorum.
@@ -58,6 +59,8 @@ where
     }
     let depth_limit = api.config.depth_limit;
     let _place = api.place()?;
+    let user = caller.client.identity.user();
+    let memory = api.body_memory.for_user(user.map(|user| &user.subject));
     // The body's share of the memory is held until the reply is there, as the body's bytes are.
     let (args, _share) = if by_query {
         if body.as_ref().is_some_and(|body| !body.is_end_stream()) {
@@ -72,7 +75,7 @@ where
             return Err(HttpError::new(Code::BadArguments, detail));
         }
         let read = match body {
-            Some(body) => body::read(body, api.body_limits(), &api.body_memory).await?,
+            Some(body) => body::read(body, api.body_limits(), &memory).await?,
             None => body::Read::default(),
         };
         let args = arguments::from_body(described, &read.bytes, depth_limit);
@@ -99,7 +102,7 @@ where
         RestsOn::EarlierRead => Some("kept"),
         _ => None,
     };
-    let mut response = respond(api, described.kind, reply).await?;
+    let mut response = respond(&memory, described.kind, reply).await?;
     if let Some(why) = old {
         headers::mark_old(response.headers_mut(), why);
     }
@@ -110,13 +113,13 @@ where
 }
 
 /// Makes a response of a grain's reply.
-async fn respond(api: &Api, kind: MethodKind, mut reply: Reply) -> Result<Response, HttpError> {
+async fn respond(memory: &Memory, kind: MethodKind, mut reply: Reply) -> Result<Response, HttpError> {
     let value = match std::mem::replace(&mut reply.result, Ok(Vec::new())) {
         Ok(value) if value.is_empty() => b"null".to_vec(),
         Ok(value) => value,
         Err(failure) => return Err(HttpError::of_reply(failure, reply)),
     };
-    let Some(value) = api.body_memory.keep(value).await else {
+    let Some(value) = memory.keep(value).await else {
         return Err(HttpError::of_reply(no_room(kind), reply));
     };
     let mut response = http::Response::new(full(value));
