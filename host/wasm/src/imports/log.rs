@@ -59,7 +59,8 @@ impl LogGate {
             return;
         }
         self.written.store(before + 1, Ordering::Relaxed);
-        if !self.rate.admits(Instant::now()) {
+        let used = f64::from(before) / f64::from(self.records.max(1));
+        if !self.rate.admits(Instant::now(), used) {
             return;
         }
         if before == self.records {

@@ -45,12 +45,15 @@ impl LogRate {
     }
 
     /// Whether a record may be written now; counts it as dropped otherwise.
-    pub(super) fn admits(&self, now: Instant) -> bool {
+    ///
+    /// `used` is the fraction of its own limit that the turn has written. The more that is, the fuller the bucket must
+    /// be, so a grain that writes too much loses its later records and leaves other turns their first ones.
+    pub(super) fn admits(&self, now: Instant, used: f64) -> bool {
         let mut bucket = self.bucket.lock().unwrap_or_else(PoisonError::into_inner);
         let since = now.saturating_duration_since(bucket.filled).as_secs_f64();
         bucket.left = (bucket.left + since * self.per_second).min(self.per_second * BURST_SECONDS);
         bucket.filled = bucket.filled.max(now);
-        if bucket.left >= 1.0 {
+        if bucket.left >= 1.0 + (used * self.per_second * BURST_SECONDS / 2.0).floor() {
             bucket.left -= 1.0;
             return true;
         }
@@ -85,12 +88,29 @@ mod tests {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         let rate = LogRate::new(100, start);
-        let admitted = |now| (0..1_000).filter(|_| rate.admits(now)).count();
+        let admitted = |now| (0..1_000).filter(|_| rate.admits(now, 0.0)).count();
         assert_eq!(admitted(at(0)), 100);
         assert_eq!(rate.dropped(), 900);
         assert_eq!(admitted(at(250)), 25);
         assert_eq!(admitted(at(250)), 0);
         assert_eq!(admitted(at(3_600_000)), 100, "no more than a second's");
         assert_eq!(admitted(at(0)), 0, "an earlier time fills nothing");
+    }
+
+    #[test]
+    fn a_grain_that_floods_the_log_leaves_room_for_quiet_turns() {
+        let start = Instant::now();
+        let rate = LogRate::new(10_000, start);
+        for ms in 0..1000 {
+            let now = start + Duration::from_millis(ms);
+            let turn = |records: u32| {
+                (0..records)
+                    .filter(|n| rate.admits(now, f64::from(*n) / 1000.0))
+                    .count()
+            };
+            turn(1000);
+            assert_eq!(turn(1), 1);
+        }
+        assert!(rate.dropped() >= 980_000);
     }
 }
