@@ -143,6 +143,12 @@ impl Server {
         request(TcpStream::connect(self.address)?, method, path, "", body)
     }
 
+    /// Posts with a bearer token, and returns the status and the body of the reply.
+    pub(crate) fn post_with_token(&self, token: &str, path: &str, body: &[u8]) -> Outcome<(u16, String)> {
+        let headers = format!("authorization: Bearer {token}\r\n");
+        exchange(TcpStream::connect(self.address)?, "POST", path, &headers, body)
+    }
+
     /// Sends one request that only the data folder's owner may make.
     pub(crate) fn request_as_owner(&self, method: &str, path: &str) -> Outcome<String> {
         self.send_as_owner(method, path, b"")
@@ -156,7 +162,14 @@ impl Server {
 
     /// A metric with its labels, or the sum over all of them when none are named; 0 when it isn't there.
     pub(crate) fn metric(&self, name: &str) -> Outcome<f64> {
-        let text = self.request("GET", "/metrics", b"")?;
+        let text = match self
+            .command
+            .get_args()
+            .any(|arg| arg.as_encoded_bytes().starts_with(b"--token-file"))
+        {
+            true => self.request_as_owner("GET", "/metrics")?,
+            false => self.request("GET", "/metrics", b"")?,
+        };
         let values = text.lines().filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
             (series == name || series.split('{').next() == Some(name)).then(|| value.parse::<f64>().ok())?
@@ -171,7 +184,20 @@ pub(crate) fn post_json(to: SocketAddr, path: &str, body: &str) -> Outcome<Strin
     request(TcpStream::connect(to)?, "POST", path, headers, body.as_bytes())
 }
 
-fn request(mut stream: impl Read + Write, method: &str, path: &str, headers: &str, body: &[u8]) -> Outcome<String> {
+fn request(stream: impl Read + Write, method: &str, path: &str, headers: &str, body: &[u8]) -> Outcome<String> {
+    match exchange(stream, method, path, headers, body)? {
+        (200..300, body) => Ok(body),
+        (status, body) => Err(format!("{method} {path}: {status} {body}").into()),
+    }
+}
+
+fn exchange(
+    mut stream: impl Read + Write,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &[u8],
+) -> Outcome<(u16, String)> {
     let length = body.len();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}content-length: {length}\r\n\r\n"
@@ -181,10 +207,8 @@ fn request(mut stream: impl Read + Write, method: &str, path: &str, headers: &st
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;
     let (head, body) = reply.split_once("\r\n\r\n").ok_or("no reply")?;
-    if !head.starts_with("HTTP/1.1 2") {
-        return Err(format!("{method} {path}: {reply}").into());
-    }
-    Ok(body.to_owned())
+    let status = head.split(' ').nth(1).ok_or("the reply has no status")?;
+    Ok((status.parse()?, body.to_owned()))
 }
 
 impl Drop for Server {

@@ -11,6 +11,7 @@ mod cluster;
 mod connection;
 mod cpu_share;
 mod cpu_time;
+mod credentials;
 mod curve;
 mod density;
 mod footprint;

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::{Effort, Found};
 use crate::Outcome;
-use crate::host::Server;
+use crate::credentials::{Credentials, SERVICE_TOKEN, user_token};
+use crate::host::{Server, module};
 use crate::load::quantile_ms;
 use crate::table::Row;
 
@@ -31,12 +32,15 @@ const NEIGHBOURS: [Neighbour; 5] = [
     ("a slow receiver", slow_receiver),
     ("two dead origins", dead_origins),
     ("1,000 streamed responses", streams),
-    ("a flooding client", flood),
+    ("a flooding user", flood),
 ];
 
 /// A host, and the servers that its grains may reach.
 struct Scene {
     server: Server,
+    _credentials: Credentials,
+    /// The token of the end user who floods.
+    user: String,
     healthy: SocketAddr,
     streaming: SocketAddr,
     /// They never accept a connection, so their requests time out.
@@ -96,8 +100,15 @@ impl Scene {
     fn start() -> Outcome<Scene> {
         let listen = || TcpListener::bind("127.0.0.1:0");
         let (healthy, streaming, dead) = (listen()?, listen()?, [listen()?, listen()?]);
+        let credentials = Credentials::write()?;
+        let server = Server::bare(&credentials.flags().each_ref().map(String::as_str))?;
+        for guest in ["courier", "fetcher", "probe"] {
+            server.send_as_owner("PUT", &format!("/v1/modules/{guest}"), &module(guest)?)?;
+        }
         let scene = Scene {
-            server: Server::granary(&["courier", "fetcher", "probe"])?,
+            server,
+            _credentials: credentials,
+            user: user_token("flooder")?,
             healthy: healthy.local_addr()?,
             streaming: streaming.local_addr()?,
             dead,
@@ -115,11 +126,10 @@ impl Scene {
 
     fn call(&self, path: &str, args: &Value) -> Outcome<Value> {
         let (path, args) = (format!("/v1/grains/{path}"), args.to_string());
-        Ok(serde_json::from_str(&self.server.request(
-            "POST",
-            &path,
-            args.as_bytes(),
-        )?)?)
+        match self.server.post_with_token(SERVICE_TOKEN, &path, args.as_bytes())? {
+            (200, reply) => Ok(serde_json::from_str(&reply)?),
+            (status, reply) => Err(format!("{path}: {status} {reply}").into()),
+        }
     }
 
     /// Microseconds until each kind of work has had its effect. The grains are of the neighbours' own types.
@@ -198,17 +208,21 @@ fn streams(scene: &Scene, period: usize) -> Outcome<()> {
     }
 }
 
-/// 16 connections write to one grain as fast as they can.
+/// An end user writes to one grain on 16 connections as fast as possible. Most calls exceed the user's rate limit.
 fn flood(scene: &Scene, _: usize) -> Outcome<()> {
-    let ends = Instant::now() + PERIOD;
+    let (ends, path) = (Instant::now() + PERIOD, "/v1/grains/courier/flooder/record_caller");
     let write = || {
-        (0..)
-            .take_while(|_| Instant::now() < ends)
-            .all(|_| scene.call("probe/hot/add", &json!([1])).is_ok())
+        while Instant::now() < ends {
+            match scene.server.post_with_token(&scene.user, path, b"[]") {
+                Ok((200 | 429, _)) => {}
+                Ok((status, reply)) => return Err(format!("a call of the flood got {status} {reply}")),
+                Err(error) => return Err(format!("a call of the flood has failed: {error}")),
+            }
+        }
+        Ok(())
     };
-    let results = thread::scope(|scope| [(); 16].map(|()| scope.spawn(write)).map(|it| it.join().ok()));
-    match results == [Some(true); 16] {
-        true => Ok(()),
-        false => Err("a call of the flood has failed".into()),
+    for result in thread::scope(|scope| [(); 16].map(|()| scope.spawn(write)).map(|it| it.join())) {
+        result.map_err(|_| "the flood has panicked")??;
     }
+    Ok(())
 }
