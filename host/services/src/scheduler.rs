@@ -25,6 +25,7 @@ pub(crate) use self::dead_letters::ListDeadLetterGrains;
 pub use self::dead_letters::{BulkPage, DeadLetterFilter, DeadLetterPage};
 pub(crate) use self::deliveries::ListBacklogs;
 pub use self::deliveries::{Backlog, StuckWork};
+use self::wake_ups::WakeUps;
 use crate::fetch::FetchService;
 use crate::local_host::LocalHost;
 use crate::streams::Streams;
