@@ -11,6 +11,18 @@ def before_call(context, case, kwargs):
         case.body = body
 
 
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    """Drops the two kinds of request that the host accepts on purpose, although the document does not describe them."""
+    if "negative_data_rejection" not in failure.checks:
+        return True
+    # A message is accepted before its guest sees it. An argument that the guest then rejects makes it a dead letter.
+    is_message = case.path.startswith("/v1/send/")
+    # Client generators cannot handle a body that is either an object or an array.
+    is_positional = isinstance(case.body, list)
+    return not (is_message or is_positional)
+
+
 def said(value):
     if isinstance(value, dict):
         return {name: said(part) for name, part in value.items()}
