@@ -256,6 +256,8 @@ impl MembershipThread {
                     self.cluster_task.seen(change);
                     if change.now.status.is_active() {
                         self.note_peer(host, address);
+                    } else {
+                        self.transport.declared_dead(host);
                     }
                 }
                 Output::Renewed { renewal } => {

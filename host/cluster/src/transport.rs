@@ -30,6 +30,9 @@ pub(crate) trait Transport: Send + Sync {
     /// Asks another host, and waits for the answer.
     fn call(&self, to: HostId, request: Bytes, patience: Duration) -> RpcFuture;
 
+    /// Notes that `host` has been declared dead. RPCs that are waiting for a connection to it fail unsent.
+    fn declared_dead(&self, _host: HostId) {}
+
     /// Returns the version that an open connection to `host` uses.
     fn wire_version(&self, _host: HostId) -> Option<crate::WireVersion> {
         None

@@ -476,6 +476,10 @@ impl Transport for Quic {
         });
     }
 
+    fn declared_dead(&self, host: HostId) {
+        self.peers().declared_dead(host);
+    }
+
     fn wire_version(&self, host: HostId) -> Option<WireVersion> {
         self.peers.lock().expect("no panic under this lock").wire_version(host)
     }

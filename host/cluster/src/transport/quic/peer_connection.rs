@@ -57,7 +57,7 @@ enum ConnectionState {
     /// Nobody has wanted the connection yet, or it has ended.
     Idle,
     Up(Arc<Link>),
-    /// The last dial has just failed, for this reason.
+    /// The last dial has just failed, or is not worth waiting for, for this reason.
     Failed(String),
 }
 
@@ -159,6 +159,18 @@ impl PeerConnection {
     /// Notes that the host has dialled this one.
     pub(super) fn is_there(&self) {
         self.shared.redial.is_there();
+    }
+
+    /// Fails the RPCs that are waiting for a dial, which would outlast the fail-over by seconds. The dial goes on.
+    pub(super) fn declared_dead(&self) {
+        let is_awaited = self.shared.state.receiver_count() > 0;
+        self.shared.state.send_if_modified(|state| {
+            let is_dialling = is_awaited && matches!(state, ConnectionState::Idle);
+            if is_dialling {
+                *state = ConnectionState::Failed("the host has been declared dead".to_owned());
+            }
+            is_dialling
+        });
     }
 
     async fn connected(&self) -> Result<Arc<Link>, String> {

@@ -51,6 +51,12 @@ impl Peers {
         }
     }
 
+    /// Fails the RPCs that are waiting for a connection to a host.
+    pub(super) fn declared_dead(&self, host: HostId) {
+        let lanes = self.all.get(&host).into_iter().flat_map(|peer| &peer.lanes);
+        lanes.flatten().for_each(|connection| connection.declared_dead());
+    }
+
     /// Returns a host's address.
     pub(super) fn address(&self, host: HostId) -> Option<SocketAddr> {
         self.all.get(&host)?.address

@@ -60,3 +60,14 @@ fn what_an_authority_signs_holds_whatever_its_clock_says() {
         assert!(has(b"700101000000Z") && has(b"99991231000000Z"));
     }
 }
+
+#[tokio::test]
+async fn an_rpc_stops_waiting_for_a_dial_when_its_host_is_declared_dead() {
+    let authority = authority(1);
+    let (a, silent) = (side(1, &authority), std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    a.quic.learn(host(2), silent.local_addr().unwrap());
+    let call = a.quic.call(host(2), Bytes::from_static(b"?"), Duration::from_secs(60));
+    let (result, ()) = tokio::join!(biased; call, async { a.quic.declared_dead(host(2)) });
+    let expected = CallError::NotSent("the host has been declared dead".to_owned());
+    assert_eq!(result, Err(expected));
+}
