@@ -95,7 +95,7 @@ function wrapToJsonResults(node: Node): Insertion[] {
   if (!FUNCTIONS.includes(node.kind) || name?.text !== 'toJSON' || !body) return [];
   const returned = (statement: Node) => (isReturnStatement(statement) ? (statement.expression ?? []) : []);
   const results = isBlock(body) ? descendants(body, ({ kind }) => !FUNCTIONS.includes(kind)).flatMap(returned) : [body];
-  return results.flatMap((result) => around(result, ' __granary.shown((', '),this)'));
+  return results.flatMap((result) => around(result, ' __granary.shown((', '))'));
 }
 
 function partsOf(type: Type): readonly Type[] {

@@ -28,12 +28,11 @@ export function hideFields(type: Class, names: string[], revealed: string[]): Cl
   return type;
 }
 
-/** What a `toJSON` method of `owner` returns in place of `value`. */
-export function shown(value: unknown, owner: unknown): unknown {
+/** What a `toJSON` method returns in place of `value`, whose own `toJSON` is not called by `JSON.stringify` either. */
+export function shown(value: unknown): unknown {
   if (!isHiding || typeof value !== 'object' || value === null) return value;
   if (!hiddenNames(value) || isCollection(value)) return value;
-  const { toJSON: convert } = value as { toJSON?: unknown };
-  return (value !== owner && typeof convert === 'function' ? convert : toJSON).call(value);
+  return toJSON.call(value);
 }
 
 /** The JSON of a collection has only its items. */

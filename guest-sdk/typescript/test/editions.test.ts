@@ -91,7 +91,7 @@ test('outputs omit private fields in edition 2', async () => {
 test('private fields are omitted whatever the declared type, and wherever the class is declared', async () => {
   const built = buildWithOutput({ 'hiding.ts': source('test/guests/hiding.ts') }, '2');
   const host = new TestHost(built.modules);
-  const [hiding, all] = [host.grain<Hiding>('hiding', 'a'), Array(9).fill({ name: 'a' })];
+  const [hiding, all] = [host.grain<Hiding>('hiding', 'a'), Array(10).fill({ name: 'a' })];
   // A client would remove the fields that the interface lacks.
   assert.deepEqual(JSON.parse(instantiate(built, 'hiding').handle('call', 'a', '', 'named', '[]') as string), all);
   assert.deepEqual(await hiding.anything(), { all });

@@ -45,6 +45,12 @@ class Itself extends Person {
   }
 }
 
+class Copying extends Person {
+  toJSON(): unknown {
+    return new Copying();
+  }
+}
+
 function instances(): Named[] {
   class Local {
     name = 'a';
@@ -55,7 +61,7 @@ function instances(): Named[] {
   }
   const literal = { name: 'outer', toJSON: () => new Local() };
   const made = [new Person(), new Staff.Member(), new Expression(), new (tagged(Person))(), new Local(), new Derived()];
-  return [...made, new Wrapper(), new Itself(), literal];
+  return [...made, new Wrapper(), new Itself(), new Copying(), literal];
 }
 
 @grain
