@@ -6,6 +6,7 @@
 //! **Not here:** promises of the host's parts, which `granary_host::fuzzing` checks next to their code.
 
 mod commit;
+mod cron;
 mod effects;
 
 use granary_host::fuzzing;
@@ -20,6 +21,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("chunk", fuzzing::fuzz_chunk),
     ("commit", commit::commit),
     ("condition", fuzzing::fuzz_condition),
+    ("cron", cron::cron),
     ("effects", effects::effects),
     ("export", fuzzing::fuzz_state_line),
     ("floats", fuzzing::fuzz_floats),

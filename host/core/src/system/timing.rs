@@ -226,6 +226,16 @@ mod tests {
     }
 
     #[test]
+    fn the_test_kit_rewrites_steps_with_the_same_code() {
+        let function = |source: &'static str| {
+            let (_, rest) = source.split_once("\nfn expand_steps")?;
+            Some(rest.split_once("\n}\n")?.0)
+        };
+        let copy = include_str!("../../../../guest-sdk/src/testing/effects/timing.rs");
+        assert_eq!(function(copy).unwrap(), function(include_str!("timing.rs")).unwrap());
+    }
+
+    #[test]
     fn an_invalid_step_is_refused() {
         let long = format!("{}1 * * * *", "1/2,".repeat(100));
         for expression in [
