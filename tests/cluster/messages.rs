@@ -1,7 +1,7 @@
 //! Messages and schedules in a cluster whose hosts die, freeze and hand grains over.
 
 use granary_tests::courier::{self, call, check_numbered, read, send, until_received};
-use granary_tests::{Cluster, Request, built, payer, wait};
+use granary_tests::{Cluster, Request, built, cli, payer, wait};
 use serde_json::json;
 
 fn start() -> Cluster {
@@ -152,4 +152,32 @@ fn a_cluster_with_an_older_host_refuses_effects() {
         .send(&delete_type)
         .problem(409, "effect_not_allowed");
     assert_eq!(client.fetch("/v1/dead-letters").value()["dead_letters"], json!([]));
+}
+
+#[test]
+fn a_delivery_does_not_wait_for_a_callee_without_a_quorum() {
+    let mut cluster = Cluster::start(5);
+    cluster.deploy("payer");
+    let ids: Vec<String> = (0..5).map(|at| cluster.id(at)).collect();
+    let replicas = |key: &str| -> Vec<usize> {
+        let status = cluster.hosts[0].client().fetch(&format!("/v1/grains/payer/{key}"));
+        let hosts: Vec<String> = serde_json::from_value(status.value()["replicas"].clone()).unwrap();
+        (0..5).filter(|at| hosts.contains(&ids[*at])).collect()
+    };
+    let dead = replicas("bank")[..2].to_vec();
+    // Such a grain calls `bank` in `activate`, and keeps the text of the error.
+    let mut keys = (0..).map(|number| format!("new{number}"));
+    let key = keys.find(|key| !dead.iter().all(|at| replicas(key).contains(at)));
+    let (key, alive) = (key.unwrap(), (0..5).find(|at| !dead.contains(at)).unwrap());
+    dead.iter().for_each(|at| cluster.hosts[*at].kill());
+
+    let host = &cluster.hosts[alive];
+    let message = send(&format!("payer/{key}/charge"), json!(["x"])).header("idempotency-key", "1");
+    wait::until("the message is accepted", || {
+        (host.client().send(&message).status == 202).then_some(())
+    });
+    payer::until_dead(host, &key);
+    let log = cli::granary(host, &["logs", &format!("payer/{key}")]).stdout;
+    let first = log.lines().find(|line| line.contains("was undone")).unwrap_or_default();
+    assert!(first.contains("most replicas of `payer/bank` are down"), "{log}");
 }

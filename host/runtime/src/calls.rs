@@ -28,6 +28,7 @@ mod images;
 mod in_place;
 mod local;
 mod migrating;
+mod outage;
 mod peer_rpc;
 mod queued;
 mod read_cache;

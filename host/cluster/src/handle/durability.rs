@@ -69,6 +69,16 @@ impl Handle {
         config.map_or_else(Vec::new, |config| config.replicas(Slot::of(grain)).to_vec())
     }
 
+    /// Whether a majority of the grain's replicas seems to be dead to the host `me`. Only a hint, like all membership.
+    pub fn seems_unavailable(&self, grain: GrainId, me: HostId) -> bool {
+        let (Some(config), others) = (self.config().filter(|_| self.link.is_none()), self.others()) else {
+            return false;
+        };
+        let replicas = config.replicas(Slot::of(grain));
+        let alive = replicas.iter().filter(|host| **host == me || others.contains(host));
+        alive.count() <= replicas.len() / 2
+    }
+
     /// Why a request could not be made durable or confirmed: `of_replicas`, unless there is a shared store.
     pub fn no_quorum(&self, of_replicas: &str) -> CallFailure {
         match self.link() {

@@ -32,6 +32,7 @@ pub struct AdmissionControl {
     epoch: Instant,
     state: Mutex<State>,
     pub(super) forwarding: ForwardLimit,
+    pub(super) forwarding_for_turns: ForwardLimit,
 }
 
 #[derive(Debug)]
@@ -70,7 +71,8 @@ impl AdmissionControl {
                 starting: Vec::new(),
                 is_probing: false,
             }),
-            forwarding: ForwardLimit::default(),
+            forwarding: ForwardLimit::for_clients(),
+            forwarding_for_turns: ForwardLimit::for_turns(),
         }
     }
 

@@ -11,7 +11,7 @@ use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{Ballot, GrainId, GrainType, HostId};
 use granary_core::identity::Identity;
-use granary_core::message::{Caller, Envelope, Reply, RestsOn, Work};
+use granary_core::message::{Caller, Envelope, Principal, Reply, RestsOn, Work};
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};
@@ -75,6 +75,9 @@ impl Calls {
         forward_state: ForwardState,
         silent: &mut Option<HostId>,
     ) -> Attempt {
+        if let Some(failure) = self.outage(cluster, envelope) {
+            return Attempt::Aborted(failure);
+        }
         let id = envelope.grain.id();
         let ended = self.migrations.ended(id);
         if timeout::lazy(|| self.time_left(envelope.deadline), ended)
@@ -101,7 +104,11 @@ impl Calls {
                 if let Work::Memory(work) = &envelope.work {
                     return Attempt::Replied(Box::pin(self.memory_work_here(cluster, envelope, work, sender)).await);
                 }
-                Attempt::Replied(self.serve_here(cluster, envelope, sender).await)
+                Attempt::Replied(tokio::select! {
+                    biased;
+                    reply = self.serve_here(cluster, envelope, sender) => reply,
+                    reply = self.until_outage(cluster, envelope) => reply,
+                })
             }
             Route::There(to, forward_state) => {
                 let _permit = match self.permit_to_forward((to, id), envelope).await {
@@ -109,7 +116,11 @@ impl Calls {
                     Err(failure) => return Attempt::Unsent(failure),
                 };
                 self.count(envelope, sender, to);
-                let sent = self.send_there(cluster, envelope, sender, (to, forward_state)).await;
+                let sent = tokio::select! {
+                    biased;
+                    sent = self.send_there(cluster, envelope, sender, (to, forward_state)) => sent,
+                    reply = self.until_outage(cluster, envelope) => Ok(reply),
+                };
                 *silent = sent.is_err().then_some(to);
                 match sent {
                     Ok(reply) => Attempt::Replied(reply),
@@ -235,17 +246,19 @@ impl Calls {
         revisions.map_or(Policy::default(), |revisions| revisions.current().contract.placement)
     }
 
-    /// Waits until a client's call may be sent to `to`. Other requests need no permit.
+    /// Waits until the call of a client or a turn may be sent to `to`. Other requests need no permit.
     async fn permit_to_forward(
         &self,
         to: (HostId, GrainId),
         envelope: &Envelope,
     ) -> Result<Option<ForwardPermit>, CallFailure> {
-        if !is_from_outside(envelope) {
-            return Ok(None);
-        }
+        let limit = match envelope.principal() {
+            Principal::Grain => &self.admission_control.forwarding_for_turns,
+            _ if is_from_outside(envelope) => &self.admission_control.forwarding,
+            _ => return Ok(None),
+        };
         let left = || self.time_left(envelope.deadline);
-        let permit = self.admission_control.forwarding.acquire(to, left).await;
+        let permit = limit.acquire(to, left).await;
         permit
             .map(Some)
             .inspect_err(|_| self.parts().metrics.surplus_refused.inc())

@@ -1,4 +1,4 @@
-//! Limits how many clients' calls this host has outstanding at each peer.
+//! Limits how many calls this host has outstanding at each peer.
 //!
 //! A call that is queued on its grain's host holds one of the connection's RPC streams. Without a limit, queued calls
 //! could take them all and block the calls of running turns, which the queue is waiting for. Waiting here rather than
@@ -19,14 +19,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Three quarters of the 1,024 concurrent RPCs that a peer accepts.
 const CALLS_PER_PEER: usize = 768;
-/// Of those, the permits that any grain may take.
+/// The calls of turns may need further calls to finish, so only the share of one callee is limited.
+const TURN_CALLS_PER_PEER: usize = 1024;
+/// Of either, the permits that any grain may take.
 const COMMON: usize = 256;
 /// From this many peers on, those without outstanding calls are forgotten.
 const REMEMBERED_PEERS: usize = 1024;
 
 /// The permits for forwarded calls, by peer.
-#[derive(Debug, Default)]
-pub(in crate::calls) struct ForwardLimit(Mutex<HashMap<HostId, Peer>>);
+#[derive(Debug)]
+pub(in crate::calls) struct ForwardLimit {
+    per_peer: usize,
+    peers: Mutex<HashMap<HostId, Peer>>,
+}
 
 #[derive(Debug)]
 struct Peer {
@@ -42,6 +47,19 @@ pub(in crate::calls) enum ForwardPermit {
 }
 
 impl ForwardLimit {
+    pub(in crate::calls) fn for_clients() -> ForwardLimit {
+        ForwardLimit::new(CALLS_PER_PEER)
+    }
+
+    pub(in crate::calls) fn for_turns() -> ForwardLimit {
+        ForwardLimit::new(TURN_CALLS_PER_PEER)
+    }
+
+    fn new(per_peer: usize) -> ForwardLimit {
+        let peers = Mutex::default();
+        ForwardLimit { per_peer, peers }
+    }
+
     /// Waits for a permit to forward a call, for at most half of the time that it has `left`.
     pub(in crate::calls) async fn acquire(
         &self,
@@ -65,13 +83,13 @@ impl ForwardLimit {
 
     /// Takes a common permit, or else returns where to wait for another.
     fn try_common(&self, peer: HostId) -> Result<OwnedSemaphorePermit, Arc<FairPermits<GrainId>>> {
-        let mut peers = self.0.lock().expect("no panic under this lock");
+        let mut peers = self.peers.lock().expect("no panic under this lock");
         if peers.len() >= REMEMBERED_PEERS && !peers.contains_key(&peer) {
             peers.retain(|_, peer| peer.is_in_use());
         }
         let peer = peers.entry(peer).or_insert_with(|| Peer {
             common: Arc::new(Semaphore::new(COMMON)),
-            fair: Arc::new(FairPermits::new(CALLS_PER_PEER - COMMON)),
+            fair: Arc::new(FairPermits::new(self.per_peer - COMMON)),
         });
         peer.common.clone().try_acquire_owned().map_err(|_| peer.fair.clone())
     }
@@ -101,7 +119,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn calls_to_a_slow_peer_wait_and_are_refused_while_other_peers_are_unaffected() {
-        let (limit, mut outstanding) = (ForwardLimit::default(), Vec::new());
+        let (limit, mut outstanding) = (ForwardLimit::for_clients(), Vec::new());
         for number in 0..CALLS_PER_PEER {
             outstanding.push(limit.acquire((SLOW, grain(number)), left).await.unwrap());
         }
@@ -109,7 +127,7 @@ mod tests {
         for other in 0..2 * REMEMBERED_PEERS as u128 {
             drop(call(HostId(other.to_le_bytes())).await.unwrap());
         }
-        assert!(limit.0.lock().unwrap().len() <= REMEMBERED_PEERS);
+        assert!(limit.peers.lock().unwrap().len() <= REMEMBERED_PEERS);
         assert_eq!(call(SLOW).await.unwrap_err().code, Code::Overloaded);
         assert_eq!(began.elapsed(), left() / 2);
         let (next, ()) = tokio::join!(biased; call(SLOW), async { drop(outstanding.pop()) });
@@ -118,7 +136,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flooded_grains_leave_permits_for_the_other_grains_of_their_host() {
-        let (limit, mut outstanding) = (ForwardLimit::default(), Vec::new());
+        let (limit, mut outstanding) = (ForwardLimit::for_clients(), Vec::new());
         for flooded in 0..10 {
             while let Ok(permit) = limit.acquire((SLOW, grain(flooded)), left).await {
                 outstanding.push(permit);
@@ -129,5 +147,17 @@ mod tests {
             outstanding.push(limit.acquire((SLOW, grain(other)), left).await.unwrap());
         }
         assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_and_turns_together_cannot_spend_all_rpcs_on_one_grain() {
+        let mut outstanding = Vec::new();
+        for limit in [ForwardLimit::for_clients(), ForwardLimit::for_turns()] {
+            while let Ok(permit) = limit.acquire((SLOW, grain(0)), left).await {
+                outstanding.push(permit);
+            }
+            assert!(limit.acquire((SLOW, grain(1)), left).await.is_ok());
+        }
+        assert!(outstanding.len() < 1000, "{}", outstanding.len());
     }
 }
