@@ -97,11 +97,7 @@ where
     if reply.by.is_some() {
         admitted.ran_elsewhere();
     }
-    let old = match reply.rests_on {
-        _ if freshness == Freshness::AnyCopy => Some("stale"),
-        RestsOn::EarlierRead => Some("kept"),
-        _ => None,
-    };
+    let old = why_old(freshness, reply.rests_on);
     let mut response = respond(&memory, described.kind, reply).await?;
     if let Some(why) = old {
         headers::mark_old(response.headers_mut(), why);
@@ -110,6 +106,15 @@ where
         headers::not_cached(response.headers_mut());
     }
     Ok(response)
+}
+
+/// Why a reply may not show the grain's latest state.
+fn why_old(freshness: Freshness, rests_on: RestsOn) -> Option<&'static str> {
+    match rests_on {
+        _ if freshness == Freshness::AnyCopy => Some("stale"),
+        RestsOn::EarlierRead => Some("kept"),
+        _ => None,
+    }
 }
 
 /// Makes a response of a grain's reply.
