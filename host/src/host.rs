@@ -41,8 +41,8 @@ use granary_core::waits::WaitGraph;
 use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
-    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, MemoryMonitor, Meter, Parts,
-    Records, ResidentLimit, WriteStall, default_budget,
+    Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Holdups, MemoryMonitor, Meter,
+    Parts, Records, ResidentLimit, Stalls, WriteStall, default_budget,
 };
 use granary_runtime::calls::Calls;
 use granary_runtime::modules::Modules;
@@ -451,8 +451,8 @@ async fn open_parts(
     metrics.watch(&STORAGE_FIGURES, move || watched.stats());
     let watched = storage.clone();
     metrics.watch(&DUE_FIGURES, move || watched.clone());
-    let stalls = granary_runtime::activation::Stalls::default();
-    let watched = (stalls.clone(), storage.clone(), clock);
+    let (stalls, holdups) = (Stalls::default(), Holdups::default());
+    let watched = (stalls.clone(), holdups.clone(), storage.clone(), clock);
     metrics.watch(&BACKLOG_FIGURES, move || watched.clone());
     metrics.watch(&LOG_FIGURES, outlet::dropped);
     let watched = modules.clone();
@@ -488,6 +488,7 @@ async fn open_parts(
         records: Arc::new(Records::new()),
         hub: Default::default(),
         stalls,
+        holdups,
         spans: Spans::new(config.sampling, &metrics),
         metrics,
         tokens: AtomicU64::new(1),

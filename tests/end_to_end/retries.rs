@@ -4,7 +4,7 @@ use granary_tests::cli::granary;
 use granary_tests::courier::{self, effects, until_drained};
 use granary_tests::payer::{self, journal, post, set_mode, until_dead, until_journal};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Host, wait};
+use granary_tests::{Host, Request, built, wait};
 use serde_json::json;
 
 fn start() -> Host {
@@ -153,6 +153,30 @@ fn in_edition_1_a_failed_call_commits_and_leaves_a_record() {
 }
 
 #[test]
+fn a_retry_keeps_its_rules_after_a_rollback_to_edition_1() {
+    let host = start();
+    assert!(granary(&host, &["ls"]).ok().contains("edition 2"));
+    set_mode(&host, "bank", "traps");
+    post(&host, "order/relay", json!([]));
+    until_dead(&host, "order");
+    let older = built::module_bytes("payer-1");
+    let deploy = Request::new("PUT", "/v1/modules/payer?allow_breaking=true").body(older);
+    host.client().send(&deploy).expect(201);
+    assert!(granary(&host, &["ls"]).ok().contains("edition 1"));
+    granary(&host, &["dead-letters", "retry", "payer", "--all"]).ok();
+    wait::until("the retry has failed", || {
+        (effects(&host, "payer/order")["retries"][0]["attempts"].as_u64() > Some(0)).then_some(())
+    });
+    assert_eq!(journal(&host, "order"), json!([]));
+    set_mode(&host, "bank", "works");
+    until_journal(&host, "order", json!(["relayed"]));
+    assert_eq!(
+        [journal(&host, "fee"), journal(&host, "bank")],
+        [json!(["paid"]), json!(["paid"])]
+    );
+}
+
+#[test]
 fn dead_letters_are_retried_and_dropped_across_pages_of_grains() {
     let host = start();
     for key in 0..130 {
@@ -181,6 +205,8 @@ fn a_loop_of_messages_can_be_paused_and_ended() {
     let deliveries = |host: &Host, verb| granary(host, &["deliveries", verb, "payer/p"]).ok().to_owned();
     post(&host, "p/spin", json!([]));
     assert_eq!(deliveries(&host, "pause"), "paused");
+    let is_in_status = |host: &Host| granary(host, &["status"]).ok().contains("payer/p have been paused");
+    assert!(is_in_status(&host));
     host.kill();
     host.start_again();
     post(&host, "p/charge", json!(["kept"]));
@@ -190,7 +216,11 @@ fn a_loop_of_messages_can_be_paused_and_ended() {
             .contains("paused for")
     );
     assert_eq!(journal(&host, "p"), json!([]));
+    assert!(is_in_status(&host));
     assert_eq!(deliveries(&host, "resume"), "resumed");
+    assert!(!is_in_status(&host));
+    let mistyped = granary(&host, &["deliveries", "pause", "payer/q"]);
+    assert!(mistyped.expect(0).stderr.contains("has no state"), "{mistyped:?}");
     until_journal(&host, "p", json!(["kept"]));
 
     assert!(deliveries(&host, "drop").starts_with("dropped"));

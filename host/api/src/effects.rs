@@ -107,10 +107,11 @@ responses! {
         pub name: String,
     }
 
-    /// Messages from one grain to another that have been waiting for long, or without `key` and `sender` a type's due
-    /// grains.
+    /// Work that has been waiting for long.
     pub struct Backlog {
         pub age_ms: u64,
+        /// `messages`, which have a `sender`; `wakeups`, which have no `key`; `retry` or `paused`.
+        pub cause: String,
         pub key: Option<String>,
         pub sender: Option<GrainAddress>,
         pub r#type: String,

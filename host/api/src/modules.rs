@@ -41,6 +41,8 @@ responses! {
         pub deployed_at_ms: u64,
         pub durability: String,
         pub placement: String,
+        /// 0 from a host that knows no editions.
+        pub edition: u32,
         pub methods: Methods,
         /// Absent after a deploy or a rollback, and null if a host did not respond.
         #[serde(skip_serializing_if = "Option::is_none")]

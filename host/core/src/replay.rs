@@ -209,6 +209,12 @@ impl Replay {
         self.step = self.step.saturating_add(1);
     }
 
+    /// The cause to assume for a guest that names none: the last failure that it has seen, if it ends with an error.
+    pub fn presumed_cause(&self, end: &TurnEnd) -> Option<Code> {
+        let is_error = matches!(end, TurnEnd::Done(outcome) if !matches!(outcome, Outcome::Value(_)));
+        self.failed_in.last().filter(|_| is_error).map(|(code, _)| *code)
+    }
+
     /// Decides whether the turn commits. If not, its failure carries the record and the [`Verdict`].
     ///
     /// `cause` is the code of the failed call or effect to which the guest attributes its error.

@@ -56,7 +56,7 @@ pub use self::fetches::{
 pub use self::lanes::{Lanes, Shipment};
 pub(crate) use self::ledger::{Ledger, Origin, Task};
 pub use self::presence::{Declaration, Hook};
-pub use self::retries::{Attempted, Retry, RetryKey};
+pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
 pub use self::staged::TurnEffects;
 pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
 pub use self::work::{Awake, Batch, Details, FetchView, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView};

@@ -67,6 +67,20 @@ function problems(view, activity, modules) {
   return found;
 }
 
+function backlog({ age_ms: age, cause, type, key, sender }) {
+  const since = `${format.ago(age)}.`;
+  switch (cause) {
+    case 'messages':
+      return ['Messages from ', grainLink(sender.type, sender.key), ' to ', grainLink(type, key), ` were due ${since}`];
+    case 'retry':
+      return ['A schedule or callback of ', grainLink(type, key), ` began to fail ${since}`];
+    case 'paused':
+      return ['Deliveries of ', grainLink(type, key), ` were paused ${since}`];
+    default:
+      return `Schedules of ${type} began to run late ${since}`;
+  }
+}
+
 /** Dead letters and old backlogs. The rest of the page matters most when this fails. */
 async function stuckWork(signal) {
   try {
@@ -74,9 +88,7 @@ async function stuckWork(signal) {
     const grains = `${format.count(work.dead_letter_grains)}${work.more_dead_letter_grains ? ' or more' : ''}`;
     const dead = work.dead_letter_grains > 0 ? [element('a', { href: '#/dead-letters' }, `Grains with dead letters: ${grains}.`)] : [];
     const silent = work.silent.length > 0 ? [`Hosts whose backlogs are unknown: ${format.count(work.silent.length)}.`] : [];
-    return [...dead, ...silent, ...work.backlogs.map(({ age_ms: age, type, key, sender }) => (sender
-      ? ['Messages from ', grainLink(sender.type, sender.key), ' to ', grainLink(type, key), ` were due ${format.ago(age)}.`]
-      : `Schedules of ${type} began to run late ${format.ago(age)}.`))];
+    return [...dead, ...silent, ...work.backlogs.map(backlog)];
   } catch (error) {
     if (!(error instanceof Refusal)) throw error;
     return [`Cannot check for dead letters and backlogs: ${error.message}`];

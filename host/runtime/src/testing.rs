@@ -74,6 +74,7 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         records: Arc::new(Records::new()),
         hub: Default::default(),
         stalls: Default::default(),
+        holdups: Default::default(),
         spans: Spans::new(None, &metrics),
         waits: Arc::new(Mutex::new(WaitGraph::new())),
         clock,

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 pub(crate) use self::dead_letters::ListDeadLetterGrains;
 pub use self::dead_letters::{BulkPage, DeadLetterFilter, DeadLetterPage};
 pub(crate) use self::deliveries::ListBacklogs;
-pub use self::deliveries::{Backlog, StuckWork};
+pub use self::deliveries::{Backlog, StuckWork, Waiting};
 use self::wake_ups::WakeUps;
 use crate::fetch::FetchService;
 use crate::local_host::LocalHost;

@@ -41,6 +41,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             .with::<Way>()
             .with::<upgrade::Wish>()
             .with::<Resource>()
+            .with::<scheduler::Waiting>()
             .with::<inspect::WorkOrder>();
         let schema = rpcs!(
             enums,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use granary_base::clock::{Clock, wall_millis};
 use granary_base::telemetry::Figure;
 use granary_cluster::MemberCounts;
-use granary_runtime::activation::Stalls;
+use granary_runtime::activation::{Holdups, Stalls};
 use granary_storage::{Storage, StorageStats};
 
 /// Figures in `/metrics` of this process' own log.
@@ -30,16 +30,17 @@ pub(super) const DUE_FIGURES: [Figure<Arc<dyn Storage>>; 2] = [
 ];
 
 /// Where messages and wake-ups wait, and the clock for their ages.
-type Waiting = (Stalls, Arc<dyn Storage>, Clock);
+type Waiting = (Stalls, Holdups, Arc<dyn Storage>, Clock);
 
 /// Metrics of the messages and wake-ups that are waiting.
 pub(super) const BACKLOG_FIGURES: [Figure<Waiting>; 1] = [(
     "granary_delivery_wait_seconds",
-    "How long this host's oldest undelivered messages or overdue wake-ups have been waiting.",
-    |(stalls, storage, clock)| {
+    "How long this host's oldest undelivered messages, overdue wake-ups, retries or paused grains have been waiting.",
+    |(stalls, holdups, storage, clock)| {
         let messages = stalls.oldest(1, clock.time()).into_iter().map(|(age_ms, ..)| age_ms);
         let wakeups = storage.due().lock().held_ms(wall_millis());
         let ages = messages.chain(wakeups.into_iter().map(|(_, age_ms)| age_ms));
+        let ages = ages.chain(holdups.oldest(1, wall_millis()).into_iter().map(|(age_ms, ..)| age_ms));
         ages.max().unwrap_or(0) / 1000
     },
 )];

@@ -146,13 +146,16 @@ impl Selection {
             (all.count, all.skipped) = (count, skipped);
             Ok(())
         };
-        out!("{done} {}", counted(all.count, "dead letter"));
+        if ended.is_ok() || all.count > 0 {
+            out!("{done} {}", counted(all.count, "dead letter"));
+        }
         ended?;
         match (all.failures.len() as u64, all.skipped) {
             (0, 0) => Ok(()),
             (0, skipped) => Err(Failure::Refused(format!(
                 "skipped {}: check the calls with `granary dead-letters --code partly_applied`. Once the cause is \
-                 gone, a retry by ID repeats no call; otherwise drop, or pass --force",
+                 gone, a retry with that --code repeats no call. Retry cancelled work by its ID; otherwise drop, or \
+                 pass --force",
                 counted(skipped, "partly applied dead letter")
             ))),
             (failed, _) => Err(Failure::Refused(format!("failed for {}", counted(failed, "grain")))),

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use granary_api::effects::{Backlog, DroppedMessages, Paused, StuckWork};
+use granary_api::grains::GrainStatus;
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::dead_letters::address;
-use crate::output::{counted, out};
+use crate::output::{counted, note, out};
 use crate::{Failure, Target, units};
 
 /// Backlogs that the status names.
@@ -53,6 +54,7 @@ impl Deliveries {
             Action::Pause(grain) => {
                 let Paused { was_paused, .. } = grain.send(Method::POST, "/pause")?;
                 out!("{}", if was_paused { "already paused" } else { "paused" });
+                grain.warn_if_absent()?;
             }
             Action::Resume(grain) => {
                 let Paused { was_paused, .. } = grain.send(Method::POST, "/resume")?;
@@ -69,6 +71,17 @@ impl Deliveries {
 }
 
 impl Grain {
+    /// Pausing a grain before its first message is legitimate, but a mistyped key is more likely.
+    fn warn_if_absent(&self) -> Result<(), Failure> {
+        let path = format!("/v1/grains/{}", self.grain.segments());
+        let status: GrainStatus = Client::new(&self.target).get(&path)?;
+        if !status.exists {
+            let grain = address(&status.r#type, &status.key);
+            note!("granary: warning: {grain} has no state; if the key is wrong, resume it");
+        }
+        Ok(())
+    }
+
     fn send<T: serde::de::DeserializeOwned>(&self, verb: Method, suffix: &str) -> Result<T, Failure> {
         let path = format!("/v1/deliveries/{}{suffix}", self.grain.segments());
         Client::new(&self.target).send(verb, &path, Vec::new())?.read()
@@ -100,12 +113,16 @@ pub(crate) fn lines(work: &StuckWork) -> Vec<String> {
 
 fn backlog(backlog: &Backlog) -> String {
     let (kind, age) = (&backlog.r#type, units::span(Duration::from_millis(backlog.age_ms)));
-    match backlog.key.as_ref().zip(backlog.sender.as_ref()) {
-        Some((key, sender)) => {
-            let (from, to) = (address(&sender.r#type, &sender.key), address(kind, key));
+    match (backlog.key.as_ref().map(|key| address(kind, key)), &backlog.sender) {
+        (Some(to), Some(sender)) => {
+            let from = address(&sender.r#type, &sender.key);
             format!("backlog messages from {from} to {to} have waited {age}")
         }
-        None => format!("backlog schedules of {kind} have run late for {age}"),
+        (Some(grain), None) if backlog.cause == "paused" => {
+            format!("backlog deliveries of {grain} have been paused for {age}")
+        }
+        (Some(grain), None) => format!("backlog a schedule or callback of {grain} has been failing for {age}"),
+        (None, _) => format!("backlog schedules of {kind} have run late for {age}"),
     }
 }
 
@@ -118,9 +135,17 @@ mod tests {
         assert!(lines(&StuckWork::default()).is_empty());
         let work = r#"{"dead_letter_grains": 100, "more_dead_letter_grains": true, "silent": [], "backlogs": [
             {"age_ms": 61000, "type": "bank", "key": "bob", "sender": {"type": "shop", "key": "a"}},
+            {"age_ms": 60000, "cause": "retry", "type": "bank", "key": "eve", "sender": null},
+            {"age_ms": 60000, "cause": "paused", "type": "bank", "key": "eve", "sender": null},
             {"age_ms": 60000, "type": "bank", "key": null, "sender": null}]}"#;
         let shown = lines(&serde_json::from_str(work).unwrap());
-        let expected = ["100 grains or more", "from shop/a to bank/bob", "schedules of bank"];
+        let expected = [
+            "100 grains or more",
+            "from shop/a to bank/bob",
+            "bank/eve has been failing",
+            "bank/eve have been paused",
+            "schedules of bank",
+        ];
         assert_eq!(shown.len(), expected.len());
         assert!(
             shown.iter().zip(expected).all(|(line, part)| line.contains(part)),

@@ -55,7 +55,8 @@ fn types(client: &Client, format: Format) -> Result<(), Failure> {
     }
     for module in &list.modules {
         let (kind, revision, durability) = (&module.r#type, module.revision, &module.durability);
-        out!("{kind:<24} revision {revision} {durability:<10} {}", upgrading(module));
+        let (edition, upgrading) = (module.edition.max(1), upgrading(module));
+        out!("{kind:<24} revision {revision} {durability:<10} edition {edition} {upgrading}");
     }
     Ok(())
 }

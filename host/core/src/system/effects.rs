@@ -9,7 +9,7 @@ use super::encoding::{Encoding, fields};
 use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Topics;
 use super::fetches::{Claim, Fetch, FetchProgress};
-use super::retries::{Attempted, Retry, RetryKey};
+use super::retries::{Attempted, Holdup, Retry, RetryKey};
 use crate::codec::{DecodeError, Reader};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
@@ -99,6 +99,15 @@ impl Effects {
         self.leases.keys().copied().collect()
     }
 
+    /// What holds the grain's deliveries up, and since when in Unix milliseconds.
+    pub fn holdup(&self) -> Option<(Holdup, u64)> {
+        let paused = self.paused_ms.map(|since_ms| (Holdup::Paused, since_ms));
+        // Messages sort first, and may be many.
+        let retries = self.retries.iter().rev();
+        let own = retries.take_while(|(key, _)| !matches!(key, RetryKey::Message(..)));
+        paused.or_else(|| Some((Holdup::Retrying, own.map(|(_, it)| it.attempted.since_ms).min()?)))
+    }
+
     /// Whether no section has an entry, so that deleting the grain loses nothing.
     pub fn is_empty(&self) -> bool {
         self.pending_messages() == 0
@@ -151,9 +160,10 @@ impl Effects {
     pub(super) fn agenda(&self) -> Agenda {
         let schedule = self.by_time.first().map(|(due_ms, _)| *due_ms);
         let delayed = self.delayed.keys().next().map(|(due_ms, _)| *due_ms);
-        let (due_ms, is_running) = ([schedule, delayed, self.counters.sweep_ms], self.paused_ms.is_none());
+        let is_running = self.paused_ms.is_none();
+        let due_ms = schedule.into_iter().chain(delayed).filter(|_| is_running);
         Agenda {
-            next_due_ms: due_ms.into_iter().flatten().min().filter(|_| is_running),
+            next_due_ms: due_ms.chain(self.counters.sweep_ms).min(),
             is_sending: is_running && !self.outbox.is_empty(),
             has_dead_letters: !self.dead_letters.is_empty(),
         }

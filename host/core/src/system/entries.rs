@@ -132,7 +132,7 @@ impl DeadLetter {
 pub struct Counters {
     /// The last number given to a message, schedule or dead letter.
     pub last_number: u64,
-    /// When to check which marks can be dropped.
+    /// When to check which marks and retries can be dropped.
     pub sweep_ms: Option<u64>,
 }
 fields!(Counters: last_number, sweep_ms);

@@ -290,12 +290,14 @@ impl Ledger {
         }
     }
 
-    /// Selects the marks to probe, and schedules the next sweep.
+    /// Selects the marks to probe, and schedules the next sweep. A message that is being retried is probed like a mark,
+    /// because its sender may have dropped it.
     pub(crate) fn sweep(&mut self) -> Awake {
         let wall_ms = self.wall_ms;
         let marks = self.state.iter().flat_map(|state| &state.marks);
         let quiet = marks.filter(|(_, mark)| mark.at_ms.abs_diff(wall_ms) >= SWEEP_MS);
-        let marks: Vec<_> = quiet
+        let mut marks: Vec<_> = quiet
+            .filter(|(sender, _)| !self.is_retrying(sender))
             .take(SWEEP_MARKS)
             .map(|(sender, mark)| (sender.clone(), mark.number))
             .collect();
@@ -305,14 +307,22 @@ impl Ledger {
             SWEEP_MS
         };
         self.set_sweep(Some(wall_ms + pause_ms));
+        marks.extend(self.sample_retried_messages());
         self.awake(marks)
     }
 
     /// Drops marks that their senders no longer need.
     pub(crate) fn forget(&mut self, marks: &[(Sender, u64)]) {
         for (sender, number) in marks {
+            if self.retry(&Origin::Message(sender.clone(), *number)).is_some() {
+                // The mark abandons the retry, and keeps a late copy of the message from running without its record.
+                self.advance_mark(sender, *number, 0);
+                // The sweep has probed only a sample.
+                self.set_sweep(Some(self.wall_ms + SWEEP_AGAIN_MS));
+                continue;
+            }
             let is_unchanged = |mark: Mark| mark.number == *number || !Rule::CompareMark.holds();
-            if self.mark(sender).is_some_and(is_unchanged) {
+            if self.mark(sender).is_some_and(is_unchanged) && !self.is_retrying(sender) {
                 self.edit(Edit::Mark(sender.clone(), None));
                 if Rule::ExpireTickets.holds() {
                     self.ticket = self.rng.draw();
@@ -354,7 +364,9 @@ impl Ledger {
         self.remove_acknowledged();
         let state = self.state.as_ref()?;
         // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
-        let wants_sweep = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };
+        let has_many_marks = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };
+        // A sweep's commit also reminds a host of a grain whose deliveries are held up.
+        let wants_sweep = has_many_marks || !state.retries.is_empty() || state.paused_ms.is_some();
         if wants_sweep != state.counters.sweep_ms.is_some() {
             self.set_sweep(wants_sweep.then_some(self.wall_ms + SWEEP_MS));
         }

@@ -46,10 +46,28 @@ pub struct Retry {
 }
 fields!(Retry: last, attempted);
 
+/// Why a grain's deliveries are held up, when no sender is there to notice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holdup {
+    /// An operator has paused them.
+    Paused,
+    /// A schedule or a callback is being retried.
+    Retrying,
+}
+
 impl Retry {
-    /// Bytes that it counts for in the limit on a grain's recorded replies.
+    /// Bytes that it counts for in the limit on a grain's retries.
     pub fn cost(&self) -> usize {
-        self.attempted.record.cost()
+        match self.has_failed() {
+            true => self.last.message.cost() + self.last.detail.len() + self.attempted.record.cost(),
+            // It may be queued behind a message that the limit would hold back. The outbox's limits apply to it.
+            false => 0,
+        }
+    }
+
+    /// False for an operator's retry that has not run yet.
+    pub(super) fn has_failed(&self) -> bool {
+        self.attempted.count > 0
     }
 
     /// The earliest time of the next attempt. Pausing for a tenth of the outage so far makes an hour about 50 attempts.

@@ -150,7 +150,7 @@ impl TurnEffects {
     }
 }
 
-pub(super) fn check_arguments(message: &Message) -> Result<(), CallFailure> {
+fn check_arguments(message: &Message) -> Result<(), CallFailure> {
     if message.args.len() > ARGUMENT_LIMIT {
         let bytes = message.args.len();
         let detail = format!("the arguments have {bytes} bytes: a message may carry at most {ARGUMENT_LIMIT}");

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use granary_api::effects::{Backlog, DroppedMessages, Paused, StuckWork};
 use granary_core::api::Code;
 use granary_core::id::GrainName;
+use granary_services::scheduler::Waiting;
 
 use super::effects::address;
 use super::invoke::deployed;
@@ -19,11 +20,20 @@ use crate::error::HttpError;
 pub(super) async fn stuck(State(api): Shared, uri: Uri) -> Result<Response, HttpError> {
     query::none(&uri)?;
     let work = api.services.scheduler.stuck_work().await?;
-    let backlogs = work.backlogs.iter().map(|backlog| Backlog {
-        age_ms: backlog.age_ms,
-        r#type: backlog.kind.as_str().into(),
-        key: backlog.route.as_ref().map(|(_, target)| target.key.as_str().into()),
-        sender: backlog.route.as_ref().map(|(sender, _)| address(sender)),
+    let backlogs = work.backlogs.iter().map(|backlog| {
+        let (cause, kind, key, sender) = match &backlog.waiting {
+            Waiting::Messages { sender, target } => ("messages", &target.kind, Some(&target.key), Some(sender)),
+            Waiting::Wakeups(kind) => ("wakeups", kind, None, None),
+            Waiting::Retry(grain) => ("retry", &grain.kind, Some(&grain.key), None),
+            Waiting::Paused(grain) => ("paused", &grain.kind, Some(&grain.key), None),
+        };
+        Backlog {
+            age_ms: backlog.age_ms,
+            cause: cause.into(),
+            r#type: kind.as_str().into(),
+            key: key.map(|key| key.as_str().into()),
+            sender: sender.map(address),
+        }
     });
     let work = StuckWork {
         dead_letter_grains: work.dead_letter_grains as u64,

@@ -26,6 +26,7 @@ pub(super) fn module<M>(deployment: &Deployed, methods: M) -> Module<M> {
         deployed_at_ms: deployment.at_ms,
         durability: contract.durability.as_str().into(),
         placement: contract.placement.as_str().into(),
+        edition: contract.description.edition,
         methods,
         upgrade: None,
     }

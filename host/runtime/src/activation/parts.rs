@@ -21,7 +21,9 @@ use granary_wasm::{Engine, Pool};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::{Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Hub, Records, ResidentLimit, Stalls, WriteStall};
+use super::{
+    Backlog, Budget, CallRouter, CommitWaiters, HandedOver, Holdups, Hub, Records, ResidentLimit, Stalls, WriteStall,
+};
 use crate::modules::Modules;
 use crate::type_config::TypeConfigs;
 
@@ -73,6 +75,8 @@ pub struct Parts {
     pub hub: Hub,
     /// Messages that have been waiting for long.
     pub stalls: Stalls,
+    /// Grains that are paused, or are retrying a schedule or callback.
+    pub holdups: Holdups,
     /// What traced requests have led to here.
     pub spans: Arc<Spans>,
     pub metrics: Arc<Metrics>,

@@ -2,13 +2,14 @@
 //! pending messages.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use granary_base::clock::wall_millis;
 use granary_cluster::{Handler, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, GrainType, HostId};
-use granary_core::system::SystemWork;
+use granary_core::system::{Holdup, SystemWork};
 use granary_protocol::format_level::FormatLevel;
 use serde::{Deserialize, Serialize};
 
@@ -25,10 +26,22 @@ const BACKLOGS: usize = 20;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
     pub age_ms: u64,
-    /// The type of the grains that have to run it.
-    pub kind: GrainType,
-    /// The sender and the target of messages. `None` for due grains that wait for their type's share of the wake-ups.
-    pub route: Option<(GrainName, GrainName)>,
+    pub waiting: Waiting,
+}
+
+/// What is waiting.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Waiting {
+    Messages {
+        sender: GrainName,
+        target: GrainName,
+    },
+    /// Due grains that wait for their type's share of the wake-ups.
+    Wakeups(GrainType),
+    /// A schedule or callback that is being retried.
+    Retry(GrainName),
+    /// All deliveries of a grain that an operator has paused.
+    Paused(GrainName),
 }
 
 /// What needs an operator's attention.
@@ -55,6 +68,9 @@ impl Scheduler {
         let (grains, (responses, silent)) = tokio::join!(self.dead_letter_grains(None), backlogs);
         let mut backlogs: Vec<Backlog> = responses.into_iter().flat_map(|(_, backlogs)| backlogs).collect();
         backlogs.sort_by_key(|backlog| Reverse(backlog.age_ms));
+        // Two hosts report a grain that has just moved.
+        let mut seen = BTreeSet::new();
+        backlogs.retain(|backlog| seen.insert(backlog.waiting.clone()));
         backlogs.truncate(BACKLOGS);
         let grains = grains?.len();
         Ok(StuckWork {
@@ -88,18 +104,18 @@ impl Scheduler {
 
 impl Handler<ListBacklogs> for Scheduler {
     async fn handle(self: &Arc<Self>, _: HostId, _: ListBacklogs) -> RpcResult<ListBacklogs> {
-        let messages = self.host.parts.stalls.oldest(BACKLOGS, self.host.now());
-        let messages = messages.into_iter().map(|(age_ms, sender, target)| Backlog {
-            age_ms,
-            kind: target.kind.clone(),
-            route: Some((sender, target)),
+        let (parts, now_ms) = (&self.host.parts, wall_millis());
+        let messages = parts.stalls.oldest(BACKLOGS, self.host.now()).into_iter();
+        let messages = messages.map(|(age_ms, sender, target)| (age_ms, Waiting::Messages { sender, target }));
+        let wakeups = parts.storage.due().lock().held_ms(now_ms).into_iter();
+        let wakeups = wakeups.map(|(kind, age_ms)| (age_ms, Waiting::Wakeups(kind)));
+        let holdups = parts.holdups.oldest(BACKLOGS, now_ms).into_iter();
+        let holdups = holdups.map(|(age_ms, grain, holdup)| match holdup {
+            Holdup::Retrying => (age_ms, Waiting::Retry(grain)),
+            Holdup::Paused => (age_ms, Waiting::Paused(grain)),
         });
-        let held = self.host.parts.storage.due().lock().held_ms(wall_millis());
-        let wakeups = held.into_iter().map(|(kind, age_ms)| Backlog {
-            age_ms,
-            kind,
-            route: None,
-        });
-        Ok(messages.chain(wakeups).filter(|it| it.age_ms >= OLD_MS).collect())
+        let all = messages.chain(wakeups).chain(holdups);
+        let old = all.filter(|(age_ms, waiting)| *age_ms >= OLD_MS || matches!(waiting, Waiting::Paused(_)));
+        Ok(old.map(|(age_ms, waiting)| Backlog { age_ms, waiting }).collect())
     }
 }

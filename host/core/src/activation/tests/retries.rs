@@ -8,7 +8,7 @@ mod world;
 use self::world::{RECEIVER, SENDER, World};
 use crate::api::Code;
 use crate::system::rules::{BROKEN, Rule};
-use crate::system::{CallState, Resolution, Resolved, SystemWork};
+use crate::system::{ARGUMENT_LIMIT, Awake, CallState, Holdup, Receipt, Resolution, Resolved, SystemWork};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -76,6 +76,7 @@ fn a_transient_failure_is_retried_for_an_hour_at_a_falling_rate() {
     world.run_for(HOUR_MS / 10);
     let (listing, details) = world.listing(RECEIVER);
     assert_eq!(&*listing.dead_letters[0].1.code, Code::MailboxFull.as_str());
+    assert!(listing.dead_letters[0].1.detail.starts_with("gave up after"));
     assert_eq!((details.retry_count, details.dead_calls.len()), (0, 1));
 
     world.refuses = None;
@@ -91,26 +92,27 @@ fn a_transient_failure_is_retried_for_an_hour_at_a_falling_rate() {
 }
 
 #[test]
-fn a_bulk_retry_skips_what_is_partly_applied_unless_it_is_forced() {
+fn a_bulk_retry_skips_what_is_partly_applied_unless_it_is_selected_or_forced() {
     let mut world = World::quiet();
     (world.refuses, world.is_noisy) = (Some(1), true);
     world.send();
     world.run_for(1000);
     world.refuses = None;
-    let mut retry = |is_forced, code: &str| {
+    let mut retry = |is_forced, code: Option<&str>| {
         let resolution = Resolution {
             retries: true,
             is_forced,
-            code: Some(code.into()),
+            code: code.map(Into::into),
             ..Resolution::default()
         };
         let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::ResolveSome(resolution));
         world.run_for(1000);
         (count, skipped, world.done.len())
     };
-    assert_eq!(retry(true, "trap"), (0, 0, 0));
-    assert_eq!(retry(false, "partly_applied"), (0, 1, 0));
-    assert_eq!(retry(true, "partly_applied"), (1, 0, 1));
+    assert_eq!(retry(true, Some("trap")), (0, 0, 0));
+    assert_eq!(retry(false, None), (0, 1, 0));
+    assert_eq!(retry(false, Some("partly_applied")), (1, 0, 0), "it stops again");
+    assert_eq!(retry(true, None), (1, 0, 1));
 }
 
 #[test]
@@ -121,9 +123,11 @@ fn a_paused_grain_neither_sends_nor_runs_messages_until_it_is_resumed() {
         world.send();
         world.run_for(HOUR_MS);
         assert!(world.done.is_empty() && world.listing(grain).1.paused_ms.is_some());
+        assert!(world.sweep(grain).is_some(), "its host is reminded of it");
+        assert_eq!(world.holdup(grain), Some((Holdup::Paused, 1)));
         assert!(world.system::<bool>(grain, SystemWork::Pause(false)));
         world.run_for(20_000);
-        assert_eq!(world.done.len(), 1);
+        assert_eq!((world.done.len(), world.holdup(grain)), (1, None));
     }
 }
 
@@ -162,4 +166,87 @@ fn a_dropped_message_to_oneself_does_not_run_even_if_it_has_left() {
     world.run_for(HOUR_MS);
     assert!(world.done.is_empty());
     assert_eq!(world.listing(RECEIVER).0.dead_letter_count, 1);
+}
+
+#[test]
+fn a_sweep_finds_that_a_sender_has_dropped_a_message_and_sends_no_other() {
+    let mut world = World::quiet();
+    world.refuses = Some(1);
+    world.send();
+    world.run_for(70_000);
+    world.sweep(RECEIVER);
+    assert_eq!(world.listing(RECEIVER).1.retry_count, 1, "the message is still pending");
+    let late = world.next_batch();
+    assert_eq!(world.system::<u64>(SENDER, SystemWork::DropMessages(None)), 1);
+    world.refuses = None;
+    world.run_for(70_000);
+    world.sweep(RECEIVER);
+    let by_code = Resolution {
+        retries: true,
+        code: Some("partly_applied".into()),
+        ..Resolution::default()
+    };
+    let Resolved { count, skipped } = world.system(RECEIVER, SystemWork::ResolveSome(by_code));
+    assert_eq!((count, skipped), (0, 1), "it was dropped on purpose");
+    let (listing, details) = world.listing(RECEIVER);
+    assert_eq!(&*listing.dead_letters[0].1.code, "partly_applied");
+    assert_eq!((details.retry_count, details.dead_calls.len()), (0, 1));
+    world.system::<Receipt>(RECEIVER, SystemWork::Deliver(late));
+    assert_eq!((world.done.len(), world.check()), (0, Ok(())));
+    world.run_for(70_000);
+    assert_eq!(world.sweep(RECEIVER), None, "nothing is left to look for");
+}
+
+#[test]
+fn traps_after_a_long_outage_are_counted_across_sweeps() {
+    let mut world = World::quiet();
+    world.refuses = Some(1);
+    world.send();
+    world.run_for(HOUR_MS / 2);
+    (world.refuses, world.traps) = (None, true);
+    for _ in 0..30 {
+        world.run_for(60_000);
+        world.sweep(RECEIVER);
+    }
+    assert_eq!(&*world.listing(RECEIVER).0.dead_letters[0].1.code, "trap");
+}
+
+#[test]
+fn sweeps_probe_a_changing_sample_of_many_retries_once_a_minute() {
+    let mut world = World::quiet();
+    world.refuses = Some(0);
+    (0..2100).for_each(|sender| world.deliver_large(sender, 0));
+    let mut sweep = || {
+        world.run_for(60_000);
+        let Awake { marks, wait_ms, .. } = world.system(RECEIVER, SystemWork::Wake);
+        assert_eq!((marks.len(), wait_ms), (256, Some(60_000)));
+        marks
+    };
+    assert_ne!(sweep(), sweep());
+}
+
+#[test]
+fn messages_stay_with_their_senders_while_the_retries_are_at_their_limit() {
+    let mut world = World::quiet();
+    world.refuses = Some(0);
+    (0..40).for_each(|sender| world.deliver_large(sender, ARGUMENT_LIMIT));
+    assert_eq!(world.listing(RECEIVER).1.retry_count, 32);
+    world.refuses = None;
+    (0..40).for_each(|sender| world.deliver_large(sender, ARGUMENT_LIMIT));
+    assert_eq!((world.done.len(), world.check()), (40, Ok(())));
+}
+
+#[test]
+fn a_dead_letter_as_large_as_a_response_can_be_retried() {
+    let mut world = World::quiet();
+    world.refuses = Some(0);
+    for _ in 0..2 {
+        world.deliver_large(0, 2 * ARGUMENT_LIMIT);
+        world.run_for(2 * HOUR_MS);
+    }
+    world.refuses = None;
+    let (id, retries) = (None, true);
+    assert_eq!(world.system::<u64>(RECEIVER, SystemWork::Resolve { id, retries }), 1);
+    world.run_for(1000);
+    assert_eq!(world.done.len(), 1);
 }

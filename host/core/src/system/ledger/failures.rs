@@ -8,12 +8,19 @@ use crate::api::{CallFailure, Code};
 use crate::system::call_record::{CallRecord, RecordedCall, Verdict, trim};
 use crate::system::edit::Edit;
 use crate::system::effects::{DEAD_LETTER_LIMIT, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
-use crate::system::entries::{DeadLetter, Schedule};
+use crate::system::entries::{DeadLetter, Schedule, Sender};
 use crate::system::lanes::backoff_ms;
 use crate::system::retries::{Attempted, Retry, RetryKey};
 
 /// Characters kept of a dead letter's failure.
 const DETAIL_LIMIT: usize = 1024;
+/// Bytes of a grain's retries at which no other message or callback starts. At twice this, records lose their replies.
+const RETRY_BYTE_LIMIT: usize = OUTBOX_BYTE_LIMIT;
+/// Messages whose senders one sweep asks whether they are still pending.
+const PROBED_RETRIES: usize = 256;
+/// The detail of a dead letter whose work was called off.
+pub(super) const ABANDONED: &str =
+    "it was cancelled or dropped between two attempts, after some of its calls had been made";
 
 impl Ledger {
     /// Continues a task where its earlier attempts have left it.
@@ -24,9 +31,36 @@ impl Ledger {
         task
     }
 
-    /// Whether a task has to wait, because the grain is paused or its last attempt was too recent.
+    /// Whether a task has to wait, because the grain is paused, its last attempt was too recent, or there would be no room
+    /// to record a failure.
     pub(crate) fn is_held(&self, task: &Task) -> bool {
-        self.is_paused() || self.retry(&task.origin).is_some_and(|it| it.is_pausing(self.wall_ms))
+        let is_full = || self.state.as_ref().is_some_and(|it| it.retry_bytes > RETRY_BYTE_LIMIT);
+        let retry = self.retry(&task.origin);
+        self.is_paused() || retry.map_or_else(is_full, |retry| retry.is_pausing(self.wall_ms))
+    }
+
+    /// Whether a message of this sender waits for another attempt. Its mark counts the traps, and has to stay.
+    pub(super) fn is_retrying(&self, sender: &Sender) -> bool {
+        let key = |number| RetryKey::Message(sender.clone(), number);
+        let mut states = self.state.iter();
+        states.any(|state| state.retries.range(key(0)..=key(u64::MAX)).next().is_some())
+    }
+
+    /// The senders and numbers of some messages that wait for another attempt. Most of them stay after a probe, so the
+    /// choice is random.
+    pub(super) fn sample_retried_messages(&mut self) -> Vec<(Sender, u64)> {
+        let retries = self.state.iter().flat_map(|state| &state.retries);
+        let messages = retries.filter_map(|(key, retry)| match key {
+            RetryKey::Message(sender, number) if retry.has_failed() => Some((sender, *number)),
+            _ => None,
+        });
+        let count = messages.clone().count();
+        let first = match count > PROBED_RETRIES {
+            true => self.rng.below(count as u64) as usize,
+            false => 0,
+        };
+        let sample = messages.cycle().skip(first).take(count.min(PROBED_RETRIES));
+        sample.map(|(sender, number)| (sender.clone(), number)).collect()
     }
 
     /// Forgets the failed attempts of a task, and returns them.
@@ -59,8 +93,12 @@ impl Ledger {
         let state = self.state_mut();
         let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
             && state.dead_letter_bytes + task.message.cost() <= OUTBOX_BYTE_LIMIT;
-        let last = letter(task, failure, now_ms);
+        let mut last = letter(task, failure, now_ms);
         if is_final && has_room {
+            if let (Verdict::Transient(1..), Some(Attempted { count, since_ms, .. })) = (verdict, &attempted) {
+                let seconds = now_ms.saturating_sub(*since_ms) / 1000;
+                last.detail = format!("gave up after {count} attempts in {seconds} s: {}", last.detail).into();
+            }
             self.skip(&task.origin);
             self.bury(last, attempted);
             return true;
@@ -104,7 +142,7 @@ impl Ledger {
         if retry.attempted.record.has_effects() {
             let dead = DeadLetter {
                 code: Code::PartlyApplied.as_str().into(),
-                detail: "it was cancelled between two attempts, after some of its calls had been made".into(),
+                detail: ABANDONED.into(),
                 at_ms: self.wall_ms,
                 ..retry.last.clone()
             };
@@ -123,7 +161,7 @@ impl Ledger {
         let record = match calls {
             None => earlier.as_ref()?.record.clone(),
             Some(mut calls) => {
-                if self.state_mut().retry_bytes > OUTBOX_BYTE_LIMIT {
+                if self.state_mut().retry_bytes > 2 * RETRY_BYTE_LIMIT {
                     trim(&mut calls, 0);
                 }
                 let is_forced = task.record.as_ref().is_some_and(|record| record.is_forced);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Ledger;
+use super::failures::ABANDONED;
 use crate::api::{CallFailure, Code};
 use crate::system::call_record::CallRecord;
 use crate::system::edit::Edit;
@@ -11,7 +12,6 @@ use crate::system::effects::{OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT};
 use crate::system::entries::{DeadLetter, Message, Sender};
 use crate::system::lanes::Shipment;
 use crate::system::retries::{Attempted, Retry, RetryKey};
-use crate::system::staged::check_arguments;
 use crate::system::work::{Resolution, Resolved};
 
 impl Ledger {
@@ -25,17 +25,16 @@ impl Ledger {
             method.as_ref().is_none_or(|method| *method == dead.message.method)
                 && code.as_ref().is_none_or(|code| *code == dead.code)
         };
-        let needs_force = resolution.retries && id.is_none() && !resolution.is_forced;
+        // A retry without force repeats no call, so selecting the code is enough. It would complete cancelled work, though.
+        let is_skipped = |dead: &DeadLetter| {
+            let is_bulk = resolution.retries && id.is_none() && !resolution.is_forced;
+            is_bulk && &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || &*dead.detail == ABANDONED)
+        };
         let letters = state.dead_letters.range(id.unwrap_or(0)..=id.unwrap_or(u64::MAX));
         let (skipped, letters): (Vec<_>, Vec<_>) = letters
             .filter(|(_, dead)| is_selected(dead))
             .map(|(id, dead)| (*id, dead.clone(), state.dead_calls.get(id).cloned()))
-            .partition(|(_, dead, _)| needs_force && &*dead.code == Code::PartlyApplied.as_str());
-        if resolution.retries {
-            letters
-                .iter()
-                .try_for_each(|(_, dead, _)| check_arguments(&dead.message))?;
-        }
+            .partition(|(_, dead, _)| is_skipped(dead));
         let bytes: usize = letters.iter().map(|(_, dead, _)| dead.message.cost()).sum();
         let fits = state.pending_messages() + letters.len() <= OUTBOX_LIMIT && state.bytes + bytes <= OUTBOX_BYTE_LIMIT;
         if resolution.retries && !fits {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use granary_core::activation::Input;
 use granary_core::id::Lsn;
 use granary_core::message::{Reply, Request, Work};
-use granary_core::system::{Edit, EffectsChange, Shipment, SystemWork};
+use granary_core::system::{Edit, Effects, EffectsChange, Shipment, SystemWork};
 use granary_wasm::LogLevel;
 
 use super::Driver;
@@ -77,6 +77,16 @@ async fn deliver(sender: Weak<Driver>, shipment: Shipment) -> Option<()> {
     let driver = sender.upgrade()?;
     driver.step(driver.lock(), input);
     Some(())
+}
+
+/// Tells the host whether the grain is held up after a commit. The commits of healthy grains take no lock.
+pub(super) fn report_holdup(grain: &Grain, change: &EffectsChange, effects: Option<&Arc<Effects>>) {
+    let holdup = effects.and_then(|effects| effects.holdup());
+    let may_end = |edit: &Edit| matches!(edit, Edit::Retry(_, None) | Edit::Paused(None));
+    if holdup.is_some() || change.edits.iter().any(may_end) {
+        let now_ms = change.header.stamp.wall_ms;
+        grain.parts.holdups.note(&grain.name, holdup, now_ms);
+    }
 }
 
 /// Counts a commit's messages, and logs its dead letters.

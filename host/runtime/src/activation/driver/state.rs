@@ -160,6 +160,7 @@ impl DriverState {
         };
         if let Some(change) = &order.system.effects {
             effects::report(grain, change);
+            effects::report_holdup(grain, change, self.machine.effects());
         }
         let commit = Commit {
             grain: grain.name.clone(),

@@ -111,7 +111,7 @@ pub(super) async fn call(
     let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
     let host = calls.clone();
     let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
-    let cause = cause(&answer).filter(|_| contract.undoes_failures());
+    let cause = cause(&answer);
     let end = match turn_end(answer) {
         Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
         Err(failure) if failure.did_not_run() => {

@@ -48,6 +48,8 @@ pub(super) struct TurnCalls {
     children: Option<Mutex<ChildCalls>>,
     /// Set for a delivery that keeps a record of its calls, and for every turn below it.
     replay: Option<Box<Mutex<Replay>>>,
+    /// Whether this is a delivery that an earlier attempt has begun under the rules of edition 2.
+    is_resumed: bool,
     call_id: Option<CallId>,
     pub(super) callee_statuses: CalleeStatuses,
     pub(super) callee_traps: CalleeTraps,
@@ -88,6 +90,7 @@ impl TurnCalls {
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
             replay: replay.map(|replay| Box::new(Mutex::new(replay))),
+            is_resumed: request.caller == Caller::Effect && request.record.is_some(),
             call_id: request.once.map(|once| once.call),
             callee_statuses: CalleeStatuses::default(),
             callee_traps: CalleeTraps::new(request),
@@ -188,10 +191,14 @@ impl TurnCalls {
 
     /// Lets a turn that keeps a record decide whether it commits. See [`Replay::conclude`].
     pub(super) fn conclude(&self, end: TurnEnd, cause: Option<Code>, contract: &Contract) -> TurnEnd {
-        match self.replay() {
-            Some(replay) => replay.conclude(end, cause, contract.retry_for),
-            None => end,
-        }
+        let Some(replay) = self.replay() else { return end };
+        let cause = match (contract.undoes_failures(), self.is_resumed) {
+            (true, _) => cause,
+            // The type was rolled back to edition 1, which would commit half of the work. Its SDK may not name causes.
+            (false, true) => cause.or_else(|| replay.presumed_cause(&end)),
+            (false, false) => None,
+        };
+        replay.conclude(end, cause, contract.retry_for)
     }
 
     /// Notes the result of an effect. `code` finds the code of its failure.

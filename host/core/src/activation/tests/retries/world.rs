@@ -7,13 +7,17 @@ use crate::activation::tests::request;
 use crate::activation::{Activation, Input, Limits, Loaded, Now, Output, TurnEnd};
 use crate::api::{CallFailure, Code, Committed, Durability};
 use crate::child_calls::ChildCalls;
+use crate::codec::Reader;
 use crate::fingerprint::fingerprint;
 use crate::id::{CallRoot, GrainKey, GrainName, GrainType, Lsn, RequestId, Revision};
 use crate::message::{Once, Request, Work};
 use crate::replay::{Replay, Step};
 use crate::reply_table::{Outcome, Window};
 use crate::rng::Rng;
-use crate::system::{Aftermath, CallRecord, Details, Encoding, Listing, Message, Shipment, SystemState, SystemWork};
+use crate::system::{
+    Aftermath, Awake, Batch, CallRecord, Details, Encoding, Holdup, Listing, Message, Receipt, Sender, Shipment,
+    SystemState, SystemWork,
+};
 use crate::time::Time;
 
 pub(super) const SENDER: usize = 0;
@@ -44,6 +48,8 @@ pub(super) struct World {
     pub(super) refuses: Option<u64>,
     /// Whether every message puts the time into its calls. With faults, some do.
     pub(super) is_noisy: bool,
+    /// Whether the receiver's turns trap after their calls.
+    pub(super) traps: bool,
     pub(super) accepted: BTreeSet<u64>,
     /// A message each time that the receiver has committed it.
     pub(super) done: Vec<u64>,
@@ -70,6 +76,7 @@ impl World {
             has_faults: true,
             refuses: None,
             is_noisy: false,
+            traps: false,
             accepted: BTreeSet::new(),
             done: Vec::new(),
             charged: BTreeMap::new(),
@@ -114,6 +121,47 @@ impl World {
         self.system(grain, SystemWork::Inspect(0))
     }
 
+    pub(super) fn holdup(&self, grain: usize) -> Option<(Holdup, u64)> {
+        self.grains[grain].machine.effects()?.holdup()
+    }
+
+    /// Wakes a grain and probes the sender, as the scheduler does. Returns when the grain is due next.
+    pub(super) fn sweep(&mut self, grain: usize) -> Option<u64> {
+        let Awake { mut marks, .. } = self.system(grain, SystemWork::Wake);
+        marks.retain(|&(Sender { generation, .. }, number)| {
+            let target = name(grain);
+            let probe = SystemWork::Probe {
+                target,
+                generation,
+                number,
+            };
+            !self.system::<bool>(SENDER, probe)
+        });
+        let work = Work::System(Arc::new(SystemWork::Forget(marks)));
+        self.serve(grain, Request { work, ..request(0) }).unwrap();
+        self.grains[grain].system.agenda()?.next_due_ms
+    }
+
+    /// A copy of the batch that leaves next.
+    pub(super) fn next_batch(&self) -> Batch {
+        let (sender, shipment) = self.shipments.values().next().unwrap();
+        shipment.clone().into_batch(name(*sender))
+    }
+
+    /// Makes one attempt to deliver the only message of a sender outside the model.
+    pub(super) fn deliver_large(&mut self, id: u64, bytes: usize) {
+        let (grain, generation) = (name(100), id);
+        let mut batch = Batch {
+            sender: Sender { grain, generation },
+            clock: 0,
+            ticket: None,
+            messages: vec![(1, payment(id, bytes))],
+        };
+        while let Receipt::Ticket(ticket) = self.system(RECEIVER, SystemWork::Deliver(batch.clone())) {
+            batch.ticket = Some(ticket);
+        }
+    }
+
     /// No charge is made twice, a message that is done has made all, and a dead letter names those that it has made.
     pub(super) fn check(&mut self) -> Result<(), String> {
         if let Some((charge, _)) = self.charged.iter().find(|(_, count)| **count > 1) {
@@ -125,7 +173,7 @@ impl World {
         }
         let (listing, details) = self.listing(RECEIVER);
         for ((_, dead), (_, attempted)) in listing.dead_letters.iter().zip(&details.dead_calls) {
-            let (id, _) = <(u64, u64)>::from_bytes(&dead.message.args).unwrap();
+            let id = id_of(&dead.message.args);
             let is_named = |method: &str| attempted.record.calls.iter().any(|call| &*call.method == method);
             for (_, charge) in self.charged.keys().filter(|(of, _)| *of == id) {
                 if !(is_named(&format!("charge {charge}")) || (1..CHARGES - 1).contains(charge) && is_named("relay")) {
@@ -195,11 +243,11 @@ impl World {
         let Work::Call { method, args, .. } = &request.work else {
             unreachable!("{request:?}")
         };
-        let (id, _) = <(u64, u64)>::from_bytes(args).unwrap();
+        let id = id_of(args);
         let mut replay = Replay::new(request.record.as_deref().unwrap_or(&CallRecord::default()));
         let seed = request.once.map_or([0; 16], |once| once.call.0);
         let mut children = ChildCalls::new(CallRoot { seed }, name(grain).id());
-        let is_noisy = grain == RECEIVER && (self.is_noisy || (self.has_faults && id % 7 == 0));
+        let is_noisy = grain == RECEIVER && (self.is_noisy || (self.has_faults && id.is_multiple_of(7)));
         let noise = if is_noisy { self.now_ms } else { 0 };
         let calls: &[(usize, &str)] = match grain {
             RECEIVER => &[(ACCOUNT, "charge 0"), (RELAY, "relay"), (ACCOUNT, "charge 3")],
@@ -213,7 +261,9 @@ impl World {
         let cause = failure.as_ref().map(|failure| failure.code);
         let (error, message, status) = (Some(b"0".to_vec()), String::new(), None);
         let end = match failure {
-            _ if self.happens(5) => TurnEnd::Failed(CallFailure::before(Code::Trap, "")),
+            _ if self.happens(5) || (self.traps && grain == RECEIVER) => {
+                TurnEnd::Failed(CallFailure::before(Code::Trap, ""))
+            }
             // The guest has converted the error to a type of its own.
             Some(_) if self.happens(50) => TurnEnd::Done(Outcome::GuestError { error, message, status }),
             Some(CallFailure { code, error, .. }) => TurnEnd::Done(Outcome::PassedOn {
@@ -241,18 +291,9 @@ impl World {
     }
 
     fn stage_message(&mut self, id: u64) {
-        let message = Message {
-            target: name(RECEIVER),
-            method: "pay".into(),
-            args: (id, 0_u64).to_bytes().into(),
-            revision: Revision(1),
-            request: RequestId([0; 16]),
-            span: None,
-            on_behalf_of: None,
-        };
         let machine = &mut self.grains[SENDER].machine;
         let mut effects = machine.begin_turn();
-        effects.send(Arc::new(message), 0, self.now_ms).unwrap();
+        effects.send(payment(id, 0), 0, self.now_ms).unwrap();
         machine.stage(effects);
     }
 
@@ -313,6 +354,23 @@ impl World {
             false => reply,
         }
     }
+}
+
+/// A message whose arguments are its ID and some padding.
+fn payment(id: u64, padding: usize) -> Arc<Message> {
+    Arc::new(Message {
+        target: name(RECEIVER),
+        method: "pay".into(),
+        args: [id.to_bytes(), vec![0; padding]].concat().into(),
+        revision: Revision(1),
+        request: RequestId([0; 16]),
+        span: None,
+        on_behalf_of: None,
+    })
+}
+
+fn id_of(args: &[u8]) -> u64 {
+    u64::take(&mut Reader::new(args)).unwrap()
 }
 
 fn call(method: &str, id: u64, noise: u64) -> Request {
