@@ -255,8 +255,8 @@ fn headers(request: &Request, grant: &Grant, labels: &Labels) -> Result<HeaderMa
 
 fn ending_of(response: &Response) -> Ending {
     let retry_after = response.headers.iter().find(|(name, _)| name == "retry-after");
-    let seconds = retry_after.and_then(|(_, value)| value.parse().ok());
-    Ending::Status(response.status, seconds.map(Duration::from_secs))
+    let wait = retry_after.and_then(|(_, value)| retry::requested_wait(value, std::time::SystemTime::now()));
+    Ending::Status(response.status, wait)
 }
 
 fn not_connected(request: &Request, error: &(dyn Error + 'static)) -> (Ending, Failure) {

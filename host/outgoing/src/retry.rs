@@ -1,6 +1,6 @@
 //! Whether and when a request is sent again.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use granary_core::backoff::Backoff;
 
@@ -31,6 +31,12 @@ pub(crate) fn delay(ending: Ending, attempts: u32, at_most_once: bool, jitter: f
     };
     let backoff = BACKOFF.delay(attempts - 1).mul_f64(0.5 + jitter / 2.0);
     Some(backoff.max(requested.unwrap_or_default()))
+}
+
+/// The wait that a `Retry-After` header asks for, in seconds or until a date.
+pub(crate) fn requested_wait(header: &str, now: SystemTime) -> Option<Duration> {
+    let until_date = || httpdate::parse_http_date(header).ok()?.duration_since(now).ok();
+    header.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 #[cfg(test)]
@@ -64,5 +70,14 @@ mod tests {
             millis(Ending::Status(429, Some(Duration::from_secs(20))), 1, 0.0),
             20_000
         );
+    }
+
+    #[test]
+    fn retry_after_has_seconds_or_a_date() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
+        let seconds = |header| requested_wait(header, now).map(|wait| wait.as_secs());
+        assert_eq!(seconds("7"), Some(7));
+        assert_eq!(seconds("Thu, 01 Jan 1970 00:01:06 GMT"), Some(6));
+        assert_eq!([seconds("Thu, 01 Jan 1970 00:00:59 GMT"), seconds("-5")], [None; 2]);
     }
 }
