@@ -77,7 +77,7 @@ impl Grain {
         let status: GrainStatus = Client::new(&self.target).get(&path)?;
         if !status.exists {
             let grain = address(&status.r#type, &status.key);
-            note!("granary: warning: {grain} has no state; if the key is wrong, resume it");
+            note!("granary: warning: {grain} has no state yet; check the key");
         }
         Ok(())
     }

@@ -10,6 +10,8 @@ use crate::id::CallId;
 
 /// The longest pause between two attempts.
 const PAUSE_MOST_MS: u64 = 300_000;
+/// How long after its pause an attempt has normally ended, with its sender's backoff and its own turn.
+const ATTEMPT_MOST_MS: u64 = 60_000;
 
 /// What is being retried.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +31,7 @@ pub struct Attempted {
     pub root: CallId,
     /// Failed attempts since the message was sent, or an operator retried it.
     pub count: u32,
-    /// When the first of them failed, in Unix milliseconds.
+    /// When the first of them failed, in Unix milliseconds, plus the time in which none was possible.
     pub since_ms: u64,
     /// Their writing calls.
     pub record: Arc<CallRecord>,
@@ -74,6 +76,11 @@ impl Retry {
     pub fn not_before_ms(&self) -> u64 {
         let outage_ms = self.last.at_ms.saturating_sub(self.attempted.since_ms);
         self.last.at_ms.saturating_add((outage_ms / 10).min(PAUSE_MOST_MS))
+    }
+
+    /// For how long no attempt was possible before one that ends at `wall_ms`: the grain was paused, or its host down.
+    pub(super) fn idle_ms(&self, wall_ms: u64) -> u64 {
+        wall_ms.saturating_sub(self.not_before_ms().saturating_add(ATTEMPT_MOST_MS))
     }
 
     /// Whether it is too early for the next attempt. A clock that was set back ends the pause.

@@ -132,6 +132,21 @@ fn a_paused_grain_neither_sends_nor_runs_messages_until_it_is_resumed() {
 }
 
 #[test]
+fn a_pause_does_not_use_up_the_time_for_retries() {
+    let mut world = World::quiet();
+    world.refuses = Some(1);
+    world.send();
+    for is_paused in [true, false] {
+        world.run_for(if is_paused { 1000 } else { 5 * HOUR_MS });
+        world.system::<bool>(RECEIVER, SystemWork::Pause(is_paused));
+    }
+    world.run_for(HOUR_MS / 2);
+    assert_eq!(world.listing(RECEIVER).0.dead_letter_count, 0);
+    world.run_for(HOUR_MS);
+    assert_eq!(world.listing(RECEIVER).0.dead_letter_count, 1);
+}
+
+#[test]
 fn a_dropped_message_whose_attempts_have_made_calls_becomes_a_dead_letter() {
     let mut world = World::quiet();
     world.refuses = Some(1);
@@ -240,9 +255,9 @@ fn messages_stay_with_their_senders_while_the_retries_are_at_their_limit() {
 fn a_dead_letter_as_large_as_a_response_can_be_retried() {
     let mut world = World::quiet();
     world.refuses = Some(0);
-    for _ in 0..2 {
+    for _ in 0..70 {
         world.deliver_large(0, 2 * ARGUMENT_LIMIT);
-        world.run_for(2 * HOUR_MS);
+        world.run_for(60_000);
     }
     world.refuses = None;
     let (id, retries) = (None, true);

@@ -157,7 +157,10 @@ impl Ledger {
 
     /// Adds this attempt to the earlier ones, whose entry it removes. `None` if none of them has kept a record.
     fn attempted(&mut self, task: &Task, calls: Option<Vec<RecordedCall>>) -> Option<Attempted> {
-        let earlier = self.end_retry(&task.origin).map(|retry| retry.attempted.clone());
+        let earlier = self.end_retry(&task.origin).map(|retry| Attempted {
+            since_ms: retry.attempted.since_ms.saturating_add(retry.idle_ms(self.wall_ms)),
+            ..retry.attempted.clone()
+        });
         let record = match calls {
             None => earlier.as_ref()?.record.clone(),
             Some(mut calls) => {
