@@ -98,6 +98,7 @@ replays! {
     database_chunks: "chunk";
     commits_and_patches: "commit";
     query_conditions: "condition";
+    cron_expressions: "cron";
     effects: "effects";
     export_lines: "export";
     float_states: "floats";
