@@ -255,7 +255,7 @@ fn headers(request: &Request, grant: &Grant, labels: &Labels) -> Result<HeaderMa
 
 fn ending_of(response: &Response) -> Ending {
     let retry_after = response.headers.iter().find(|(name, _)| name == "retry-after");
-    let wait = retry_after.and_then(|(_, value)| retry::requested_wait(value, std::time::SystemTime::now()));
+    let wait = retry_after.and_then(|(_, value)| retry::requested_wait(value, granary_base::clock::wall()));
     Ending::Status(response.status, wait)
 }
 
