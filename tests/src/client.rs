@@ -5,12 +5,16 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 /// Longer than any deadline a test sets: a reply that takes longer won't come.
 const REPLY_LIMIT: Duration = Duration::from_secs(70);
+
+/// A host closes a connection that has been idle for 75 s, which a build between two requests can take. Only such old
+/// connections are replaced, so a test still fails if a restart or a fault closes one in use.
+const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
 /// A connection to a host.
 #[derive(Debug)]
@@ -19,6 +23,8 @@ pub struct Client {
     /// The owner's socket, if it's used instead of the port.
     socket: Option<PathBuf>,
     stream: Option<BufReader<Stream>>,
+    /// When the last reply arrived, if nothing has been written since.
+    idle_since: Option<Instant>,
     timeout: Duration,
 }
 
@@ -98,6 +104,7 @@ impl Client {
             address,
             socket: None,
             stream: None,
+            idle_since: None,
             timeout: REPLY_LIMIT,
         }
     }
@@ -130,6 +137,7 @@ impl Client {
     fn read_reply(&mut self, has_body: bool) -> io::Result<Reply> {
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         let result = read_reply(stream, has_body);
+        self.idle_since = Some(Instant::now());
         match &result {
             Ok(reply) if reply.header("connection") != Some("close") => {}
             _ => self.stream = None,
@@ -185,6 +193,9 @@ impl Client {
     }
 
     fn open(&mut self) -> io::Result<&mut BufReader<Stream>> {
+        if self.idle_since.take().is_some_and(|since| since.elapsed() > IDLE_LIMIT) {
+            self.stream = None;
+        }
         if self.stream.is_none() {
             let stream: Stream = if let Some(socket) = &self.socket {
                 let stream = UnixStream::connect(socket)?;
