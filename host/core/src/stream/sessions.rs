@@ -1,6 +1,7 @@
 //! The hosts that follow grains through this one: their leases, their interests, and the notices that wait for them.
 //!
-//! A session loses no notice while it lasts. It ends instead, and its host then doubts all its grains.
+//! A session never loses a notice silently. If one grain fills its queue, its host is told to doubt that grain. Otherwise
+//! the session ends, and its host then doubts all its grains.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub enum Notice {
     Changed,
     /// An activation has started from the commit with this number, which its predecessor may never have announced.
     Activated(u64),
-    /// An activation has ended, and the grain continues elsewhere.
+    /// Notices may be missing: the grain continues elsewhere, or has filled the queue.
     Displaced,
     /// A turn's events.
     Published(Arc<Publication>),
@@ -105,6 +106,9 @@ impl Sessions {
             if *notice != Notice::Changed || session.changed.insert(grain) {
                 session.bytes += notice.cost();
                 session.queue.push_back((grain, notice.clone()));
+                if session.bytes > QUEUE_LIMIT {
+                    session.shed_heaviest();
+                }
                 has_overflowed |= session.bytes > QUEUE_LIMIT;
                 wake(*id);
             }
@@ -129,6 +133,23 @@ impl Sessions {
 }
 
 impl Session {
+    /// Drops the notices of the grain that has most in the queue, so that the others keep their ephemeral events. Only
+    /// if that frees a quarter of the queue, which pays for the scan.
+    fn shed_heaviest(&mut self) {
+        let mut bytes = BTreeMap::<GrainId, usize>::new();
+        for (grain, notice) in &self.queue {
+            *bytes.entry(*grain).or_default() += notice.cost();
+        }
+        let heaviest = bytes.into_iter().max_by_key(|(_, bytes)| *bytes);
+        let Some((heaviest, bytes)) = heaviest.filter(|(_, bytes)| *bytes >= QUEUE_LIMIT / 4) else {
+            return;
+        };
+        self.queue.retain(|(grain, _)| *grain != heaviest);
+        self.changed.remove(&heaviest);
+        self.queue.push_back((heaviest, Notice::Displaced));
+        self.bytes = self.bytes - bytes + Notice::Displaced.cost();
+    }
+
     fn take(&mut self) -> Vec<(GrainId, Notice)> {
         let (mut notices, until) = (Vec::new(), self.bytes.saturating_sub(POLL_BYTES));
         while let Some((grain, notice)) = self.queue.pop_front_if(|_| self.bytes > until) {
@@ -209,5 +230,56 @@ impl Encoding for GrainId {
 
     fn take(reader: &mut Reader<'_>) -> Result<GrainId, DecodeError> {
         reader.array().map(GrainId)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SESSION: SessionId = 7;
+
+    fn following(grains: u8) -> Sessions {
+        let mut sessions = Sessions::default();
+        let all = (0..grains).map(|number| (GrainId([number; 16]), true)).collect();
+        sessions.handle(Time(0), &SessionRequest::Open(SESSION));
+        sessions.handle(Time(0), &SessionRequest::Follow(SESSION, all));
+        sessions
+    }
+
+    fn ephemeral(bytes: usize) -> Notice {
+        Notice::Published(Arc::new(Publication {
+            ephemeral: vec![("topic".into(), "x".repeat(bytes).into())],
+            ..Publication::default()
+        }))
+    }
+
+    #[test]
+    fn a_grain_that_fills_the_queue_loses_only_its_own_notices() {
+        let (mut sessions, large) = (following(2), ephemeral(1 << 20));
+        let (quiet, noisy) = (GrainId([0; 16]), GrainId([1; 16]));
+        sessions.notify(quiet, &ephemeral(1), drop);
+        sessions.notify(noisy, &Notice::Changed, drop);
+        for _ in 0..QUEUE_LIMIT >> 20 {
+            sessions.notify(noisy, &large, drop);
+        }
+        sessions.notify(noisy, &Notice::Changed, drop);
+        let expected = vec![
+            (quiet, ephemeral(1)),
+            (noisy, Notice::Displaced),
+            (noisy, Notice::Changed),
+        ];
+        assert_eq!(sessions.handle(Time(0), &SessionRequest::Poll(SESSION)), Some(expected));
+        assert_eq!(sessions.sessions[&SESSION].bytes, 0);
+    }
+
+    #[test]
+    fn a_session_ends_if_many_grains_fill_its_queue() {
+        let (mut sessions, large) = (following(32), ephemeral(1 << 20));
+        for number in 0..32 {
+            assert!(sessions.has(SESSION));
+            sessions.notify(GrainId([number; 16]), &large, drop);
+        }
+        assert!(!sessions.has(SESSION) && !sessions.has_interests());
     }
 }
