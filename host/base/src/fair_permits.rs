@@ -103,6 +103,13 @@ impl<K: Ord + Clone, M: Ord + Clone> FairPermits<K, M> {
         is_taken.then(|| self.permit(key, member, weight, None))
     }
 
+    /// How many of a member's calls of [`acquire`](Self::acquire) are waiting.
+    pub fn waiters(&self, key: &K, member: &M) -> usize {
+        let state = lock(&self.0);
+        let member = state.keys.get(key).and_then(|key| key.members.get(member));
+        member.map_or(0, |member| member.waiters.len())
+    }
+
     /// The weight of all permits.
     pub fn held(&self) -> usize {
         lock(&self.0).held

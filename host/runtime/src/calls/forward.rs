@@ -258,7 +258,7 @@ impl Calls {
             _ => return Ok(None),
         };
         let left = || self.time_left(envelope.deadline);
-        let permit = limit.acquire(to, left).await;
+        let permit = limit.acquire(to, self.parts().limits.mailbox_messages, left).await;
         permit
             .map(Some)
             .inspect_err(|_| self.parts().metrics.surplus_refused.inc())

@@ -60,10 +60,12 @@ impl ForwardLimit {
         ForwardLimit { per_peer, peers }
     }
 
-    /// Waits for a permit to forward a call, for at most half of the time that it has `left`.
+    /// Waits for a permit to forward a call, for at most half of the time that it has `left`. A waiting call is one of
+    /// the host's calls in flight, so only `waiters` may wait for one grain.
     pub(in crate::calls) async fn acquire(
         &self,
         (peer, grain): (HostId, GrainId),
+        waiters: usize,
         left: impl FnOnce() -> Duration,
     ) -> Result<ForwardPermit, CallFailure> {
         let fair = match self.try_common(peer) {
@@ -71,14 +73,13 @@ impl ForwardLimit {
             Err(fair) => fair,
         };
         // Boxed, to keep the future of every call small.
-        match Box::pin(timeout::lazy(|| left() / 2, fair.acquire(&grain, &(), 1))).await {
-            Ok(_permit) => Ok(ForwardPermit::Fair { _permit }),
-            Err(_) => {
-                let detail = "the grain or its host is overloaded, with too many calls from this host outstanding: \
-                              retry later";
-                Err(CallFailure::before(Code::Overloaded, detail))
-            }
+        if fair.waiters(&grain, &()) < waiters
+            && let Ok(_permit) = Box::pin(timeout::lazy(|| left() / 2, fair.acquire(&grain, &(), 1))).await
+        {
+            return Ok(ForwardPermit::Fair { _permit });
         }
+        let detail = "the grain or its host is overloaded, with too many calls from this host outstanding: retry later";
+        Err(CallFailure::before(Code::Overloaded, detail))
     }
 
     /// Takes a common permit, or else returns where to wait for another.
@@ -108,6 +109,7 @@ mod tests {
     use super::*;
 
     const SLOW: HostId = HostId([0xff; 16]);
+    const WAITERS: usize = 2;
 
     fn left() -> Duration {
         Duration::from_secs(10)
@@ -121,9 +123,9 @@ mod tests {
     async fn calls_to_a_slow_peer_wait_and_are_refused_while_other_peers_are_unaffected() {
         let (limit, mut outstanding) = (ForwardLimit::for_clients(), Vec::new());
         for number in 0..CALLS_PER_PEER {
-            outstanding.push(limit.acquire((SLOW, grain(number)), left).await.unwrap());
+            outstanding.push(limit.acquire((SLOW, grain(number)), WAITERS, left).await.unwrap());
         }
-        let (began, call) = (Instant::now(), |peer| limit.acquire((peer, grain(0)), left));
+        let (began, call) = (Instant::now(), |peer| limit.acquire((peer, grain(0)), WAITERS, left));
         for other in 0..2 * REMEMBERED_PEERS as u128 {
             drop(call(HostId(other.to_le_bytes())).await.unwrap());
         }
@@ -138,25 +140,41 @@ mod tests {
     async fn flooded_grains_leave_permits_for_the_other_grains_of_their_host() {
         let (limit, mut outstanding) = (ForwardLimit::for_clients(), Vec::new());
         for flooded in 0..10 {
-            while let Ok(permit) = limit.acquire((SLOW, grain(flooded)), left).await {
+            while let Ok(permit) = limit.acquire((SLOW, grain(flooded)), WAITERS, left).await {
                 outstanding.push(permit);
             }
         }
         let began = Instant::now();
         for other in 10..100 {
-            outstanding.push(limit.acquire((SLOW, grain(other)), left).await.unwrap());
+            outstanding.push(limit.acquire((SLOW, grain(other)), WAITERS, left).await.unwrap());
         }
         assert_eq!(began.elapsed(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_beyond_a_grains_waiters_are_refused_at_once() {
+        let (limit, mut outstanding) = (ForwardLimit::for_clients(), Vec::new());
+        for number in 0..CALLS_PER_PEER {
+            outstanding.push(limit.acquire((SLOW, grain(number)), WAITERS, left).await.unwrap());
+        }
+        let began = Instant::now();
+        let wait = async |number| {
+            let refusal = limit.acquire((SLOW, grain(number)), WAITERS, left).await.unwrap_err();
+            assert_eq!(refusal.code, Code::Overloaded);
+            began.elapsed()
+        };
+        let waits = tokio::join!(biased; wait(0), wait(0), wait(0), wait(1));
+        assert_eq!(waits, (left() / 2, left() / 2, Duration::ZERO, left() / 2));
     }
 
     #[tokio::test(start_paused = true)]
     async fn clients_and_turns_together_cannot_spend_all_rpcs_on_one_grain() {
         let mut outstanding = Vec::new();
         for limit in [ForwardLimit::for_clients(), ForwardLimit::for_turns()] {
-            while let Ok(permit) = limit.acquire((SLOW, grain(0)), left).await {
+            while let Ok(permit) = limit.acquire((SLOW, grain(0)), WAITERS, left).await {
                 outstanding.push(permit);
             }
-            assert!(limit.acquire((SLOW, grain(1)), left).await.is_ok());
+            assert!(limit.acquire((SLOW, grain(1)), WAITERS, left).await.is_ok());
         }
         assert!(outstanding.len() < 1000, "{}", outstanding.len());
     }
