@@ -3,9 +3,10 @@
 //!
 //! **Not here:** how many and how long they may be (`wasm`), other hosts' records (`router`).
 
+mod retained;
+
 use std::borrow::Cow;
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use granary_base::clock::wall_millis;
@@ -13,10 +14,8 @@ use granary_core::id::{GrainKey, GrainName, GrainType, RequestId};
 use granary_wasm::{LogLevel, LogSource};
 use serde::{Deserialize, Serialize};
 
-/// The most records that are kept.
-const KEPT: usize = 10_000;
-/// The most bytes of all kept records: 4 MiB.
-const KEPT_BYTES: usize = 4 << 20;
+use self::retained::Retained;
+
 /// The most records a second that the host writes itself. Grains that fail again and again must not drive out what guests
 /// wrote.
 const EVENTS_A_SECOND: u32 = 20;
@@ -81,8 +80,7 @@ pub struct Records {
 
 #[derive(Debug)]
 struct Ring {
-    kept: VecDeque<Arc<LogRecord>>,
-    bytes: usize,
+    kept: Retained,
     /// The number of the first record since the host's start.
     first: u64,
     /// The number of the next record.
@@ -107,8 +105,7 @@ impl Records {
     fn from(first: u64) -> Records {
         Records {
             ring: Mutex::new(Ring {
-                kept: VecDeque::new(),
-                bytes: 0,
+                kept: Retained::default(),
                 first,
                 next: first,
                 events: (0, 0),
@@ -161,7 +158,7 @@ impl Records {
     /// How many records are kept, and their bytes.
     pub(super) fn kept(&self) -> (usize, usize) {
         let ring = self.ring.lock().expect("no panic under this lock");
-        (ring.kept.len(), ring.bytes)
+        ring.kept.size()
     }
 }
 
@@ -187,29 +184,23 @@ impl Ring {
     fn push(&mut self, mut record: LogRecord) {
         record.number = self.next;
         self.next += 1;
-        self.bytes += record.bytes();
-        self.kept.push_back(Arc::new(record));
-        while self.kept.len() > KEPT || self.bytes > KEPT_BYTES {
-            let Some(oldest) = self.kept.pop_front() else { return };
-            self.bytes -= oldest.bytes();
-        }
+        self.kept.push(record);
     }
 
     fn following(&self, filter: &LogFilter, after: u64, most: usize) -> RecordsPage {
-        let oldest = self.next - self.kept.len() as u64;
         // A number from before this start of the host, or from a clock that was set back, makes all records new.
         let after = if (self.first..=self.next).contains(&after) {
             after
         } else {
             self.first
         };
-        let lost = oldest.saturating_sub(after);
         let mut page = Gathered::new(most);
-        let mut next = after.max(oldest);
-        for record in self.kept.range((next - oldest) as usize..) {
+        let (mut next, mut lost) = (after, 0);
+        for record in self.kept.since(after) {
             if filter.passes(record) && !page.takes(record) {
                 break;
             }
+            lost += record.number - next;
             next = record.number + 1;
         }
         RecordsPage {
@@ -221,7 +212,7 @@ impl Ring {
 
     fn last(&self, filter: &LogFilter, most: usize) -> RecordsPage {
         let mut page = Gathered::new(most);
-        let newest_first = self.kept.iter().rev().filter(|record| filter.passes(record));
+        let newest_first = self.kept.since(0).rev().filter(|record| filter.passes(record));
         for record in newest_first {
             if !page.takes(record) {
                 break;
@@ -305,6 +296,7 @@ impl LogRecord {
 
 #[cfg(test)]
 mod tests {
+    use super::retained::{KEPT, KEPT_BYTES};
     use super::*;
 
     fn grain(key: &str) -> GrainName {
@@ -367,6 +359,35 @@ mod tests {
         };
         let [before, after] = [wall_millis() - 60_000, wall_millis() + 60_000];
         assert_eq!([found(3, before), found(4, before), found(3, after)], [1, 0, 0]);
+    }
+
+    #[test]
+    fn a_noisy_grain_drops_its_own_records_and_followers_learn_how_many() {
+        for message in ["short".to_owned(), "x".repeat(8 << 10)] {
+            let records = Records::from(0);
+            write(&records, "quiet", "first");
+            for _ in 0..2 * KEPT {
+                write(&records, "noisy", &message);
+            }
+            write(&records, "quiet", "last");
+            let quiet = LogFilter {
+                key: Some(GrainKey::new("quiet").unwrap()),
+                ..LogFilter::default()
+            };
+            let page = records.page(&quiet, Some(0), 10);
+            assert_eq!(messages(&page), ["first", "last"]);
+            assert_eq!(page.lost, page.next - records.kept().0 as u64);
+        }
+    }
+
+    #[test]
+    fn many_quiet_grains_drop_the_oldest_records() {
+        let records = Records::from(0);
+        for number in 0..KEPT + 5 {
+            write(&records, &number.to_string(), &number.to_string());
+        }
+        let page = records.page(&LogFilter::default(), Some(0), 1);
+        assert_eq!((messages(&page), page.lost), (vec!["5"], 5));
     }
 
     #[test]
