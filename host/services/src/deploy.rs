@@ -81,6 +81,12 @@ impl DeployService {
         Ok(self.host.parts.modules.find(kind).await?.deployed()?.into())
     }
 
+    /// Whether this host knows the type as deleted.
+    pub fn is_deleted(&self, kind: &GrainType) -> bool {
+        let current = self.host.parts.modules.current(kind);
+        current.is_some_and(|current| current.is_tombstone())
+    }
+
     /// The current revisions of all types.
     pub fn all(&self) -> Vec<Deployed> {
         let all = self.host.parts.modules.all().into_iter();

@@ -8,7 +8,7 @@ use axum::http::{Method, Uri, header};
 use axum::response::{IntoResponse, Response};
 use granary_api::effects::{DeadLetterPage, Resolved, ResolvedPage};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName};
+use granary_core::id::{GrainKey, GrainName, GrainType};
 use granary_core::system::Resolution;
 use granary_services::scheduler::DeadLetterFilter;
 
@@ -17,7 +17,7 @@ use super::grains::{cursor, key_of};
 use super::import::grain_failure;
 use super::invoke::deployed;
 use crate::access::Act;
-use crate::api::{Caller, Shared};
+use crate::api::{Api, Caller, Shared};
 use crate::arguments::options::{Options, bad};
 use crate::arguments::path;
 use crate::error::HttpError;
@@ -31,7 +31,7 @@ pub(super) async fn list(
     let filter = filter(query.as_deref().unwrap_or_default())?;
     caller.may(filter.kind.as_ref().map_or(Act::Watch, Act::Read))?;
     if let Some(kind) = &filter.kind {
-        deployed(&api, kind).await?;
+        deployed_or_deleted(&api, kind).await?;
     }
     let page = api.services.scheduler.dead_letters(filter).await?;
     let entries = page
@@ -52,7 +52,7 @@ pub(super) async fn resolve(State(api): Shared, verb: Method, uri: Uri) -> Resul
         return Err(HttpError::new(Code::NotFound, "expected /v1/dead-letters/{type}/{key}"));
     };
     let (resolution, _) = resolution(&verb, &uri, "id")?;
-    deployed(&api, &grain.kind).await?;
+    may_resolve(&api, &grain.kind, &resolution).await?;
     let resolved = api.services.scheduler.resolve(&grain, &resolution).await?;
     let (count, skipped) = (resolved.count, resolved.skipped);
     match resolution.id.filter(|_| count == 0) {
@@ -69,7 +69,7 @@ pub(super) async fn resolve_page(State(api): Shared, verb: Method, uri: Uri) -> 
     let kind = path::grain_type(uri.path().strip_prefix("/v1/dead-letters/").unwrap_or_default())?;
     let (resolution, options) = resolution(&verb, &uri, "cursor")?;
     let after = options.text("cursor").map(key_of).transpose()?;
-    deployed(&api, &kind).await?;
+    may_resolve(&api, &kind, &resolution).await?;
     let page = api.services.scheduler.resolve_page(&kind, after, &resolution).await?;
     let failures = page.failures.iter();
     let failures = failures.map(|(grain, failure)| grain_failure(&grain.key, failure));
@@ -80,6 +80,21 @@ pub(super) async fn resolve_page(State(api): Shared, verb: Method, uri: Uri) -> 
         next: page.next.as_ref().map(cursor),
     };
     Ok(Json(page).into_response())
+}
+
+/// Messages to a deleted type become dead letters, so operators still need to reach its keys.
+pub(super) async fn deployed_or_deleted(api: &Api, kind: &GrainType) -> Result<(), HttpError> {
+    match deployed(api, kind).await {
+        Err(error) if !api.services.deploy.is_deleted(kind) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+async fn may_resolve(api: &Api, kind: &GrainType, resolution: &Resolution) -> Result<(), HttpError> {
+    match resolution.retries {
+        true => deployed(api, kind).await.map(drop),
+        false => deployed_or_deleted(api, kind).await,
+    }
 }
 
 /// Reads the options of a retry or a drop, among which is the route's own `option`.

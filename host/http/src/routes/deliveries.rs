@@ -9,8 +9,8 @@ use granary_core::api::Code;
 use granary_core::id::GrainName;
 use granary_services::scheduler::Waiting;
 
+use super::dead_letters::deployed_or_deleted;
 use super::effects::address;
-use super::invoke::deployed;
 use crate::api::{Api, Shared};
 use crate::arguments::options::Options;
 use crate::arguments::{path, query};
@@ -65,6 +65,6 @@ async fn grain_of(api: &Api, uri: &Uri) -> Result<GrainName, HttpError> {
     let (path::Target::Grain(grain) | path::Target::Method(grain, _)) = path::parse(rest)? else {
         return Err(HttpError::new(Code::NotFound, "expected /v1/deliveries/{type}/{key}"));
     };
-    deployed(api, &grain.kind).await?;
+    deployed_or_deleted(api, &grain.kind).await?;
     Ok(grain)
 }
