@@ -141,6 +141,68 @@ fn a_failed_activate_changes_nothing() {
 }
 
 #[test]
+fn a_retry_goes_on_after_another_turn_has_activated_its_grain() {
+    let host = start();
+    set_mode(&host, "bank", "traps");
+    post(&host, "member/pay", json!([false]));
+    until_dead(&host, "member");
+    assert_eq!(journal(&host, "card"), json!(["paid", "paid"]));
+    set_mode(&host, "member", "works");
+    set_mode(&host, "bank", "works");
+    granary(&host, &["dead-letters", "retry", "payer", "--all"]).ok();
+    until_journal(&host, "member", json!(["begun", "done"]));
+    // One from each `activate`, and one from `pay`.
+    assert_eq!(journal(&host, "card"), json!(["paid", "paid", "paid"]));
+}
+
+#[test]
+fn a_delivery_that_has_compensated_is_not_continued() {
+    let host = start();
+    set_mode(&host, "bank", "traps");
+    post(&host, "order/pay_or_refund", json!([]));
+    let dead = until_dead(&host, "order");
+    assert_eq!(dead["code"], "partly_applied");
+    let detail = dead["detail"].as_str().unwrap();
+    assert!(
+        detail.contains("its call of `charge` of `payer/bank` failed"),
+        "{detail}"
+    );
+    set_mode(&host, "bank", "works");
+    let retry = ["dead-letters", "retry", "payer", "--all", "--code", "partly_applied"];
+    granary(&host, &retry).ok();
+    assert_ne!(until_dead(&host, "order")["id"], dead["id"]);
+    assert_eq!(
+        [journal(&host, "card"), journal(&host, "bank")],
+        [json!(["paid", "refunded"]), json!([])]
+    );
+}
+
+#[test]
+fn dead_letters_and_pauses_of_a_deleted_type_can_be_removed() {
+    let host = start();
+    set_mode(&host, "bank", "declines");
+    for key in ["a", "b"] {
+        post(&host, &format!("{key}/relay"), json!([]));
+        until_dead(&host, key);
+    }
+    granary(&host, &["deliveries", "pause", "payer/c"]).ok();
+    granary(&host, &["rm", "--type", "payer", "--yes"]).ok();
+    assert!(granary(&host, &["dead-letters", "payer"]).ok().contains("payer/b"));
+    let retried = granary(&host, &["dead-letters", "retry", "payer", "--all"]);
+    assert!(retried.expect(1).stderr.contains("unknown_type"), "{retried:?}");
+    for target in ["payer/a", "payer"] {
+        let dropped = granary(&host, &["dead-letters", "drop", target, "--all"]);
+        assert!(dropped.ok().contains("1 dead letter"), "{dropped:?}");
+    }
+    assert_eq!(host.client().fetch("/v1/deliveries").value()["dead_letter_grains"], 0);
+    let resumed = host
+        .client()
+        .send(&Request::new("POST", "/v1/deliveries/payer/c/resume"));
+    assert_eq!(resumed.value()["was_paused"], true);
+    granary(&host, &["dead-letters", "never-deployed"]).expect(1);
+}
+
+#[test]
 fn in_edition_1_a_failed_call_commits_and_leaves_a_record() {
     let host = courier::start(&[]);
     courier::call(&host, "b", "set_broken", json!([true])).expect(200);

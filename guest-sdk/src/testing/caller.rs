@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use crate::RawCall;
 use crate::access::{self, User};
 use crate::call::Failure;
+use crate::{Context, Fault, RawCall};
 
 use super::catalog::Catalog;
 use super::effects::{Buffer, Scope};
@@ -119,6 +119,22 @@ impl Caller {
         }
     }
 
+    /// Has a new grain of a background turn run `activate` in a call of its own, as a host does.
+    pub(super) fn activate(&self, ctx: &Context, instance: &mut dyn AnyInstance) -> Result<(), Fault> {
+        if instance.is_made() || self.attempt.borrow().is_none() {
+            return Ok(());
+        }
+        let set = |is_activating| {
+            if let Some(attempt) = &mut *self.attempt.borrow_mut() {
+                attempt.is_activating = is_activating;
+            }
+        };
+        set(true);
+        let reply = instance.call(ctx, "", b"[]");
+        set(false);
+        if instance.is_made() { Ok(()) } else { reply.map(drop) }
+    }
+
     /// The ID with this number.
     pub(super) fn id(&self, number: u32) -> u128 {
         if let (Some(once), Some(grain)) = (&self.once, &self.grain) {
@@ -224,7 +240,8 @@ impl Caller {
         }
         let args = String::from_utf8_lossy(&call.args);
         let (caller, callee) = (&self.grain, GrainName::from(call));
-        let key = format!("{once} {caller:?} {callee} {} {args}", call.method);
+        let is_activating = self.attempt.borrow().as_ref().is_some_and(|it| it.is_activating);
+        let key = format!("{once} {caller:?} {is_activating} {callee} {} {args}", call.method);
         let mut made = self.made.borrow_mut();
         let count = made.entry(key.clone()).or_default();
         *count += 1;

@@ -242,7 +242,9 @@ impl Place {
             Some(instance) => instance,
             None => kept.kind.instance(ctx, &kept.state)?,
         };
-        let reply = instance.call(ctx, &request.call.method, &request.call.args);
+        let reply = caller
+            .activate(ctx, &mut *instance)
+            .and_then(|()| instance.call(ctx, &request.call.method, &request.call.args));
         match fail {
             Some(Fail::HostDies { .. }) => die(),
             Some(Fail::Trap) => resume_unwind(Box::new(Trapped)),

@@ -80,7 +80,8 @@ pub(super) type Record = BTreeMap<String, Made>;
 pub(super) struct Made {
     /// The callee and the method, for messages.
     name: String,
-    /// Whether the call took effect or may have, so that a retry must make it too.
+    callee: GrainName,
+    /// Whether the method's call took effect or may have, so that a retry must make it too.
     is_required: bool,
     /// The reply of a call that committed.
     reply: Option<Reply>,
@@ -92,6 +93,8 @@ pub(super) struct Made {
 #[derive(Debug)]
 pub(super) struct Attempt {
     record: Record,
+    /// Whether `activate` is running. A retry need not make its calls, since another turn may have created the state.
+    pub(super) is_activating: bool,
     /// The keys of required calls that this attempt has yet to make.
     missing: BTreeSet<String>,
     /// Why this attempt can no longer commit.
@@ -112,6 +115,7 @@ impl Attempt {
         Self {
             missing: required.map(|(key, _)| key.clone()).collect(),
             record,
+            is_activating: false,
             divergence: None,
             transient: BTreeMap::new(),
             step: 0,
@@ -131,7 +135,7 @@ impl Attempt {
                 request.tracking.preset = made.handled.clone().map(Err).or_else(|| made.reply.clone());
                 continue;
             }
-            if self.divergence.is_none() {
+            if self.divergence.is_none() && !self.is_activating {
                 self.divergence = self.partly_applied(&format!("called {} first", name(request)));
             }
             request.tracking.preset = self.divergence.clone().map(Err);
@@ -170,7 +174,8 @@ impl Attempt {
         let was_required = self.record.get(key).is_some_and(|made| made.is_required);
         let made = Made {
             name: name(request),
-            is_required: committed != Committed::No || is_partial || was_required,
+            callee: GrainName::from(&request.call),
+            is_required: !self.is_activating && (committed != Committed::No || is_partial || was_required),
             reply: (committed == Committed::Yes).then(|| reply.clone()),
             handled: None,
         };
@@ -191,6 +196,23 @@ impl Attempt {
             }
         }
         self.record
+    }
+
+    /// The failure of a turn that has changed a grain both before and after the failure that it passes on.
+    fn compensation(&self, cause: &str) -> Option<Failure> {
+        let blamed = self.failed_in.get(cause)?;
+        let made = self.steps.iter();
+        let made = made.filter_map(|(key, (step, _))| Some((step, self.record.get(key)?)));
+        let required = made.filter(|(_, made)| made.is_required);
+        let (before, after): (Vec<_>, Vec<_>) = required.partition(|(step, _)| *step <= blamed);
+        let changed: BTreeSet<_> = before.iter().map(|(_, made)| &made.callee).collect();
+        let (_, again) = after.iter().find(|(_, made)| changed.contains(&made.callee))?;
+        let why = format!(
+            "the method called {} after a failure ({cause}), so a retry could rely on an earlier call that it has \
+             reversed: pass the failure on without compensating, or handle it",
+            again.name
+        );
+        Some(failure(PARTLY_APPLIED, &why))
     }
 
     /// The failure of a retry that did something else, if a required call is missing.
@@ -222,7 +244,10 @@ impl Undone {
         undone.failure.message = fault.message.trim_start_matches(PROPAGATED).to_owned();
         if let Some(cause) = &fault.code {
             undone.cause.clone_from(cause);
-            if attempt.is_some_and(|attempt| attempt.is_transient(cause)) {
+            if let Some(attempt) = attempt.filter(|attempt| attempt.is_transient(cause)) {
+                if let Some(compensation) = attempt.compensation(cause) {
+                    return Some(Self::new(compensation, Class::Final));
+                }
                 undone.class = Class::Transient;
             }
         }

@@ -17,6 +17,18 @@ pub struct Payer {
 
 #[grain(edition = 2, retry_for = "1m")]
 impl Payer {
+    fn activate(ctx: &Context) -> Self {
+        if ctx.key() == "member" {
+            book(ctx, "a", 1).unwrap();
+        }
+        Self::default()
+    }
+
+    pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
+        book(ctx, "a", 1)?;
+        Ok(book(ctx, "down", 1).or_else(|error| book(ctx, "a", 0).and(Err(error)))?)
+    }
+
     pub fn pay(&mut self, ctx: &Context, ledgers: Vec<String>, cents: u64) -> Result<(), CallError> {
         self.paid.push(cents);
         Ok(ledgers.iter().try_for_each(|key| book(ctx, key, cents))?)
@@ -136,6 +148,28 @@ fn a_retry_takes_the_same_fallback_although_the_first_choice_is_back() {
     recover(&host);
     one_failure(&host, Retried, "trap");
     assert_eq!((entries(&host, "a"), entries(&host, "down")), (vec![1], vec![2]));
+}
+
+#[test]
+fn a_retry_goes_on_after_another_turn_has_activated_its_grain() {
+    let host = with_types(Host::new());
+    let member = host.outside().send::<Payer>("member");
+    member.pay(keys(&["a", "down"]), 1).unwrap();
+    host.advance(SECOND);
+    host.grain::<Payer>("member").pay(Vec::new(), 2).unwrap();
+    recover(&host);
+    one_failure(&host, Retried, "trap");
+    assert_eq!((paid(&host, "member"), entries(&host, "a")), (vec![2, 1], vec![1; 3]));
+}
+
+#[test]
+fn a_delivery_that_has_compensated_is_not_retried() {
+    let host = with_types(Host::new());
+    host.outside().send::<Payer>("p").pay_or_refund().unwrap();
+    host.advance(SECOND);
+    recover(&host);
+    assert_eq!(one_failure(&host, DeadLetter, "partly_applied"), 1);
+    assert_eq!((entries(&host, "a"), entries(&host, "down")), (vec![1, 0], vec![]));
 }
 
 #[test]

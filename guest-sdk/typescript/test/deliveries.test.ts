@@ -84,6 +84,25 @@ test('a failed `activate` changes nothing, and its message is retried', async ()
   assert.deepEqual([await gated.steps(), await ledger.all()], [['note'], ['activated']]);
 });
 
+test('a retry goes on after another turn has activated its grain', async () => {
+  const { host, till, gate, ledger, failures } = start();
+  const member = host.grain<Till>('till', 'member');
+  await till.queue('member', ['pay']);
+  host.advance(200);
+  await member.run('note');
+  await gate.open();
+  host.advance(400);
+  assert.deepEqual([await member.steps(), failures()], [['note', 'pay'], ['retried trap 2']]);
+  // An ID from each `activate`, and an ID and two fees from the payment.
+  assert.deepEqual([(await ledger.all()).length, new Set(await ledger.all()).size], [5, 4]);
+});
+
+test('a delivery that has compensated is not retried', async () => {
+  const { till, ledger, failures } = start();
+  await till.queue('a', ['refund']);
+  assert.deepEqual([failures(), await ledger.all()], [['dead_letter partly_applied 1'], ['paid', 'refunded']]);
+});
+
 test("an unexpected failure fails the test, and a client's call still commits", async () => {
   for (const [step, says] of Object.entries({ pay: /for a retry/, refused: /dead letter/, own: /with an error/ })) {
     await assert.rejects(start(false).till.queue('a', [step]), says);

@@ -8,17 +8,20 @@
 //!    guest catches the failure, and so is every turn above it.
 //! 4. A call whose failure the guest has handled, and followed with a call that took effect, fails again and is not
 //!    sent. Otherwise a retry could pay through both the first choice and its fallback.
+//! 5. A turn that *compensates* is not retried: it has changed a grain before the failure that it passes on, and again
+//!    after it. A retry would get the first call's recorded reply, although the second may have reversed it.
+//! 6. Rules 3 and 5 leave out the calls of `activate`, which runs only until some turn has created the state.
 //!
 //! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::activation::TurnEnd;
-use crate::api::{CallFailure, Code, Committed};
+use crate::api::{CallFailure, Code, Committed, PROPAGATED};
 use crate::id::{CallId, GrainName};
 use crate::reply_table::{Outcome, Window};
 use crate::system::call_record::{RECORD_REPLY_LIMIT, RecordedError, SMALL_REPLY, trim};
@@ -32,9 +35,11 @@ const TRANSIT_MS: u64 = 30_000;
 #[derive(Debug)]
 pub struct Replay {
     is_forced: bool,
+    /// Whether the guest is running `activate`.
+    pub is_activating: bool,
     entries: Vec<Entry>,
     by_id: BTreeMap<CallId, usize>,
-    /// Entries with an effect whose call this attempt has not made yet.
+    /// Required entries whose call this attempt has not made yet.
     unmatched: usize,
     reply_bytes: usize,
     /// Why the attempt has stopped.
@@ -84,8 +89,9 @@ impl Replay {
         }
         Replay {
             is_forced: record.is_forced,
+            is_activating: false,
             by_id: entries.iter().map(|entry| entry.call.id).zip(0..).collect(),
-            unmatched: entries.iter().filter(|entry| entry.has_effect()).count(),
+            unmatched: entries.iter().filter(|entry| entry.is_required()).count(),
             reply_bytes: record.calls.iter().map(RecordedCall::reply_bytes).sum(),
             entries,
             stop: None,
@@ -102,7 +108,7 @@ impl Replay {
         for index in calls.into_iter().filter_map(|id| self.by_id.get(&id)) {
             let entry = &mut self.entries[*index];
             let is_first = !std::mem::replace(&mut entry.is_matched, true);
-            self.unmatched -= usize::from(is_first && entry.has_effect());
+            self.unmatched -= usize::from(is_first && entry.is_required());
         }
     }
 
@@ -129,6 +135,7 @@ impl Replay {
                 repeats: 0,
                 state: CallState::Open,
                 handled: None,
+                is_of_activate: self.is_activating,
             };
             self.entries.push(Entry::new(call, true));
             self.entries.len() - 1
@@ -233,7 +240,7 @@ impl Replay {
         let (failure, verdict, is_usable) = match end {
             TurnEnd::Done(outcome) => match self.undoing(&outcome, cause) {
                 Some(failure) if failure.code == Code::PartlyApplied => (failure, Verdict::PartlyApplied, true),
-                Some(failure) => (failure, by_cause, true),
+                Some(failure) => (self.naming_callee(failure, blamed), by_cause, true),
                 None => return TurnEnd::Done(outcome),
             },
             TurnEnd::Refused(_) => return end,
@@ -245,7 +252,11 @@ impl Replay {
             TurnEnd::Failed(failure) if self.is_last_transient => (failure, transient, false),
             TurnEnd::Failed(failure) => (failure, Verdict::Trap, false),
         };
-        let (failure, verdict) = match &self.stop {
+        let compensation = blamed.filter(|_| matches!(verdict, Verdict::Transient(_)));
+        let compensation = compensation.and_then(|step| self.compensation(step, &failure));
+        // Without the blame the failure counts as handled, so that an operator's retry does not send the call either.
+        let blamed = blamed.filter(|_| compensation.is_none());
+        let (failure, verdict) = match self.stop.as_ref().or(compensation.as_ref()) {
             Some(why) => (
                 CallFailure::before(Code::PartlyApplied, why.clone()),
                 Verdict::PartlyApplied,
@@ -261,6 +272,32 @@ impl Replay {
             true => TurnEnd::Undone(failure),
             false => TurnEnd::Failed(failure),
         }
+    }
+
+    /// Describes a call with which the turn has changed a grain again, after the `failure` in `step`.
+    fn compensation(&self, step: u32, failure: &CallFailure) -> Option<String> {
+        let made = self.entries.iter().filter(|it| it.is_required() && it.step.is_some());
+        let (before, after): (Vec<&Entry>, Vec<&Entry>) = made.partition(|entry| entry.step <= Some(step));
+        let changed: BTreeSet<&GrainName> = before.iter().map(|entry| &entry.call.callee).collect();
+        let again = after.iter().find(|entry| changed.contains(&entry.call.callee))?;
+        let RecordedCall { callee, method, .. } = &again.call;
+        Some(format!(
+            "the method called `{method}` of `{callee}` after a failure, so a retry could rely on an earlier call that \
+             it has reversed: pass the failure on without compensating, or handle it. The failure: {failure}"
+        ))
+    }
+
+    /// Says which call has failed, in place of a prefix that also stands for effects.
+    fn naming_callee(&self, failure: CallFailure, blamed: Option<u32>) -> CallFailure {
+        let Some(cause) = failure.detail.strip_prefix(PROPAGATED) else {
+            return failure;
+        };
+        let mut made = self.entries.iter().filter(|it| it.step.is_some() && it.step == blamed);
+        let detail = match made.find(|entry| entry.has_failed_with(failure.code)) {
+            Some(Entry { call, .. }) => format!("its call of `{}` of `{}` failed: {cause}", call.method, call.callee),
+            None => cause.to_owned(),
+        };
+        CallFailure { detail, ..failure }
     }
 
     /// Why a turn that has run to its end must not commit.
@@ -284,6 +321,7 @@ impl Replay {
             return None;
         }
         match recorded.map(|call| &call.state) {
+            None if self.is_activating => None,
             None => {
                 let missed = self.first_unmatched()?;
                 Some(format!(
@@ -303,7 +341,7 @@ impl Replay {
             return None;
         }
         let mut unmatched = self.entries.iter().filter(|entry| !entry.is_matched);
-        let RecordedCall { callee, method, .. } = &unmatched.find(|entry| entry.has_effect())?.call;
+        let RecordedCall { callee, method, .. } = &unmatched.find(|entry| entry.is_required())?.call;
         Some(format!(
             "`{method}` of `{callee}`, which an earlier attempt has made with other arguments or in another state"
         ))
@@ -357,6 +395,19 @@ impl Entry {
 
     fn has_effect(&self) -> bool {
         self.calls().any(RecordedCall::has_effect)
+    }
+
+    /// Whether a retry has to make the call again.
+    fn is_required(&self) -> bool {
+        self.has_effect() && !self.call.is_of_activate
+    }
+
+    fn has_failed_with(&self, code: Code) -> bool {
+        let failed = match &self.call.state {
+            CallState::Failed(failed) => Some(failed),
+            _ => self.failure.as_ref().or(self.call.handled.as_ref()),
+        };
+        failed.is_some_and(|failed| *failed.code == *code.as_str())
     }
 }
 

@@ -19,6 +19,8 @@ type Reply = string | Failure;
 interface Made {
   call: Call;
   isWrite: boolean;
+  /** Another turn may create the state before a retry, which then omits the calls of `activate`. */
+  isOfActivate: boolean;
   /** Set once the call has committed. */
   reply?: Reply;
   /** Whether it has failed in a way that leaves open if it committed. */
@@ -42,19 +44,20 @@ export class CallRecord {
   constructor(readonly isBackground: boolean) {}
 
   /** The bytes of `ctx.newId`. */
-  id(index: number): Uint8Array {
-    return createHash('shake256', { outputLength: 16 }).update(this.#seed).update(`${index}`).digest();
+  id(index: number, isOfActivate: boolean): Uint8Array {
+    return createHash('shake256', { outputLength: 16 }).update(this.#seed).update(`${isOfActivate} ${index}`).digest();
   }
 
-  /** The IDs of the calls that took effect or may have, at any depth. */
+  /** The IDs of the method's calls that took effect or may have, at any depth. */
   required(): string[] {
     const hasEffect = ({ isWrite, isInDoubt, isForgotten, reply, nested }: Made) =>
       isWrite && !isForgotten && (reply !== undefined || isInDoubt || nested.required().length > 0);
-    return [...this.calls].flatMap(([id, made]) => (hasEffect(made) ? [id] : []));
+    return [...this.calls].flatMap(([id, made]) => (hasEffect(made) && !made.isOfActivate ? [id] : []));
   }
 }
 
 export class Attempt {
+  isActivating = false;
   /** The required calls that this attempt has yet to make. */
   #missing: Set<string>;
   /** The IDs of this attempt's calls that are under way or have committed. */
@@ -85,9 +88,10 @@ export class Attempt {
     const named = calls.map((call) => ({ call, id: this.#reserve(call) }));
     const replies = named.map(({ call, id }) => {
       const known = this.record.calls.get(id);
-      const made = known ?? { call, isWrite: isWrite(call), nested: new CallRecord(this.record.isBackground) };
+      const [isOfActivate, nested] = [this.isActivating, known?.nested ?? new CallRecord(this.record.isBackground)];
+      const made = known ?? { call, isWrite: isWrite(call), isOfActivate, nested };
       const isNew = !known || known.isForgotten;
-      if (made.isWrite && isNew) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
+      if (made.isWrite && isNew && !isOfActivate) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
       if (made.isWrite && this.#stop) return this.#stop;
       this.record.calls.set(id, made);
       made.isForgotten = false;
@@ -118,10 +122,12 @@ export class Attempt {
   /** The failure of a turn that has returned but must be rolled back. `hasRun` is whether its method has. */
   afterReturn(failure: Failure | undefined, hasRun: boolean): Failure | undefined {
     if (!this.isStrict) return undefined;
+    const isRetried = failure?.cause !== undefined && this.#transient.has(failure.cause);
+    this.#stop ??= isRetried ? this.#compensation(failure) : undefined;
     this.#noteHandled(failure?.cause);
     if (this.#stop) return this.#stop;
     if (!failure || (hasRun && failure.cause === undefined)) return this.#partlyApplied('ended without that call');
-    const verdict = failure.cause !== undefined && this.#transient.has(failure.cause) ? 'transient' : 'final';
+    const verdict = isRetried ? 'transient' : 'final';
     // The prefix would claim that this turn committed.
     const message = failure.message.slice(failure.message.startsWith(PROPAGATED) ? PROPAGATED.length : 0);
     return { ...failure, message, verdict };
@@ -146,9 +152,23 @@ export class Attempt {
     }
   }
 
+  /** The failure of a turn that has changed a grain both before and after the failure that it passes on. */
+  #compensation({ cause = '' }: Failure): Failure | undefined {
+    const blamed = this.#failedIn.get(cause) ?? 0;
+    const required = this.record.required().flatMap((id) => this.#made.get(id) ?? []);
+    const calleeOf = ({ call }: Made) => `${call.type}/${call.key}`;
+    const changed = new Set(required.flatMap(({ made, step }) => (step <= blamed ? [calleeOf(made)] : [])));
+    const again = required.find(({ made, step }) => step > blamed && changed.has(calleeOf(made)));
+    if (!again) return undefined;
+    const message =
+      `the method called ${nameOf(again.made.call)} after a failure (${cause}), so a retry could rely on an earlier ` +
+      'call that it has reversed: pass the failure on without compensating, or handle it';
+    return { code: 'partly_applied', message, verdict: 'partly_applied' };
+  }
+
   /** Names a call by its content, and by its number among those that are alike. */
   #reserve({ type, key, method, args }: Call): string {
-    const content = JSON.stringify([type, key, method, args]);
+    const content = JSON.stringify([this.isActivating, type, key, method, args]);
     let number = 0;
     while (this.#used.has(content + number)) number++;
     this.#used.add(content + number);

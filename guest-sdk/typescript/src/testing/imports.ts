@@ -53,7 +53,7 @@ export function answerImport(name: string, values: number[], instance: Instance,
       break;
     }
     case 'ids.get':
-      instance.bytes.set(turn?.attempt?.record.id(args.number()) ?? randomBytes(16), out);
+      instance.bytes.set(turn?.attempt?.record.id(args.number(), turn.attempt.isActivating) ?? randomBytes(16), out);
       break;
     case 'caller.get':
       instance.setList(out, JSON.stringify(turn?.caller ?? { kind: 'service', name: null }));

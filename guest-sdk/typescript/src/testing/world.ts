@@ -12,6 +12,7 @@ import { type Link, Loops } from './loops.ts';
 
 /** The kinds of fault after which the method has run: `guest-error` and `call-failed`. */
 const AFTER_METHOD = [2, 3];
+const ACTIVATION_FAILED = 4;
 
 export interface Revision {
   module: WebAssembly.Module;
@@ -184,7 +185,8 @@ export class World {
     const instance = this.#takeInstance(grain) ?? this.instantiate(module, grain.memory, grain);
     grain.turn = turn;
     try {
-      const result = instance.handle('call', call.key, 'test', call.method, call.args);
+      const failed = isWrite && !grain.memory && attempt?.isStrict ? activate(instance, call.key, attempt) : undefined;
+      const result = failed ?? instance.handle('call', call.key, 'test', call.method, call.args);
       if (fault === 'trap') throw new Trap(TRAPPED);
       if (typeof fault === 'object') throw new Crash();
       const hasRun = typeof result === 'string' || AFTER_METHOD.includes(result.kind);
@@ -296,13 +298,21 @@ export class World {
   }
 }
 
+/** Has a new grain run `activate` in a call of its own, as a host does. Returns the fault if that has failed. */
+function activate(instance: Instance, key: string, attempt: Attempt): Fault | undefined {
+  attempt.isActivating = true;
+  const result = instance.handle('call', key, 'test', '', '[]');
+  attempt.isActivating = false;
+  return typeof result !== 'string' && result.kind === ACTIVATION_FAILED ? result : undefined;
+}
+
 function copyOf({ schedules, fetches, events, cursors }: Effects): Effects {
   return { schedules: new Map(schedules), fetches: new Map(fetches), events: [...events], cursors: new Map(cursors) };
 }
 
 function failureOf({ kind, message, error, status, code: cause }: Fault): Failure {
   if (kind === 3) return { code: cause ?? 'guest_error', message: PROPAGATED + message, error, cause };
-  if (kind === 4) {
+  if (kind === ACTIVATION_FAILED) {
     const code = (error === undefined && cause) || 'guest_error';
     return { code, message: `\`activate\` failed: ${message}`, error, status, cause };
   }

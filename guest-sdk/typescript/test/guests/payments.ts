@@ -38,6 +38,7 @@ export class Till {
   private done: string[] = [];
 
   async activate(): Promise<void> {
+    if (ctx.key === 'member') await ctx.grain(Ledger, 'main').add(ctx.newId());
     if (ctx.key !== 'gated') return;
     ctx.send(Ledger, 'main').add('activated');
     await ctx.grain(Gate, 'main').pass();
@@ -72,6 +73,13 @@ export class Till {
     if (step === 'random') await ledger.add(crypto.randomUUID());
     if (step === 'fallback') await gate.pass().catch(() => ledger.add('fallback'));
     if (step === 'pay' || step === 'clock' || step === 'fallback') await gate.pass(step === 'fallback');
+    if (step === 'refund') {
+      await ledger.add('paid');
+      await gate.pass().catch(async (error) => {
+        await ledger.add('refunded');
+        throw error;
+      });
+    }
     if (step === 'nested') await ctx.grain(Till, 'inner').run('pay');
     if (step === 'handled') await gate.pass().catch(() => {});
     if (step === 'refused') await gate.refuse();

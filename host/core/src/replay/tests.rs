@@ -14,12 +14,14 @@ struct Attempts {
 type Call<'a> = &'a mut dyn FnMut(u8) -> Result<(), Code>;
 
 impl Attempts {
-    /// Runs `guest`. Each entry of `down` makes that callee refuse one call. Returns `None` if the turn commits.
+    /// Runs `guest`. Each entry of `down` makes that call fail once. Returns `None` if the turn commits. The numbers with the
+    /// same last digit are calls of one grain, and those from 100 on are calls of `activate`.
     fn run(&mut self, down: &[u8], guest: fn(Call<'_>) -> Result<(), Code>) -> Option<Verdict> {
-        let callee = GrainName::new(GrainType::new("t").unwrap(), GrainKey::new("k").unwrap());
         let (mut replay, mut down) = (Replay::new(&self.record), down.to_vec());
         let cause = guest(&mut |number| {
-            let id = CallId([number; 16]);
+            let (id, key) = (CallId([number; 16]), (number % 10).to_string());
+            let callee = GrainName::new(GrainType::new("t").unwrap(), GrainKey::new(&key).unwrap());
+            replay.is_activating = number >= 100;
             replay.announce([id]);
             let result = match replay.begin(id, (&callee, &"pay".into()), Window::default(), 0) {
                 Step::Answer(result) => result,
@@ -98,6 +100,35 @@ fn failures_that_are_passed_on_after_later_calls_are_all_retried() {
     assert_eq!(attempts.run(&[], guest), RETRIED);
     assert_eq!(attempts.run(&[], guest), None);
     assert_eq!(attempts.paid, [2, 3, 1]);
+}
+
+#[test]
+fn a_turn_that_compensates_goes_on_only_if_an_operator_forces_the_failed_call() {
+    let guest = |call: Call<'_>| {
+        call(1)?;
+        call(2).or_else(|code| call(11).and(Err(code)))
+    };
+    let mut attempts = Attempts::default();
+    for down in [&[2][..], &[]] {
+        assert_eq!(attempts.run(down, guest), Some(Verdict::PartlyApplied));
+        assert_eq!(attempts.paid, [1, 11]);
+    }
+    attempts.record.is_forced = true;
+    attempts.record.calls.iter_mut().for_each(|call| call.handled = None);
+    assert_eq!(attempts.run(&[], guest), None);
+    assert_eq!(attempts.paid, [1, 11, 2]);
+}
+
+#[test]
+fn a_retry_may_omit_or_change_the_calls_of_activate_and_repeats_none() {
+    let mut attempts = Attempts::default();
+    let activating = |call: Call<'_>| [101, 1, 2].into_iter().try_for_each(call);
+    assert_eq!(attempts.run(&[2], activating), RETRIED);
+    assert_eq!(attempts.run(&[2], activating), RETRIED);
+    let changed = |call: Call<'_>| [111, 1, 2].into_iter().try_for_each(call);
+    assert_eq!(attempts.run(&[2], changed), RETRIED);
+    assert_eq!(attempts.run(&[], |call| call(1).and_then(|()| call(2))), None);
+    assert_eq!(attempts.paid, [101, 1, 111, 2]);
 }
 
 #[test]

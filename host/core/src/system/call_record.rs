@@ -47,8 +47,10 @@ pub struct RecordedCall {
     pub state: CallState,
     /// The failure that the turn has handled before it made another call with an effect, such as a fallback.
     pub handled: Option<Arc<RecordedError>>,
+    /// Whether `activate` has made it. Another turn may create the state before the retry, which then omits the call.
+    pub is_of_activate: bool,
 }
-fields!(RecordedCall: id, depth, callee, method, repeats, state, handled);
+fields!(RecordedCall: id, depth, callee, method, repeats, state, handled, is_of_activate);
 
 /// The outcome of a recorded call.
 #[derive(Clone, Debug, PartialEq, Eq)]

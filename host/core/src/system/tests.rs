@@ -114,6 +114,7 @@ fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_c
         repeats: 0,
         state,
         handled: None,
+        is_of_activate: false,
     });
     for _ in 0..2 {
         let attempt = (Verdict::Transient(1000), Some(calls.to_vec()));

@@ -385,14 +385,15 @@ impl Driver {
     }
 
     async fn turn(self: &Arc<Self>, request: Request) {
-        let (resident, seq, effects) = {
+        let (resident, committed, effects) = {
             let mut state = self.lock();
-            (state.resident.take(), state.machine.seq(), state.machine.begin_turn())
+            let committed = (state.machine.seq(), state.machine.exists());
+            (state.resident.take(), committed, state.machine.begin_turn())
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
         let ((Turn { end, changes, seen }, effects), time) =
-            work_meter::measure(pin!(turn::run(&self.grain, seq, &mut resident, request, effects))).await;
+            work_meter::measure(pin!(turn::run(&self.grain, committed, &mut resident, request, effects))).await;
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);

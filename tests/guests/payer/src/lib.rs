@@ -38,11 +38,16 @@ impl From<CallError<String>> for PayError {
 // Replies expire before the retries end, so only the record can prevent a second charge.
 #[grain(edition = 2, retry_for = "2s", idempotency_window = "1s")]
 impl Payer {
-    /// A grain whose key starts with `new` sends a message, and then needs `bank`.
+    /// A grain whose key starts with `new` sends a message, and then needs `bank`. With `member`, it charges `card` as
+    /// `pay` does.
     fn activate(ctx: &Context) -> Result<Self, String> {
         if ctx.key().starts_with("new") {
             ctx.send::<Self>("audit").charge("activated".into())?;
             let charged = ctx.grain::<Self>("bank").charge("opening".into());
+            charged.map_err(|error| error.to_string())?;
+        }
+        if ctx.key().starts_with("member") {
+            let charged = ctx.grain::<Self>("card").charge("paid".into());
             charged.map_err(|error| error.to_string())?;
         }
         Ok(Self::default())
@@ -92,6 +97,13 @@ impl Payer {
         let charge = |key| ctx.grain::<Self>(key).charge("paid".into());
         charge("bank").or_else(|_| charge("card"))?;
         Ok(charge("fee")?)
+    }
+
+    /// Charges `card` and then `bank`. If that fails, it refunds `card` and passes the failure on.
+    pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError<String>> {
+        let charge = |key, what: &str| ctx.grain::<Self>(key).charge(what.into());
+        charge("card", "paid")?;
+        charge("bank", "paid").or_else(|error| charge("card", "refunded").and(Err(error)))
     }
 
     /// Sends a request at most once.

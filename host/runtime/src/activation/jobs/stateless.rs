@@ -48,7 +48,7 @@ async fn run(grain: &Arc<Grain>, request: Request) -> Result<Reply, CallFailure>
     let mut request = translate(grain, request, &deployment).await?;
     let mut instance = start_copy(parts, &grain.name, &deployment, &[])?;
     let _span = turn::begin_span(grain, &mut request);
-    let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment.contract), None);
+    let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment.contract), None, false);
     parts.metrics.turns.inc();
     let end = turn::call(grain, &calls, (&mut instance, &deployment.contract), request).await;
     Ok(Reply {

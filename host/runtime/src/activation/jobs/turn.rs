@@ -13,7 +13,7 @@ use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
 use granary_core::system::TurnEffects;
 use granary_schema::description::Contract;
-use granary_wasm::{Instance, LogLevel};
+use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
 
 use super::admission::admit_soon;
 use super::answer::{cause, turn_end, turn_failure};
@@ -33,10 +33,10 @@ pub(in crate::activation) struct Turn {
     pub(in crate::activation) seen: Lsn,
 }
 
-/// Runs a request. `seq` is the grain's last commit. Returns `effects` with those that the turn has added.
+/// Runs a request. `seq` is the grain's last commit, and `exists` whether it has a state. Returns `effects` with those that the turn has added.
 pub(in crate::activation) async fn run(
     grain: &Arc<Grain>,
-    seq: Seq,
+    (seq, exists): (Seq, bool),
     resident: &mut ResidentInstance,
     mut request: Request,
     mut effects: TurnEffects,
@@ -45,7 +45,7 @@ pub(in crate::activation) async fn run(
     grain.parts.metrics.turns.inc();
     let span = begin_span(grain, &mut request);
     let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
-    let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment.contract), recorder);
+    let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment.contract), recorder, !exists);
     let may_commit = request.may_commit();
     let admitted = match admit_soon(grain, &request).await {
         Ok(()) => translate(grain, request, &resident.deployment).await,
@@ -109,8 +109,16 @@ pub(super) async fn call(
     };
     let exact = contract.exact_args(method, args);
     let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
-    let host = calls.clone();
-    let answer = instance.call(host, grain.name.key.as_str(), &id, method, args).await;
+    let key = grain.name.key.as_str();
+    // Boxed, to keep the future of every turn small.
+    let failed = match calls.activates_apart {
+        true => Box::pin(activate(calls, instance, key, &id)).await,
+        false => None,
+    };
+    let answer = match failed {
+        Some(answer) => answer,
+        None => instance.call(calls.clone(), key, &id, method, args).await,
+    };
     let cause = cause(&answer);
     let end = match turn_end(answer) {
         Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
@@ -133,4 +141,21 @@ pub(super) async fn call(
         unheard::record(grain, method, &request, &end);
     }
     end
+}
+
+/// Has the guest create its state, by calling a method that cannot exist. Returns the answer if that has failed.
+async fn activate(
+    calls: &Arc<TurnCalls>,
+    instance: &mut Instance,
+    key: &str,
+    id: &str,
+) -> Option<Result<Answer, TurnFailure>> {
+    calls.set_activating(true);
+    let answer = instance.call(calls.clone(), key, id, "", b"[]").await;
+    calls.set_activating(false);
+    match &answer {
+        Ok(Err(fault)) if fault.kind == FaultKind::UnknownMethod => None,
+        Ok(Ok(_)) => None,
+        _ => Some(answer),
+    }
 }

@@ -50,6 +50,8 @@ pub(super) struct TurnCalls {
     replay: Option<Box<Mutex<Replay>>>,
     /// Whether this is a delivery that an earlier attempt has begun under the rules of edition 2.
     is_resumed: bool,
+    /// Whether the guest has to run `activate` in a call of its own, so that the record can tell its calls apart.
+    pub(super) activates_apart: bool,
     call_id: Option<CallId>,
     pub(super) callee_statuses: CalleeStatuses,
     pub(super) callee_traps: CalleeTraps,
@@ -63,11 +65,13 @@ pub(super) struct TurnCalls {
 }
 
 impl TurnCalls {
+    /// `is_new` is whether this turn would create the grain's state.
     pub(super) fn new(
         grain: &Arc<Grain>,
         seq: Seq,
         (request, contract): (&Request, &Contract),
         effects: Option<Box<Recorder>>,
+        is_new: bool,
     ) -> Arc<TurnCalls> {
         let replay = match &request.record {
             Some(record) => Some(Replay::new(record)),
@@ -89,6 +93,7 @@ impl TurnCalls {
                 // Not the id: a repeated call of a type without state has another one.
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
+            activates_apart: is_new && replay.is_some() && contract.undoes_failures(),
             replay: replay.map(|replay| Box::new(Mutex::new(replay))),
             is_resumed: request.caller == Caller::Effect && request.record.is_some(),
             call_id: request.once.map(|once| once.call),
@@ -99,6 +104,20 @@ impl TurnCalls {
             effects,
             config: OnceLock::new(),
         })
+    }
+
+    pub(super) fn set_activating(&self, is_activating: bool) {
+        if let Some(mut replay) = self.replay() {
+            replay.is_activating = is_activating;
+        }
+    }
+
+    /// Gives `activate` IDs of its own, so that the method gets the same ones whether or not `activate` has run before it.
+    fn in_phase(&self, seed: [u8; 16]) -> [u8; 16] {
+        match self.activates_apart && self.replay().is_some_and(|replay| replay.is_activating) {
+            true => seed.map(|byte| !byte),
+            false => seed,
+        }
     }
 
     /// The effects of the turn, once it has ended.
@@ -236,7 +255,7 @@ impl TurnCalls {
         let once = self.children().map(|mut children| {
             let fingerprint = revisions.current().contract.fingerprint(&target.method, &call.args);
             Once {
-                call: children.begin(grain.id(), fingerprint),
+                call: children.begin(grain.id(), self.in_phase(fingerprint)),
                 fingerprint,
                 client: client_of(self.grain.name.id()),
                 legacy: None,
@@ -309,7 +328,7 @@ impl TurnHost for TurnCalls {
     }
 
     fn call_id(&self) -> Option<CallId> {
-        self.call_id
+        self.call_id.map(|call| CallId(self.in_phase(call.0)))
     }
 
     fn caller(&self) -> Identity {

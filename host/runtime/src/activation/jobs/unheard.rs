@@ -6,6 +6,7 @@ use granary_core::activation::TurnEnd;
 use granary_core::identity::Identity;
 use granary_core::message::Request;
 use granary_core::reply_table::Outcome;
+use granary_core::system::{Aftermath, Verdict};
 use granary_wasm::LogLevel;
 
 use crate::activation::grain::Grain;
@@ -38,7 +39,11 @@ pub(super) fn record(grain: &Grain, method: &str, request: &Request, end: &TurnE
         TurnEnd::Undone(failure) => {
             metrics.deliveries_undone.inc();
             tracing::info!(grain = %grain.name, %method, %request, code = %failure.code, "a delivery was undone");
-            format!("`{method}` was undone: {failure}")
+            let next = match failure.aftermath.as_deref() {
+                Some(Aftermath::Undone(Verdict::Transient(_), _)) => "is retried until its time is up",
+                _ => "is not retried",
+            };
+            format!("`{method}` was undone, and {next}: {failure}")
         }
         TurnEnd::Done(Outcome::Value(_)) | TurnEnd::Refused(_) | TurnEnd::Failed(_) => return,
     };
