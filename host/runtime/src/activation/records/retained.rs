@@ -1,9 +1,9 @@
 //! Decides which log records stay in memory.
 //!
-//! A full buffer drops its oldest record. A grain that has more than a quarter of the buffer drops its own oldest
-//! instead, so that its output cannot erase the failures of other grains before anyone has read them.
+//! A full buffer drops its oldest record. While a grain has more than a quarter of the buffer, that grain's oldest is
+//! dropped instead, so that its output cannot erase the failures of other grains before anyone has read them.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use super::LogRecord;
 
@@ -21,6 +21,8 @@ pub(super) struct Retained {
     bytes: usize,
     /// Only the grains that have records.
     grains: HashMap<Name, OfGrain>,
+    /// The few grains that exceed their share.
+    heavy: BTreeSet<Name>,
 }
 
 #[derive(Debug, Default)]
@@ -32,16 +34,18 @@ struct OfGrain {
 impl Retained {
     /// `record` must have the highest number so far.
     pub(super) fn push(&mut self, record: LogRecord) {
-        let writer = name(&record);
+        let writer = (record.kind.clone(), record.key.clone());
         let of_grain = self.grains.entry(writer.clone()).or_default();
         of_grain.numbers.push_back(record.number);
         of_grain.bytes += record.bytes();
+        if of_grain.exceeds_share() {
+            self.heavy.insert(writer);
+        }
         self.bytes += record.bytes();
         self.records.insert(record.number, record);
         while self.records.len() > KEPT || self.bytes > KEPT_BYTES {
-            let heavy = self.grains.get(&writer).filter(|grain| grain.exceeds_share());
-            let own = heavy.and_then(|grain| grain.numbers.front());
-            let oldest = own.or_else(|| self.records.keys().next());
+            let of_heavy = self.heavy.iter().filter_map(|name| self.grains[name].numbers.front());
+            let oldest = of_heavy.min().or_else(|| self.records.keys().next());
             self.remove(*oldest.expect("a full buffer has a record"));
         }
     }
@@ -65,6 +69,9 @@ impl Retained {
         let of_grain = self.grains.get_mut(&name).expect("each record's grain is listed");
         of_grain.numbers.pop_front();
         of_grain.bytes -= bytes;
+        if !of_grain.exceeds_share() {
+            self.heavy.remove(&name);
+        }
         if of_grain.numbers.is_empty() {
             self.grains.remove(&name);
         } else if of_grain.numbers.capacity() > 4 * of_grain.numbers.len() {
@@ -77,8 +84,4 @@ impl OfGrain {
     fn exceeds_share(&self) -> bool {
         self.numbers.len() > KEPT / GRAIN_SHARE || self.bytes > KEPT_BYTES / GRAIN_SHARE
     }
-}
-
-fn name(record: &LogRecord) -> Name {
-    (record.kind.clone(), record.key.clone())
 }
