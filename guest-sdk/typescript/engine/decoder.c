@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "decoder.h"
+#include "hooks.h"
 #include "internals.h"
 
 // The result of a step that leaves a value to the fallback.
@@ -135,7 +136,7 @@ static bool decode_member(JSContext *ctx, const Plan *plan, JSValue value, JSVal
     if (JS_IsException(decoded)) return locate(ctx, within, JS_AtomToString(ctx, key)), false;
     if (omits_undefined && JS_IsUndefined(decoded)) JS_DeleteProperty(ctx, target, key, 0);
     else if (is_set && decoded == value) JS_FreeValue(ctx, decoded);
-    else JS_DefinePropertyValue(ctx, target, key, decoded, JS_PROP_C_W_E);
+    else granary_define(ctx, target, key, decoded);
     return true;
 }
 

@@ -8,6 +8,7 @@
 #include "heap.h"
 #include "hooks.h"
 #include "internals.h"
+#include "json.h"
 #include "utf8.h"
 
 #define EXPORT(name) __attribute__((export_name(name)))
@@ -135,6 +136,8 @@ static void end_turn(void) {
     result = (struct Result){0};
     granary_release(NULL);
     granary_turn = (struct Turn){0};
+    granary_release_strings(ctx);
+    granary_release_shapes(JS_GetRuntime(ctx));
     granary_collect_if_due();
 }
 

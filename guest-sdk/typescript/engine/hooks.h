@@ -19,3 +19,6 @@ JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t 
 
 // Reads a JSON string that has no escapes, from after its opening quote. For any other it returns `undefined`.
 JSValue granary_json_string(JSContext *ctx, const uint8_t **position);
+
+// Defines a property of a new plain object, like `JS_DefinePropertyValue`. Faster for many similar objects.
+int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value);

@@ -13,7 +13,14 @@
 // Free entries in the tables of atoms and shapes. A grain that outgrows a table gets a whole copy of its own.
 #define SPARE_ENTRIES 512
 
+// `granary_define` caches this many shapes, of up to this many properties, after this many calls in a turn.
+enum { CACHED_SHAPES = 256, CACHED_PROPERTIES = 32, UNCACHED_DEFINITIONS = 256 };
+
 static struct list_head frozen;
+static struct {
+    uint32_t definitions, count;
+    JSShape *shapes[CACHED_SHAPES];
+} cache;
 
 // Built-in functions are created on first use, which every grain would otherwise do for itself.
 static void instantiate_builtins(JSContext *ctx) {
@@ -45,6 +52,7 @@ static void grow_tables(JSContext *ctx) {
 void granary_freeze(JSContext *ctx) {
     JSRuntime *rt = ctx->rt;
     JS_SetGCThreshold(rt, SIZE_MAX);
+    granary_release_shapes(rt);
     instantiate_builtins(ctx);
     grow_tables(ctx);
     JS_RunGC(rt);
@@ -60,6 +68,29 @@ void granary_freeze(JSContext *ctx) {
         list_del(link);
         list_add_tail(link, &frozen);
     }
+}
+
+// QuickJS extends an unshared shape in place, so each object would build all shapes on the way to its final one again.
+// With a second reference they stay, and the next object finds them.
+int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value) {
+    JSObject *object = JS_VALUE_GET_OBJ(target);
+    if (find_own_property1(object, key)) return JS_DefinePropertyValue(ctx, target, key, value, JS_PROP_C_W_E);
+    JSShape *shape = object->shape;
+    bool is_cacheable = shape->is_hashed && JS_REF_COUNT(shape) == 1 && shape->prop_count < CACHED_PROPERTIES;
+    if (cache.definitions < UNCACHED_DEFINITIONS) cache.definitions++;
+    else if (is_cacheable && cache.count < CACHED_SHAPES) cache.shapes[cache.count++] = js_dup_shape(shape);
+    JSProperty *property = add_property(ctx, object, key, JS_PROP_C_W_E);
+    if (!property) return JS_FreeValue(ctx, value), -1;
+    property->u.value = value;
+    return true;
+}
+
+void granary_release_shapes(JSRuntime *rt) {
+    while (cache.count > 0) {
+        js_free_shape(rt, cache.shapes[--cache.count]);
+        cache.shapes[cache.count] = NULL;
+    }
+    cache.definitions = 0;
 }
 
 size_t granary_allocated(JSRuntime *rt) { return rt->malloc_state.malloc_size; }

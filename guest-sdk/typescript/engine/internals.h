@@ -6,6 +6,9 @@
 // Ends initialization. Everything that exists now becomes immortal, so that collections neither visit nor write it.
 void granary_freeze(JSContext *ctx);
 
+// Frees what `granary_define` has cached, which must not become part of a grain's state.
+void granary_release_shapes(JSRuntime *rt);
+
 // The bytes that the runtime has allocated.
 size_t granary_allocated(JSRuntime *rt);
 

@@ -4,6 +4,7 @@
 
 #include "dtoa.h"
 #include "hooks.h"
+#include "internals.h"
 #include "json.h"
 #include "utf8.h"
 
@@ -13,6 +14,43 @@
 
 // No script runs while the parser does, so nothing else sees this.
 static bool is_exact;
+
+// Large input repeats its keys and tags. Once a turn has read this many short strings, those that recur are shared.
+enum { UNSHARED_STRINGS = 256, SHORT_STRING = 24, RECENT_STRINGS = 128 };
+static struct {
+    uint32_t count;
+    // By hash. Zero, which is the integer 0, marks a free entry.
+    JSValue strings[RECENT_STRINGS];
+} recent;
+
+void granary_release_strings(JSContext *ctx) {
+    for (int i = 0; i < RECENT_STRINGS && recent.count == UNSHARED_STRINGS; i++) {
+        JS_FreeValue(ctx, recent.strings[i]);
+        recent.strings[i] = JS_MKVAL(JS_TAG_INT, 0);
+    }
+    recent.count = 0;
+}
+
+// The copying loop is volatile, or it would become `memory.copy`, which calls the host.
+static JSValue short_ascii(JSContext *ctx, const uint8_t *start, size_t length, uint32_t hash) {
+    JSValue *entry = recent.count == UNSHARED_STRINGS ? &recent.strings[hash % RECENT_STRINGS] : NULL;
+    if (!entry) recent.count++;
+    if (entry && JS_IsString(*entry)) {
+        Units known = granary_units(*entry);
+        size_t same = 0;
+        while (known.length == length && same < length && ((uint8_t *)known.at)[same] == start[same]) same++;
+        if (same == length && known.length == length) return JS_DupValue(ctx, *entry);
+    }
+    Units units = {.length = length};
+    JSValue string = granary_new_string(ctx, &units);
+    if (JS_IsException(string)) return string;
+    for (size_t i = 0; i < length; i++) ((volatile uint8_t *)units.at)[i] = start[i];
+    if (entry) {
+        JS_FreeValue(ctx, *entry);
+        *entry = JS_DupValue(ctx, string);
+    }
+    return string;
+}
 
 JSValue granary_parse_exactly(JSContext *ctx, JSValueConst text) {
     size_t length;
@@ -57,11 +95,14 @@ JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t 
 JSValue granary_json_string(JSContext *ctx, const uint8_t **position) {
     const uint8_t *start = *position, *end = start;
     uint8_t seen = 0;
-    while (*end != '"' && *end != '\\' && *end >= ' ') seen |= *end++;
+    uint32_t hash = 0;
+    for (; *end != '"' && *end != '\\' && *end >= ' '; end++) seen |= *end, hash = hash * 31 + *end;
     if (*end != '"') return JS_UNDEFINED;
     // A lone surrogate is invalid here, and so is left to QuickJS.
-    JSValue string = seen < 0x80 ? JS_NewStringLen(ctx, (const char *)start, end - start)
-                                 : granary_decode_utf8(ctx, start, end - start, true);
+    size_t length = end - start;
+    JSValue string = seen >= 0x80          ? granary_decode_utf8(ctx, start, length, true)
+                     : length > SHORT_STRING ? JS_NewStringLen(ctx, (const char *)start, length)
+                                             : short_ascii(ctx, start, length, hash);
     if (JS_IsString(string)) *position = end + 1;
     return string;
 }

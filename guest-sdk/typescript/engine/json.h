@@ -5,3 +5,6 @@
 
 // Like `JSON.parse`, but an integer that a number cannot hold exactly becomes a bigint.
 JSValue granary_parse_exactly(JSContext *ctx, JSValueConst text);
+
+// Frees the strings that the parser keeps for sharing, which must not become part of a grain's state.
+void granary_release_strings(JSContext *ctx);

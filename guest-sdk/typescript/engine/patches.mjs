@@ -49,6 +49,10 @@ export const PATCHES = [
   ],
   ['val = s->token.u.num.val;\n        if (pr) {', 'val = js_dup(s->token.u.num.val);\n        if (pr) {'],
   [
+    'JS_DefinePropertyValue(ctx, val, prop_name,\n                                                 prop_val, JS_PROP_C_W_E);',
+    'granary_define(ctx, val, prop_name, prop_val);',
+  ],
+  [
     'if (string_buffer_init(s->ctx, b, 48))\n        goto fail;\n\n    p = *pp;',
     `if (JS_IsString(s->token.u.str.str = granary_json_string(s->ctx, pp))) {
         s->token.val = TOK_STRING;
