@@ -33,7 +33,8 @@ pub(in crate::activation) struct Turn {
     pub(in crate::activation) seen: Lsn,
 }
 
-/// Runs a request. `seq` is the grain's last commit, and `exists` whether it has a state. Returns `effects` with those that the turn has added.
+/// Runs a request. `seq` is the grain's last commit, and `exists` whether it has a state. Returns `effects` with
+/// those that the turn has added.
 pub(in crate::activation) async fn run(
     grain: &Arc<Grain>,
     (seq, exists): (Seq, bool),
