@@ -2817,7 +2817,8 @@ pub mod exports {
                     fn describe() -> _rt::Vec<u8>;
                     /// Runs one method. `args` is a UTF-8 JSON array with one value per parameter, in the order of the description. The
                     /// result is one UTF-8 JSON value. On a grain's first call, the guest must initialize the state before it runs the
-                    /// method.
+                    /// method. A guest of edition 2 should do so for an unknown method too: the host calls the method with the empty name
+                    /// to tell the calls of the initialization from those of a message.
                     #[allow(async_fn_in_trait)]
                     fn call(
                         context: Context,
