@@ -88,8 +88,13 @@ export class Attempt {
     const named = calls.map((call) => ({ call, id: this.#reserve(call) }));
     const replies = named.map(({ call, id }) => {
       const known = this.record.calls.get(id);
-      const [isOfActivate, nested] = [this.isActivating, known?.nested ?? new CallRecord(this.record.isBackground)];
-      const made = known ?? { call, isWrite: isWrite(call), isOfActivate, nested };
+      const isOfActivate = this.isActivating;
+      const made = known ?? {
+        call,
+        isWrite: isWrite(call),
+        isOfActivate,
+        nested: new CallRecord(this.record.isBackground),
+      };
       const isNew = !known || known.isForgotten;
       if (made.isWrite && isNew && !isOfActivate) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
       if (made.isWrite && this.#stop) return this.#stop;
