@@ -178,6 +178,37 @@ fn a_delivery_that_has_compensated_is_not_continued() {
 }
 
 #[test]
+fn a_declined_call_is_not_repeated_while_its_refund_stands() {
+    let host = start();
+    set_mode(&host, "bank", "declines");
+    post(&host, "order/pay_or_refund", json!([]));
+    assert_eq!(until_dead(&host, "order")["code"], "guest_error");
+    set_mode(&host, "bank", "works");
+    granary(&host, &["dead-letters", "retry", "payer", "--all", "--repeat-failed"]).ok();
+    assert_eq!(until_dead(&host, "order")["code"], "partly_applied");
+    assert_eq!(
+        [journal(&host, "card"), journal(&host, "bank")],
+        [json!(["paid", "refunded"]), json!([])]
+    );
+}
+
+#[test]
+fn a_rollback_to_edition_1_repeats_no_call_of_activate() {
+    let host = start();
+    set_mode(&host, "bank", "traps");
+    post(&host, "member/relay", json!([]));
+    until_dead(&host, "member");
+    set_mode(&host, "bank", "works");
+    let deploy = Request::new("PUT", "/v1/modules/payer?allow_breaking=true");
+    host.client()
+        .send(&deploy.body(built::module_bytes("payer-1")))
+        .expect(201);
+    granary(&host, &["dead-letters", "retry", "payer", "--all"]).ok();
+    until_journal(&host, "member", json!(["relayed"]));
+    assert_eq!(journal(&host, "card"), json!(["paid"]));
+}
+
+#[test]
 fn dead_letters_and_pauses_of_a_deleted_type_can_be_removed() {
     let host = start();
     set_mode(&host, "bank", "declines");

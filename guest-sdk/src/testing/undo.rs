@@ -83,6 +83,8 @@ pub(super) struct Made {
     callee: GrainName,
     /// Whether the method's call took effect or may have, so that a retry must make it too.
     is_required: bool,
+    /// The same, for the calls of `activate` too.
+    has_effect: bool,
     /// The reply of a call that committed.
     reply: Option<Reply>,
     /// A failure that the turn handled before it made a call with an effect, such as a fallback. Retries get it again.
@@ -169,13 +171,15 @@ impl Attempt {
             return;
         };
         // A callee that was rolled back may itself have made calls that took effect.
-        let has_required = |record: &Record| record.values().any(|made| made.is_required);
-        let is_partial = catalog.known().records.get(key).is_some_and(has_required);
-        let was_required = self.record.get(key).is_some_and(|made| made.is_required);
+        let has_effects = |record: &Record| record.values().any(|made| made.has_effect);
+        let is_partial = catalog.known().records.get(key).is_some_and(has_effects);
+        let had_effect = self.record.get(key).is_some_and(|made| made.has_effect);
+        let has_effect = committed != Committed::No || is_partial || had_effect;
         let made = Made {
             name: name(request),
             callee: GrainName::from(&request.call),
-            is_required: !self.is_activating && (committed != Committed::No || is_partial || was_required),
+            is_required: has_effect && !self.is_activating,
+            has_effect,
             reply: (committed == Committed::Yes).then(|| reply.clone()),
             handled: None,
         };
@@ -209,7 +213,7 @@ impl Attempt {
         let (_, again) = after.iter().find(|(_, made)| changed.contains(&made.callee))?;
         let why = format!(
             "the method called {} after a failure ({cause}), so a retry could rely on an earlier call that it has \
-             reversed: pass the failure on without compensating, or handle it",
+             reversed: pass a failure on at once, make the calls concurrently, or handle it",
             again.name
         );
         Some(failure(PARTLY_APPLIED, &why))

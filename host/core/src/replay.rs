@@ -9,7 +9,8 @@
 //! 4. A call whose failure the guest has handled, and followed with a call that took effect, fails again and is not
 //!    sent. Otherwise a retry could pay through both the first choice and its fallback.
 //! 5. A turn that *compensates* is not retried: it has changed a grain before the failure that it passes on, and again
-//!    after it. A retry would get the first call's recorded reply, although the second may have reversed it.
+//!    after it. A retry would get the first call's recorded reply, although the second may have reversed it. Rule 4
+//!    covers its failed call, so that an operator's retry does not send it either.
 //! 6. Rules 3 and 5 leave out the calls of `activate`, which runs only until some turn has created the state.
 //!
 //! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
@@ -142,20 +143,16 @@ impl Replay {
         });
         let entry = &mut self.entries[index];
         entry.step = Some(self.step);
-        if let Some(handled) = &entry.call.handled {
-            let committed = match entry.call.state {
-                CallState::InDoubt(_) => Committed::Unknown,
-                _ => Committed::No,
-            };
-            return Step::Answer(Err(replayed(handled, committed)));
-        }
-        let since_ms = match &entry.call.state {
-            CallState::Open | CallState::Overflow => now_ms,
-            CallState::InDoubt(since_ms) => *since_ms,
+        let (since_ms, committed) = match &entry.call.state {
+            CallState::Open | CallState::Overflow => (now_ms, Committed::No),
+            CallState::InDoubt(since_ms) => (*since_ms, Committed::Unknown),
             CallState::Returned(Some(reply)) => return Step::Answer(Ok(reply.to_vec())),
             CallState::Returned(None) => return Step::Answer(Err(reply_not_kept())),
             CallState::Failed(failed) => return Step::Answer(Err(replayed(failed, Committed::Yes))),
         };
+        if let Some(handled) = &entry.call.handled {
+            return Step::Answer(Err(replayed(handled, committed)));
+        }
         // If the turn is cut off while it waits, the call stays in doubt.
         entry.before = Some(std::mem::replace(&mut entry.call.state, CallState::InDoubt(since_ms)));
         let record = CallRecord {
@@ -252,10 +249,11 @@ impl Replay {
             TurnEnd::Failed(failure) if self.is_last_transient => (failure, transient, false),
             TurnEnd::Failed(failure) => (failure, Verdict::Trap, false),
         };
-        let compensation = blamed.filter(|_| matches!(verdict, Verdict::Transient(_)));
-        let compensation = compensation.and_then(|step| self.compensation(step, &failure));
+        let compensation = blamed.and_then(|step| self.compensation(step, &failure));
         // Without the blame the failure counts as handled, so that an operator's retry does not send the call either.
         let blamed = blamed.filter(|_| compensation.is_none());
+        // A final failure keeps its own code, since the host does not retry it anyway.
+        let compensation = compensation.filter(|_| verdict != Verdict::Final);
         let (failure, verdict) = match self.stop.as_ref().or(compensation.as_ref()) {
             Some(why) => (
                 CallFailure::before(Code::PartlyApplied, why.clone()),
@@ -279,11 +277,11 @@ impl Replay {
         let made = self.entries.iter().filter(|it| it.is_required() && it.step.is_some());
         let (before, after): (Vec<&Entry>, Vec<&Entry>) = made.partition(|entry| entry.step <= Some(step));
         let changed: BTreeSet<&GrainName> = before.iter().map(|entry| &entry.call.callee).collect();
-        let again = after.iter().find(|entry| changed.contains(&entry.call.callee))?;
-        let RecordedCall { callee, method, .. } = &again.call;
+        let again = after.iter().find(|entry| changed.contains(&entry.call.callee));
+        let RecordedCall { callee, method, .. } = &again.filter(|_| Rule::StopCompensation.holds())?.call;
         Some(format!(
             "the method called `{method}` of `{callee}` after a failure, so a retry could rely on an earlier call that \
-             it has reversed: pass the failure on without compensating, or handle it. The failure: {failure}"
+             it has reversed: pass a failure on at once, make the calls concurrently, or handle it. The failure: {failure}"
         ))
     }
 
@@ -350,16 +348,20 @@ impl Replay {
     /// The next record. `blamed` is the step whose failure the guest has passed on.
     fn calls(&self, blamed: Option<u32>) -> Vec<RecordedCall> {
         let effects = self.entries.iter().filter(|entry| entry.has_effect());
-        let last_effect = effects.filter_map(|entry| entry.step).max();
+        let last_effect = effects.clone().filter_map(|entry| entry.step).max();
+        // Callees that have all returned errors may be called again together.
+        let successes = effects.filter(|entry| !matches!(entry.call.state, CallState::Failed(_)));
+        let last_success = successes.filter_map(|entry| entry.step).max();
         // A call without an effect is recorded so that it does not count as new when it precedes one that has one.
         let has_effects = self.entries.iter().any(Entry::has_effect);
         let mut calls = Vec::new();
         for entry in &self.entries {
             let is_repeated = entry.calls().any(|call| call.repeats > 0);
             if entry.has_effect() || is_repeated || (has_effects && (entry.is_matched || self.unmatched > 0)) {
-                let handled = match entry.step {
-                    Some(_) if entry.step == blamed => None,
-                    Some(_) if entry.step < last_effect && entry.failure.is_some() => entry.failure.clone(),
+                let handled = match (entry.step, &entry.call.state) {
+                    (Some(_), _) if entry.step == blamed => None,
+                    (Some(_), CallState::Failed(failed)) if entry.step < last_success => Some(failed.code_only()),
+                    (Some(_), _) if entry.step < last_effect && entry.failure.is_some() => entry.failure.clone(),
                     _ => entry.call.handled.clone(),
                 };
                 calls.push(RecordedCall {

@@ -50,10 +50,12 @@ export class CallRecord {
 
   /** The IDs of the method's calls that took effect or may have, at any depth. */
   required(): string[] {
-    const hasEffect = ({ isWrite, isInDoubt, isForgotten, reply, nested }: Made) =>
-      isWrite && !isForgotten && (reply !== undefined || isInDoubt || nested.required().length > 0);
     return [...this.calls].flatMap(([id, made]) => (hasEffect(made) && !made.isOfActivate ? [id] : []));
   }
+}
+
+function hasEffect({ isWrite, isInDoubt, isForgotten, reply, nested }: Made): boolean {
+  return isWrite && !isForgotten && (reply !== undefined || isInDoubt || [...nested.calls.values()].some(hasEffect));
 }
 
 export class Attempt {
@@ -167,7 +169,7 @@ export class Attempt {
     if (!again) return undefined;
     const message =
       `the method called ${nameOf(again.made.call)} after a failure (${cause}), so a retry could rely on an earlier ` +
-      'call that it has reversed: pass the failure on without compensating, or handle it';
+      'call that it has reversed: pass a failure on at once, make the calls concurrently, or handle it';
     return { code: 'partly_applied', message, verdict: 'partly_applied' };
   }
 

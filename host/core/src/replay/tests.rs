@@ -9,6 +9,8 @@ struct Attempts {
     record: CallRecord,
     /// The calls that have reached their callee and taken effect.
     paid: Vec<u8>,
+    /// The calls whose callee returns an error of its own.
+    declined: Vec<u8>,
 }
 
 type Call<'a> = &'a mut dyn FnMut(u8) -> Result<(), Code>;
@@ -29,6 +31,10 @@ impl Attempts {
                     down.remove(0);
                     Err(CallFailure::before(Code::MailboxFull, ""))
                 }
+                Step::Send(..) if self.declined.contains(&number) => Err(CallFailure {
+                    committed: Committed::Yes,
+                    ..CallFailure::before(Code::GuestError, "declined")
+                }),
                 Step::Send(..) => {
                     self.paid.push(number);
                     Ok(Vec::new())
@@ -117,6 +123,26 @@ fn a_turn_that_compensates_goes_on_only_if_an_operator_forces_the_failed_call() 
     attempts.record.calls.iter_mut().for_each(|call| call.handled = None);
     assert_eq!(attempts.run(&[], guest), None);
     assert_eq!(attempts.paid, [1, 11, 2]);
+}
+
+/// Runs `guest` with these calls declined, and then with none, as an operator's `--repeat-failed` does.
+fn repeated(declined: &[u8], guest: fn(Call<'_>) -> Result<(), Code>) -> (Option<Verdict>, Vec<u8>) {
+    let mut attempts = Attempts {
+        declined: declined.to_vec(),
+        ..Attempts::default()
+    };
+    assert_eq!(attempts.run(&[], guest), Some(Verdict::Final));
+    attempts.declined.clear();
+    attempts.record.repeat_failed();
+    (attempts.run(&[], guest), attempts.paid)
+}
+
+#[test]
+fn a_declined_call_is_not_repeated_after_its_refund_or_its_fallback() {
+    let refunding = |call: Call<'_>| call(1).and_then(|()| call(2).or_else(|code| call(11).and(Err(code))));
+    assert_eq!(repeated(&[2], refunding), (Some(Verdict::PartlyApplied), vec![1, 11]));
+    assert_eq!(repeated(&[1, 3], with_fallback), (None, vec![2, 3]));
+    assert_eq!(repeated(&[1, 2], with_fallback), (None, vec![1, 3]));
 }
 
 #[test]

@@ -45,7 +45,8 @@ pub struct RecordedCall {
     pub repeats: u32,
     /// What is known about it.
     pub state: CallState,
-    /// The failure that the turn has handled before it made another call with an effect, such as a fallback.
+    /// The failure that the turn has handled before it made another call with an effect, such as a fallback. If
+    /// `state` has that failure, this has only its code.
     pub handled: Option<Arc<RecordedError>>,
     /// Whether `activate` has made it. Another turn may create the state before the retry, which then omits the call.
     pub is_of_activate: bool,
@@ -135,6 +136,15 @@ impl RecordedCall {
 }
 
 impl RecordedError {
+    pub(crate) fn code_only(&self) -> Arc<RecordedError> {
+        Arc::new(RecordedError {
+            code: self.code.clone(),
+            detail: "".into(),
+            error: None,
+            status: None,
+        })
+    }
+
     fn bytes(&self) -> usize {
         self.detail.len() + self.error.as_ref().map_or(0, |error| error.len())
     }
@@ -151,12 +161,12 @@ impl CallRecord {
         self.calls.iter().any(RecordedCall::has_effect)
     }
 
-    /// Makes the next attempt call again those callees that returned an error. A forced one also makes the calls whose
+    /// Makes the next attempt call again those callees that returned an error. Only a forced one makes the calls whose
     /// failure was handled.
-    pub(super) fn repeat_failed(&mut self) {
+    pub(crate) fn repeat_failed(&mut self) {
         for call in &mut self.calls {
             call.handled.take_if(|_| self.is_forced);
-            if matches!(call.state, CallState::Failed(_)) {
+            if call.handled.is_none() && matches!(call.state, CallState::Failed(_)) {
                 (call.state, call.repeats) = (CallState::Open, call.repeats.saturating_add(1));
             }
         }

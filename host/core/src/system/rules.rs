@@ -27,6 +27,8 @@ pub(crate) enum Rule {
     MatchRecord,
     /// A call in doubt is not sent again once its callee's stored reply may have expired.
     ExpireDoubts,
+    /// No retry continues a turn that has compensated.
+    StopCompensation,
     /// A follower that doubts during a read reads again.
     ReadAgain,
     /// A follower reports the events that the history no longer has.

@@ -11,6 +11,15 @@ pub struct Payer {
 
 #[grain(name = "payer-1", edition = 1)]
 impl Payer {
+    /// A grain whose key starts with `member` charges `card`.
+    fn activate(ctx: &Context) -> Result<Self, String> {
+        if ctx.key().starts_with("member") {
+            let charged = ctx.run(Call::<()>::new("payer", "card", "charge", &("paid",)));
+            charged.map_err(|error| error.to_string())?;
+        }
+        Ok(Self::default())
+    }
+
     /// Charges `fee` and `bank`. Its error names no cause, like those of modules from earlier releases.
     pub fn relay(&mut self, ctx: &Context) -> Result<(), String> {
         self.journal.push("relayed".into());

@@ -1,7 +1,8 @@
 //! A seeded model of failing deliveries: a sender, a receiver, a relay that it calls, and an account that both charge.
 //!
 //! Calls are refused, trap, return errors and lose their replies, in outages of seconds to hours. Some turns derive their
-//! arguments from the clock. Stored replies expire, and an operator retries all dead letters days later.
+//! arguments from the clock, and some refund their first charge after a failure. Stored replies expire, and an operator
+//! retries all dead letters days later.
 
 mod world;
 
@@ -56,6 +57,7 @@ fn each_broken_rule_is_found() {
         Rule::FollowRecord,
         Rule::MatchRecord,
         Rule::ExpireDoubts,
+        Rule::StopCompensation,
     ] {
         BROKEN.set(Some(rule));
         assert!((0..200).any(|seed| run(seed).is_err()), "{rule:?}");

@@ -80,6 +80,11 @@ impl TurnCalls {
             }
             None => None,
         };
+        // After a rollback to edition 1, the recorded calls of `activate` must still get the same IDs.
+        let was_apart = request
+            .record
+            .iter()
+            .any(|it| it.calls.iter().any(|call| call.is_of_activate));
         Arc::new(TurnCalls {
             grain: grain.clone(),
             seq,
@@ -93,7 +98,7 @@ impl TurnCalls {
                 // Not the id: a repeated call of a type without state has another one.
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
-            activates_apart: is_new && replay.is_some() && contract.undoes_failures(),
+            activates_apart: is_new && replay.is_some() && (contract.undoes_failures() || was_apart),
             replay: replay.map(|replay| Box::new(Mutex::new(replay))),
             is_resumed: request.caller == Caller::Effect && request.record.is_some(),
             call_id: request.once.map(|once| once.call),

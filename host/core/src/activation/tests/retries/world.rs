@@ -55,6 +55,8 @@ pub(super) struct World {
     pub(super) done: Vec<u64>,
     /// How often the account has committed each charge of each message.
     charged: BTreeMap<(u64, u64), u32>,
+    /// The messages whose first charge the account has refunded, and their number of charges at that time.
+    refunded: BTreeMap<u64, usize>,
 }
 
 fn name(grain: usize) -> GrainName {
@@ -80,6 +82,7 @@ impl World {
             accepted: BTreeSet::new(),
             done: Vec::new(),
             charged: BTreeMap::new(),
+            refunded: BTreeMap::new(),
         }
     }
 
@@ -162,10 +165,15 @@ impl World {
         }
     }
 
-    /// No charge is made twice, a message that is done has made all, and a dead letter names those that it has made.
+    /// No charge is made twice or after a refund, a message that is done has made all, and a dead letter names those
+    /// that it has made.
     pub(super) fn check(&mut self) -> Result<(), String> {
         if let Some((charge, _)) = self.charged.iter().find(|(_, count)| **count > 1) {
             return Err(format!("{charge:?} was charged twice"));
+        }
+        let is_continued = |(id, count): &(&u64, &usize)| self.charges_of(**id) > **count || self.done.contains(id);
+        if let Some((id, _)) = self.refunded.iter().find(is_continued) {
+            return Err(format!("{id} has continued after its refund"));
         }
         let is_whole = |id: &u64| (0..CHARGES).all(|charge| self.charged.contains_key(&(*id, charge)));
         if BTreeSet::from_iter(&self.done).len() < self.done.len() || !self.done.iter().all(is_whole) {
@@ -182,6 +190,10 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn charges_of(&self, id: u64) -> usize {
+        self.charged.range((id, 0)..(id, CHARGES)).count()
     }
 
     fn happens(&mut self, percent: u64) -> bool {
@@ -256,7 +268,12 @@ impl World {
         };
         let failure = calls.iter().find_map(|&(callee, method)| {
             let request = call(method, id, noise);
-            self.call((&mut children, &mut replay), callee, request).err()
+            let failure = self.call((&mut children, &mut replay), callee, request).err()?;
+            if grain == RECEIVER && id % 8 == 3 && method != "charge 0" && self.refuses.is_none() {
+                // The guest passes on the first failure, whatever becomes of the refund.
+                drop(self.call((&mut children, &mut replay), ACCOUNT, call("refund", id, noise)));
+            }
+            Some(failure)
         });
         let cause = failure.as_ref().map(|failure| failure.code);
         let (error, message, status) = (Some(b"0".to_vec()), String::new(), None);
@@ -281,6 +298,9 @@ impl World {
         match (&end, grain) {
             (TurnEnd::Done(_), SENDER) => self.stage_message(id),
             (TurnEnd::Done(_), RECEIVER) => self.done.push(id),
+            (TurnEnd::Done(Outcome::Value(_)), ACCOUNT) if &**method == "refund" => {
+                self.refunded.insert(id, self.charges_of(id));
+            }
             (TurnEnd::Done(Outcome::Value(_)), ACCOUNT) => {
                 let charge = method.trim_start_matches("charge ").parse().unwrap();
                 *self.charged.entry((id, charge)).or_default() += 1;
