@@ -7,6 +7,8 @@
 #define GARBAGE_BYTES (4 << 10)
 // The growth at which QuickJS collects within a turn.
 #define TURN_GARBAGE_BYTES (256 << 10)
+// About what the values of one byte of JSON take in the heap.
+#define BYTES_PER_JSON_BYTE 8
 
 static JSRuntime *rt;
 // Allocated bytes: in the base image, and the least since the last collection.
@@ -40,4 +42,11 @@ void granary_collect_if_due(void) {
     size_t threshold;
     if (__builtin_add_overflow(live_bytes, allowance() + TURN_GARBAGE_BYTES, &threshold)) threshold = SIZE_MAX;
     JS_SetGCThreshold(rt, threshold);
+}
+
+void granary_expect_json(size_t length) {
+    // A small call leaves the threshold alone, so that an idle turn writes nothing.
+    if (length < TURN_GARBAGE_BYTES / BYTES_PER_JSON_BYTE) return;
+    uint64_t threshold = JS_GetGCThreshold(rt) + (uint64_t)length * BYTES_PER_JSON_BYTE;
+    JS_SetGCThreshold(rt, threshold < SIZE_MAX ? threshold : SIZE_MAX);
 }

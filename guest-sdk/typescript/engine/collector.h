@@ -14,3 +14,6 @@ bool granary_collect(void);
 
 // By how many bytes the heap has grown since its last collection. No more garbage than this can have been allocated.
 size_t granary_uncollected(void);
+
+// Postpones this turn's first collection until JSON of this length has been parsed, which makes no garbage.
+void granary_expect_json(size_t length);

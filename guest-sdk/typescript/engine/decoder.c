@@ -128,14 +128,14 @@ STEP(array) {
     return JS_DupValue(ctx, json);
 }
 
-// Decodes `value`, which it consumes, to a property of `target`. With `is_set`, that property already has the value.
-static bool decode_member(JSContext *ctx, const Plan *plan, JSValue value, JSValueConst within, JSValueConst target,
-    JSAtom key, bool is_set, bool omits_undefined) {
+// Decodes `value` to a property of `target`. With `is_set`, that property already has the value.
+static bool decode_member(JSContext *ctx, const Plan *plan, JSValueConst value, JSValueConst within,
+    JSValueConst target, JSAtom key, bool is_set, bool omits_undefined) {
     JSValue decoded = granary_decode(ctx, plan, value, within);
-    JS_FreeValue(ctx, value);
     if (JS_IsException(decoded)) return locate(ctx, within, JS_AtomToString(ctx, key)), false;
     if (omits_undefined && JS_IsUndefined(decoded)) JS_DeleteProperty(ctx, target, key, 0);
     else if (is_set && decoded == value) JS_FreeValue(ctx, decoded);
+    else if (is_set) JS_DefinePropertyValue(ctx, target, key, decoded, JS_PROP_C_W_E);
     else granary_define(ctx, target, key, decoded);
     return true;
 }
@@ -145,45 +145,43 @@ static bool is_required(const Plan *plan, uint32_t index) {
 }
 
 // Whether an object has only declared properties, in their order, and all required ones.
-static bool is_as_declared(const Plan *plan, const JSPropertyEnum *own, uint32_t count) {
+static bool is_as_declared(const Plan *plan, JSValueConst json) {
     uint32_t matched = 0;
     for (uint32_t i = 0; i < plan->part_count; i++) {
-        if (matched < count && own[matched].atom == plan->keys[i]) matched++;
+        if (granary_member(json, matched).key == plan->keys[i]) matched++;
         else if (is_required(plan, i)) return false;
     }
-    return matched == count;
+    return matched == granary_key_count(json);
 }
 
 STEP(object) {
-    JSPropertyEnum *own;
-    uint32_t count;
     if (!is_record(json)) return UNRECOGNIZED;
-    if (JS_GetOwnPropertyNames(ctx, &own, &count, json, JS_GPN_STRING_MASK)) return JS_EXCEPTION;
-    bool is_in_place = is_as_declared(plan, own, count), is_valid = true;
+    bool is_in_place = is_as_declared(plan, json), is_valid = true;
     JSValue target = is_in_place ? JS_DupValue(ctx, json) : JS_NewObject(ctx);
-    for (uint32_t i = 0, next = 0; i < plan->part_count && is_valid; i++) {
-        JSAtom key = plan->keys[i];
-        bool is_own = is_in_place ? next < count && own[next].atom == key : JS_GetOwnProperty(ctx, NULL, json, key) > 0;
-        next += is_own;
-        if (!is_own && !is_required(plan, i)) continue;
-        JSValue value = is_own ? JS_GetProperty(ctx, json, key) : JS_UNDEFINED;
-        is_valid = decode_member(ctx, plan->parts[i], value, within, target, key, is_in_place, true);
+    for (uint32_t i = 0; i < plan->part_count && is_valid; i++) {
+        JSValueConst value = granary_own(json, plan->keys[i]);
+        if (JS_IsUninitialized(value) && !is_required(plan, i)) continue;
+        if (JS_IsUninitialized(value)) value = JS_UNDEFINED;
+        is_valid = decode_member(ctx, plan->parts[i], value, within, target, plan->keys[i], is_in_place, true);
     }
-    JS_FreePropertyEnum(ctx, own, count);
     return is_valid ? target : (JS_FreeValue(ctx, target), JS_EXCEPTION);
 }
 
 STEP(record) {
-    JSPropertyEnum *own;
-    uint32_t count;
     if (!is_record(json)) return UNRECOGNIZED;
-    if (JS_GetOwnPropertyNames(ctx, &own, &count, json, JS_GPN_STRING_MASK)) return JS_EXCEPTION;
+    // Indexes are enumerated first, and the mismatch to report is the first in that order.
+    JSPropertyEnum *sorted = NULL;
+    uint32_t count = granary_key_count(json);
+    if (granary_has_index(json) && JS_GetOwnPropertyNames(ctx, &sorted, &count, json, JS_GPN_STRING_MASK)) {
+        return JS_EXCEPTION;
+    }
     bool is_valid = true;
     for (uint32_t i = 0; i < count && is_valid; i++) {
-        JSValue value = JS_GetProperty(ctx, json, own[i].atom);
-        is_valid = decode_member(ctx, plan->parts[0], value, within, json, own[i].atom, true, false);
+        Member member = sorted ? (Member){sorted[i].atom, granary_own(json, sorted[i].atom)} : granary_member(json, i);
+        if (member.key == JS_ATOM_NULL) continue;
+        is_valid = decode_member(ctx, plan->parts[0], member.value, within, json, member.key, true, false);
     }
-    JS_FreePropertyEnum(ctx, own, count);
+    if (sorted) JS_FreePropertyEnum(ctx, sorted, count);
     return is_valid ? JS_DupValue(ctx, json) : JS_EXCEPTION;
 }
 

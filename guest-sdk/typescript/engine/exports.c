@@ -151,6 +151,7 @@ HANDLER(describe, void) { return &run(DESCRIBE, 0, NULL)->value; }
 HANDLER(call, char *key, size_t key_length, char *id, size_t id_length, char *method, size_t method_length, char *args,
     size_t args_length) {
     begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
+    granary_expect_json(args_length);
     JSValue values[] = {JS_NewStringLen(ctx, method, method_length), from_json(args, args_length)};
     return run(CALL, 2, values);
 }

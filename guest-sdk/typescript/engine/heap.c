@@ -22,8 +22,8 @@
 #include "heap.h"
 #include "hooks.h"
 
-enum { IN_USE = 1, PREVIOUS_FREE = 2, FLAGS = 7 };
-enum { HEADER = 4, SMALLEST = 16, WASM_PAGE = 65536 };
+enum { IN_USE = 1, PREVIOUS_FREE = 2, FLAGS = GRANARY_CHUNK_FLAGS };
+enum { HEADER = sizeof(uint32_t), SMALLEST = 16, WASM_PAGE = 65536 };
 // Below this size each bin holds one size. Above it there are four bins for each power of two.
 enum { EXACT_SIZES = 512, BINS = 160 };
 // Up to this length a loop is faster than `memory.fill`, which calls the host.
@@ -233,7 +233,7 @@ void *realloc(void *block, size_t length) {
     return resized;
 }
 
-size_t malloc_usable_size(void *block) { return block ? size_of(chunk_of(block)) - HEADER : 0; }
+size_t malloc_usable_size(void *block) { return block ? granary_block_size(block) : 0; }
 
 void granary_seal_heap(void) {
     heap.sealed_top = heap.top;

@@ -21,4 +21,5 @@ JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t 
 JSValue granary_json_string(JSContext *ctx, const uint8_t **position);
 
 // Defines a property of a new plain object, like `JS_DefinePropertyValue`. Faster for many similar objects.
+// The caller must hold a reference to `key`.
 int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value);

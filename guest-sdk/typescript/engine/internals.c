@@ -3,18 +3,21 @@
 // Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
 // grain's allocations together. The macro has no other effect.
 #define __SANITIZE_ADDRESS__ 1
+#include "heap.h"
 #include "hooks.h"
+#include "internals.h"
 #include "padding.h"
+#include "utf8.h"
 #define __builtin_frame_address(level) GRANARY_PADDING()
 #include "quickjs-patched.c"
-
-#include "internals.h"
 
 // Free entries in the tables of atoms and shapes. A grain that outgrows a table gets a whole copy of its own.
 #define SPARE_ENTRIES 512
 
 // `granary_define` caches this many shapes, of up to this many properties, after this many calls in a turn.
 enum { CACHED_SHAPES = 256, CACHED_PROPERTIES = 32, UNCACHED_DEFINITIONS = 256 };
+// An object with this many properties is a table, whose shape no other object will have.
+enum { TABLE_PROPERTIES = 256 };
 
 static struct list_head frozen;
 static struct {
@@ -74,7 +77,14 @@ void granary_freeze(JSContext *ctx) {
 // With a second reference they stay, and the next object finds them.
 int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue value) {
     JSObject *object = JS_VALUE_GET_OBJ(target);
-    if (find_own_property1(object, key)) return JS_DefinePropertyValue(ctx, target, key, value, JS_PROP_C_W_E);
+    // A name to which only the caller refers is in no shape, which saves a cache miss in a large one.
+    bool is_new = !__JS_AtomIsConst(key) && JS_REF_COUNT(ctx->rt->atom_array[key]) == 1;
+    if (!is_new && find_own_property1(object, key)) {
+        return JS_DefinePropertyValue(ctx, target, key, value, JS_PROP_C_W_E);
+    }
+    if (object->shape->prop_count == TABLE_PROPERTIES && js_shape_prepare_update(ctx, object, NULL)) {
+        return JS_FreeValue(ctx, value), -1;
+    }
     JSShape *shape = object->shape;
     bool is_cacheable = shape->is_hashed && JS_REF_COUNT(shape) == 1 && shape->prop_count < CACHED_PROPERTIES;
     if (cache.definitions < UNCACHED_DEFINITIONS) cache.definitions++;
@@ -83,6 +93,28 @@ int granary_define(JSContext *ctx, JSValueConst target, JSAtom key, JSValue valu
     if (!property) return JS_FreeValue(ctx, value), -1;
     property->u.value = value;
     return true;
+}
+
+uint32_t granary_key_count(JSValueConst object) { return JS_VALUE_GET_OBJ(object)->shape->prop_count; }
+
+bool granary_has_index(JSValueConst object) {
+    JSShape *shape = JS_VALUE_GET_OBJ(object)->shape;
+    JSAtom bits = 0;
+    for (uint32_t i = 0; i < shape->prop_count; i++) bits |= get_shape_prop(shape)[i].atom;
+    return __JS_AtomIsTaggedInt(bits);
+}
+
+Member granary_member(JSValueConst value, uint32_t position) {
+    JSObject *object = JS_VALUE_GET_OBJ(value);
+    JSShapeProperty *property = get_shape_prop(object->shape) + position;
+    bool is_data = position < object->shape->prop_count && !(property->flags & JS_PROP_TMASK);
+    return is_data ? (Member){property->atom, object->prop[position].u.value} : (Member){JS_ATOM_NULL, JS_UNDEFINED};
+}
+
+JSValueConst granary_own(JSValueConst object, JSAtom key) {
+    JSProperty *slot;
+    JSShapeProperty *property = find_own_property(&slot, JS_VALUE_GET_OBJ(object), key);
+    return property && !(property->flags & JS_PROP_TMASK) ? slot->u.value : JS_UNINITIALIZED;
 }
 
 void granary_release_shapes(JSRuntime *rt) {

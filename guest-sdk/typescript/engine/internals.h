@@ -9,6 +9,19 @@ void granary_freeze(JSContext *ctx);
 // Frees what `granary_define` has cached, which must not become part of a grain's state.
 void granary_release_shapes(JSRuntime *rt);
 
+// The own data properties of a parsed object, without the lookups and copies of the public API. No reference is added.
+typedef struct {
+    JSAtom key;
+    JSValueConst value;
+} Member;
+uint32_t granary_key_count(JSValueConst object);
+// Whether a key is an integer below 2^31.
+bool granary_has_index(JSValueConst object);
+// In the order of their creation. The key is `JS_ATOM_NULL` for a deleted property, and beyond the count.
+Member granary_member(JSValueConst object, uint32_t position);
+// `JS_UNINITIALIZED` if there is none.
+JSValueConst granary_own(JSValueConst object, JSAtom key);
+
 // The bytes that the runtime has allocated.
 size_t granary_allocated(JSRuntime *rt);
 

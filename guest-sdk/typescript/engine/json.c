@@ -17,8 +17,10 @@ static bool is_exact;
 
 // Large input repeats its keys and tags. Once a turn has read this many short strings, those that recur are shared.
 enum { UNSHARED_STRINGS = 256, SHORT_STRING = 24, RECENT_STRINGS = 128 };
+// After this many strings in a row that did not recur, as in a table, only a sample is looked up until one does.
+enum { MISSES_BEFORE_SAMPLING = 256, SAMPLE_INTERVAL = 17 };
 static struct {
-    uint32_t count;
+    uint32_t count, misses;
     // By hash. Zero, which is the integer 0, marks a free entry.
     JSValue strings[RECENT_STRINGS];
 } recent;
@@ -28,22 +30,25 @@ void granary_release_strings(JSContext *ctx) {
         JS_FreeValue(ctx, recent.strings[i]);
         recent.strings[i] = JS_MKVAL(JS_TAG_INT, 0);
     }
-    recent.count = 0;
+    recent.count = recent.misses = 0;
 }
 
-// The copying loop is volatile, or it would become `memory.copy`, which calls the host.
-static JSValue short_ascii(JSContext *ctx, const uint8_t *start, size_t length, uint32_t hash) {
+static JSValue short_ascii(JSContext *ctx, const uint8_t *start, size_t length) {
+    // Any hash is correct, and these bytes tell most keys and tags apart.
+    uint32_t hash = length ? ((length * 31 + start[0]) * 31 + start[length / 2]) * 31 + start[length - 1] : 0;
     JSValue *entry = recent.count == UNSHARED_STRINGS ? &recent.strings[hash % RECENT_STRINGS] : NULL;
     if (!entry) recent.count++;
+    else if (++recent.misses > MISSES_BEFORE_SAMPLING && recent.misses % SAMPLE_INTERVAL) entry = NULL;
     if (entry && JS_IsString(*entry)) {
         Units known = granary_units(*entry);
         size_t same = 0;
         while (known.length == length && same < length && ((uint8_t *)known.at)[same] == start[same]) same++;
-        if (same == length && known.length == length) return JS_DupValue(ctx, *entry);
+        if (same == length && known.length == length) return recent.misses = 0, JS_DupValue(ctx, *entry);
     }
     Units units = {.length = length};
     JSValue string = granary_new_string(ctx, &units);
     if (JS_IsException(string)) return string;
+    // Volatile, or the loop would become `memory.copy`, which calls the host.
     for (size_t i = 0; i < length; i++) ((volatile uint8_t *)units.at)[i] = start[i];
     if (entry) {
         JS_FreeValue(ctx, *entry);
@@ -95,14 +100,13 @@ JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t 
 JSValue granary_json_string(JSContext *ctx, const uint8_t **position) {
     const uint8_t *start = *position, *end = start;
     uint8_t seen = 0;
-    uint32_t hash = 0;
-    for (; *end != '"' && *end != '\\' && *end >= ' '; end++) seen |= *end, hash = hash * 31 + *end;
+    for (; *end != '"' && *end != '\\' && *end >= ' '; end++) seen |= *end;
     if (*end != '"') return JS_UNDEFINED;
     // A lone surrogate is invalid here, and so is left to QuickJS.
     size_t length = end - start;
     JSValue string = seen >= 0x80          ? granary_decode_utf8(ctx, start, length, true)
                      : length > SHORT_STRING ? JS_NewStringLen(ctx, (const char *)start, length)
-                                             : short_ascii(ctx, start, length, hash);
+                                             : short_ascii(ctx, start, length);
     if (JS_IsString(string)) *position = end + 1;
     return string;
 }

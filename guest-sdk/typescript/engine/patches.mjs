@@ -1,4 +1,4 @@
-// The changes that the build makes to its copy of quickjs.c. They only call what hooks.h declares.
+// The changes that the build makes to its copy of quickjs.c. They call what hooks.h, heap.h and utf8.h declare.
 
 /**
  * The allocations that may collect garbage. At each of them all objects can be marked, and the code holds no pointer
@@ -32,9 +32,48 @@ const COLLECTING = [
   ['return ', 'js_realloc_rt(ctx->rt, ptr, size)'],
 ];
 
+/** Calls through QuickJS's table of allocator functions, which are slow in WebAssembly, and the direct ones. */
+const DIRECT = [
+  ['static no_inline void *arena_malloc_large(', 'static inline void *arena_malloc_large('],
+  ['b = rt->mf.js_malloc(rt->malloc_state.opaque,', 'b = malloc('],
+  ['nb = rt->mf.js_realloc(rt->malloc_state.opaque, b,', 'nb = realloc(b,'],
+  ['rt->mf.js_free(rt->malloc_state.opaque, b);', 'free(b);'],
+  ['rt->mf.js_malloc_usable_size(b);', 'granary_block_size(b);'],
+];
+
+/** Fewer cache misses in the table of property names, for objects with many keys. */
+const ATOMS = [
+  ['#define JS_ATOM_COUNT_RESIZE(n) ((n) * 2)', '#define JS_ATOM_COUNT_RESIZE(n) (n)'],
+  // Rehashes in the order of the array, which is mostly that of the heap. Symbols are not in the table.
+  [
+    `for(i = 0; i < rt->atom_hash_size; i++) {
+        h = rt->atom_hash[i];
+        while (h != 0) {
+            p = rt->atom_array[h];
+            hash_next1 = p->hash_next;`,
+    `for(i = 0; i < rt->atom_size; i++) {
+        p = rt->atom_array[h = i];
+        if (!atom_is_free(p) && p->atom_type != JS_ATOM_TYPE_SYMBOL) {
+            hash_next1 = 0;`,
+  ],
+  // Frees the newest first, which are at the heads of their chains.
+  [
+    'for(i = 0; i < sh->prop_count; i++) {\n        JS_FreeAtomRT(rt, pr->atom);\n        pr++;',
+    'for(i = sh->prop_count; i > 0; i--) {\n        JS_FreeAtomRT(rt, pr[i - 1].atom);',
+  ],
+];
+
 /** Each text, which must occur exactly once, and its replacement. */
 export const PATCHES = [
   ...COLLECTING.map(([before, call]) => [`${before}${call};`, `${before}GRANARY_COLLECTING(${call});`]),
+  ...DIRECT,
+  ...ATOMS,
+  [
+    'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',
+    `if (len >= 64) count = granary_utf8_length(granary_units(val)) - len;
+        else for (pos = 0; pos < len; pos++) {
+            count += src[pos] >> 7;`,
+  ],
   // The other branch takes the shape off the collector's list while it allocates.
   [
     'if (new_hash_size != (sh->prop_hash_mask + 1)) {',
@@ -51,6 +90,33 @@ export const PATCHES = [
   [
     'JS_DefinePropertyValue(ctx, val, prop_name,\n                                                 prop_val, JS_PROP_C_W_E);',
     'granary_define(ctx, val, prop_name, prop_val);',
+  ],
+  // Half of all tokens are punctuation, which needs no call. With no space before it, its line and column stay.
+  [
+    'static JSValue json_parse_value(JSParseState *s, JSONParseRecord *pr)\n{',
+    `static inline __attribute__((always_inline)) int json_next_token_inline(JSParseState *s) {
+        uint8_t c = *s->buf_ptr;
+        if (c != ':' && c != ',' && (c | 0x20) != '{' && (c | 0x20) != '}') return json_next_token(s);
+        if (s->token.val < 0) json_free_token(s, &s->token);
+        s->token.val = c;
+        s->token.ptr = s->last_ptr = s->buf_ptr++;
+        return 0;
+    }
+    static JSValue json_parse_value(JSParseState *s, JSONParseRecord *pr)
+    {
+    #define json_next_token json_next_token_inline`,
+  ],
+  [
+    'static JSValue JS_ParseJSON_internal(JSContext *ctx, const char *buf, size_t buf_len,',
+    '#undef json_next_token\nstatic JSValue JS_ParseJSON_internal(JSContext *ctx, const char *buf, size_t buf_len,',
+  ],
+  [
+    'prop_name = JS_ValueToAtom(ctx, s->token.u.str.str);\n                        if',
+    'prop_name = JS_NewAtomStr(ctx, JS_VALUE_GET_STRING(js_dup(s->token.u.str.str)));\n                        if',
+  ],
+  [
+    'goto fail;\n                    ret = JS_DefinePropertyValueUint32(ctx, val, idx, el, JS_PROP_C_W_E);',
+    'goto fail;\n                    ret = add_fast_array_element(ctx, JS_VALUE_GET_OBJ(val), el, 0);',
   ],
   [
     'if (string_buffer_init(s->ctx, b, 48))\n        goto fail;\n\n    p = *pp;',

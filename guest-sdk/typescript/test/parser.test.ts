@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TestHost } from 'granary-sdk/testing';
 import type { Parser } from './guests/parser.ts';
-import { edit } from './guests/rows.ts';
+import { accepted, edit } from './guests/rows.ts';
 import { build, source } from './project.ts';
 
 const modules = build({ 'parser.ts': source('test/guests/parser.ts'), 'rows.ts': source('test/guests/rows.ts') }, '2');
@@ -45,4 +45,23 @@ test('values that share strings and shapes are those of Node.js, and change inde
     await parser.parse(text);
     assert.equal(await parser.edit(), edit(JSON.parse(text)), `seed ${seed}`);
   }
+});
+
+test('tables with thousands of keys, some of them repeated, are those of Node.js', async () => {
+  const parser = new TestHost(modules).grain<Parser>('parser', 'a');
+  const table = (keys: number, period: number) =>
+    `{${Array.from({ length: keys }, (_, i) => `"${i % 50 ? 'k' : ''}${i % period}":${i % 7 ? i : `"k${i + 1}"`}`)}}`;
+  for (const keys of [255, 256, 257, 5000]) {
+    const text = `[${[table(keys, keys), table(keys, keys), table(keys, 254), table(keys, 3000)]}]`;
+    await parser.parse(text);
+    assert.equal(await parser.edit(), edit(JSON.parse(text)), `${keys} keys`);
+  }
+});
+
+test('a text with one character changed is accepted if Node.js accepts it', async () => {
+  const valid = '[{"a":1,"b":[true,"c",{}],\n "d" : [ ]},[[2.5]],"e"]';
+  const texts = [...valid].flatMap((_, at) =>
+    ['', ...':,{}[]"0 \n;\0'].flatMap((put) => [0, 1].map((cut) => valid.slice(0, at) + put + valid.slice(at + cut))),
+  );
+  assert.deepEqual(await new TestHost(modules).grain<Parser>('parser', 'a').accepted(texts), accepted(texts));
 });

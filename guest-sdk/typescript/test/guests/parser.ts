@@ -1,7 +1,7 @@
 // Parses JSON in one turn, and changes the result in the next.
 
 import { grain } from 'granary-sdk';
-import { edit, type Row } from './rows.ts';
+import { accepted, edit, type Row } from './rows.ts';
 
 @grain
 export class Parser {
@@ -9,6 +9,11 @@ export class Parser {
 
   parse(text: string): void {
     this.rows = JSON.parse(text);
+  }
+
+  /** The positions of the texts that `JSON.parse` accepts. */
+  accepted(texts: string[]): number[] {
+    return accepted(texts);
   }
 
   edit(): string {

@@ -11,3 +11,15 @@ export function edit(rows: Row[]): string {
   }
   return JSON.stringify(rows);
 }
+
+export function accepted(texts: string[]): number[] {
+  return texts.flatMap((text, index) => {
+    try {
+      JSON.parse(text);
+      return index;
+    } catch (error) {
+      if (error instanceof SyntaxError) return [];
+      throw error;
+    }
+  });
+}
