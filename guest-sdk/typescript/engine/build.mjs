@@ -80,11 +80,11 @@ function build(engine) {
     const patched = patch(fs.readFileSync(path.join(quickjs, 'quickjs.c'), 'utf8'));
     fs.writeFileSync(path.join(scratch, 'quickjs-patched.c'), patched);
     const includes = ['-I', quickjs, '-I', scratch];
+    const headers = fs.readdirSync(here).filter((name) => name.endsWith('.h'));
     const objects = [...QUICKJS_SOURCES, ...OWN_SOURCES].map((source) => {
       const isOwn = OWN_SOURCES.includes(source);
       const file = path.join(isOwn ? here : quickjs, source);
-      const headers = [...fs.readFileSync(file, 'utf8').matchAll(/#include "(\w+\.h)"/g)].map((match) => `${match[1]}`);
-      const inputs = isOwn ? [source, ...headers.filter((header) => fs.existsSync(path.join(here, header)))] : [];
+      const inputs = isOwn ? [source, ...headers.sort()] : [];
       const hash = digest(inputs, source === 'internals.c' ? PATCHES : source);
       const object = path.join(cache, `${path.parse(source).name}-${hash}.o`);
       if (!fs.existsSync(object)) {
