@@ -178,6 +178,15 @@ fn a_delivery_that_has_compensated_is_not_continued() {
 }
 
 #[test]
+fn a_refund_of_a_callees_call_counts_as_compensation() {
+    let host = start();
+    set_mode(&host, "bank", "traps");
+    post(&host, "order/relay_or_refund", json!([]));
+    assert_eq!(until_dead(&host, "order")["code"], "partly_applied");
+    assert_eq!(journal(&host, "fee"), json!(["paid", "refunded"]));
+}
+
+#[test]
 fn a_declined_call_is_not_repeated_while_its_refund_stands() {
     let host = start();
     set_mode(&host, "bank", "declines");

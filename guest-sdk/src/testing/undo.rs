@@ -80,7 +80,8 @@ pub(super) type Record = BTreeMap<String, Made>;
 pub(super) struct Made {
     /// The callee and the method, for messages.
     name: String,
-    callee: GrainName,
+    /// The callee, and if it was rolled back, the grains that it has called.
+    callees: BTreeSet<GrainName>,
     /// Whether the method's call took effect or may have, so that a retry must make it too.
     is_required: bool,
     /// The same, for the calls of `activate` too.
@@ -97,7 +98,7 @@ pub(super) struct Attempt {
     record: Record,
     /// Whether `activate` is running. A retry need not make its calls, since another turn may have created the state.
     pub(super) is_activating: bool,
-    /// The keys of required calls that this attempt has yet to make.
+    /// The keys of the calls with an effect that this attempt has not made.
     missing: BTreeSet<String>,
     /// Why this attempt can no longer commit.
     divergence: Option<Failure>,
@@ -113,9 +114,9 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub(super) fn new(record: Record) -> Self {
-        let required = record.iter().filter(|(_, made)| made.is_required);
+        let effects = record.iter().filter(|(_, made)| made.has_effect);
         Self {
-            missing: required.map(|(key, _)| key.clone()).collect(),
+            missing: effects.map(|(key, _)| key.clone()).collect(),
             record,
             is_activating: false,
             divergence: None,
@@ -137,7 +138,7 @@ impl Attempt {
                 request.tracking.preset = made.handled.clone().map(Err).or_else(|| made.reply.clone());
                 continue;
             }
-            if self.divergence.is_none() && !self.is_activating {
+            if self.divergence.is_none() {
                 self.divergence = self.partly_applied(&format!("called {} first", name(request)));
             }
             request.tracking.preset = self.divergence.clone().map(Err);
@@ -171,13 +172,17 @@ impl Attempt {
             return;
         };
         // A callee that was rolled back may itself have made calls that took effect.
-        let has_effects = |record: &Record| record.values().any(|made| made.has_effect);
-        let is_partial = catalog.known().records.get(key).is_some_and(has_effects);
+        let nested = catalog.known().records.get(key).cloned();
+        let nested = nested.filter(|record| committed != Committed::Yes && record.values().any(|made| made.has_effect));
+        let is_partial = nested.is_some();
+        let nested = nested.into_iter().flat_map(Record::into_values);
+        let mut callees: BTreeSet<_> = nested.flat_map(|made| made.callees).collect();
+        callees.insert(GrainName::from(&request.call));
         let had_effect = self.record.get(key).is_some_and(|made| made.has_effect);
         let has_effect = committed != Committed::No || is_partial || had_effect;
         let made = Made {
             name: name(request),
-            callee: GrainName::from(&request.call),
+            callees,
             is_required: has_effect && !self.is_activating,
             has_effect,
             reply: (committed == Committed::Yes).then(|| reply.clone()),
@@ -189,7 +194,7 @@ impl Attempt {
     /// The record for the next attempt. `cause` is the code of the failure that the turn has passed on.
     pub(super) fn into_record(mut self, cause: Option<&str>) -> Record {
         let blamed = cause.and_then(|code| self.failed_in.get(code));
-        let has_effect = |key| self.record.get(key).is_some_and(|made: &Made| made.is_required);
+        let has_effect = |key| self.record.get(key).is_some_and(|made: &Made| made.has_effect);
         let effects = self.steps.iter().filter(|(key, _)| has_effect(*key));
         let last_effect = effects.map(|(_, (step, _))| *step).max();
         for (key, (step, failure)) in self.steps {
@@ -207,10 +212,10 @@ impl Attempt {
         let blamed = self.failed_in.get(cause)?;
         let made = self.steps.iter();
         let made = made.filter_map(|(key, (step, _))| Some((step, self.record.get(key)?)));
-        let required = made.filter(|(_, made)| made.is_required);
-        let (before, after): (Vec<_>, Vec<_>) = required.partition(|(step, _)| *step <= blamed);
-        let changed: BTreeSet<_> = before.iter().map(|(_, made)| &made.callee).collect();
-        let (_, again) = after.iter().find(|(_, made)| changed.contains(&made.callee))?;
+        let effects = made.filter(|(_, made)| made.has_effect);
+        let (before, after): (Vec<_>, Vec<_>) = effects.partition(|(step, _)| *step <= blamed);
+        let changed: BTreeSet<_> = before.iter().flat_map(|(_, made)| made.callees.clone()).collect();
+        let (_, again) = after.iter().find(|(_, made)| !changed.is_disjoint(&made.callees))?;
         let why = format!(
             "the method called {} after a failure ({cause}), so a retry could rely on an earlier call that it has \
              reversed: pass a failure on at once, make the calls concurrently, or handle it",
@@ -221,7 +226,8 @@ impl Attempt {
 
     /// The failure of a retry that did something else, if a required call is missing.
     fn partly_applied(&self, instead: &str) -> Option<Failure> {
-        let name = &self.record.get(self.missing.first()?)?.name;
+        let mut missing = self.missing.iter().filter_map(|key| self.record.get(key));
+        let name = &missing.find(|made| made.is_required || self.is_activating)?.name;
         let why = format!("an earlier attempt called {name}, but the retry {instead}");
         Some(failure(PARTLY_APPLIED, &why))
     }

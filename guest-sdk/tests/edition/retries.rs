@@ -21,7 +21,16 @@ impl Payer {
         if ctx.key() == "member" {
             book(ctx, "a", 1).unwrap();
         }
+        if ctx.key() == "timed" {
+            let millis = ctx.now().duration_since(UNIX_EPOCH).unwrap().subsec_millis();
+            book(ctx, "a", millis.into()).unwrap();
+        }
         Self::default()
+    }
+
+    pub fn relay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
+        let paid = ctx.grain::<Payer>("relay").pay(keys(&["a", "down"]), 1);
+        paid.inspect_err(|_| book(ctx, "a", 0).unwrap())
     }
 
     pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
@@ -170,6 +179,24 @@ fn a_delivery_that_has_compensated_is_not_retried() {
     recover(&host);
     assert_eq!(one_failure(&host, DeadLetter, "partly_applied"), 1);
     assert_eq!((entries(&host, "a"), entries(&host, "down")), (vec![1, 0], vec![]));
+}
+
+#[test]
+fn a_refund_of_a_callees_call_counts_as_compensation() {
+    let host = with_types(Host::new());
+    host.outside().send::<Payer>("p").relay_or_refund().unwrap();
+    host.advance(SECOND);
+    assert_eq!(one_failure(&host, DeadLetter, "partly_applied"), 1);
+    assert_eq!(entries(&host, "a"), [1, 0]);
+}
+
+#[test]
+fn a_retry_stops_if_activate_changes_its_calls() {
+    let host = with_types(Host::new());
+    host.outside().send::<Payer>("timed").pay(keys(&["down"]), 1).unwrap();
+    host.advance(SECOND);
+    assert_eq!(host.dead_letters()[0].code, "partly_applied");
+    assert_eq!(entries(&host, "a").len(), 1);
 }
 
 #[test]

@@ -103,6 +103,19 @@ test('a delivery that has compensated is not retried', async () => {
   assert.deepEqual([failures(), await ledger.all()], [['dead_letter partly_applied 1'], ['paid', 'refunded']]);
 });
 
+test("a refund of a callee's call counts as compensation", async () => {
+  const { till, failures } = start();
+  await till.queue('a', ['nested refund']);
+  assert.deepEqual(failures(), ['dead_letter partly_applied 1']);
+});
+
+test('a retry stops if `activate` changes its calls', async () => {
+  const { host, till, ledger, failures } = start();
+  await till.queue('timed', ['wrapped']);
+  host.advance(1000);
+  assert.deepEqual([failures().at(-1), (await ledger.all()).length], ['dead_letter partly_applied 2', 1]);
+});
+
 test("an unexpected failure fails the test, and a client's call still commits", async () => {
   for (const [step, says] of Object.entries({ pay: /for a retry/, refused: /dead letter/, own: /with an error/ })) {
     await assert.rejects(start(false).till.queue('a', [step]), says);

@@ -11,7 +11,8 @@
 //! 5. A turn that *compensates* is not retried: it has changed a grain before the failure that it passes on, and again
 //!    after it. A retry would get the first call's recorded reply, although the second may have reversed it. Rule 4
 //!    covers its failed call, so that an operator's retry does not send it either.
-//! 6. Rules 3 and 5 leave out the calls of `activate`, which runs only until some turn has created the state.
+//! 6. A retry may omit the calls of `activate`, which runs only until some turn has created the state. If it runs again,
+//!    rule 3 covers them too.
 //!
 //! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
 
@@ -42,6 +43,8 @@ pub struct Replay {
     by_id: BTreeMap<CallId, usize>,
     /// Required entries whose call this attempt has not made yet.
     unmatched: usize,
+    /// The same for all entries with an effect.
+    unmatched_effects: usize,
     reply_bytes: usize,
     /// Why the attempt has stopped.
     stop: Option<String>,
@@ -93,6 +96,7 @@ impl Replay {
             is_activating: false,
             by_id: entries.iter().map(|entry| entry.call.id).zip(0..).collect(),
             unmatched: entries.iter().filter(|entry| entry.is_required()).count(),
+            unmatched_effects: entries.iter().filter(|entry| entry.has_effect()).count(),
             reply_bytes: record.calls.iter().map(RecordedCall::reply_bytes).sum(),
             entries,
             stop: None,
@@ -110,6 +114,7 @@ impl Replay {
             let entry = &mut self.entries[*index];
             let is_first = !std::mem::replace(&mut entry.is_matched, true);
             self.unmatched -= usize::from(is_first && entry.is_required());
+            self.unmatched_effects -= usize::from(is_first && entry.has_effect());
         }
     }
 
@@ -274,10 +279,14 @@ impl Replay {
 
     /// Describes a call with which the turn has changed a grain again, after the `failure` in `step`.
     fn compensation(&self, step: u32, failure: &CallFailure) -> Option<String> {
-        let made = self.entries.iter().filter(|it| it.is_required() && it.step.is_some());
+        let made = self.entries.iter().filter(|it| it.has_effect() && it.step.is_some());
         let (before, after): (Vec<&Entry>, Vec<&Entry>) = made.partition(|entry| entry.step <= Some(step));
-        let changed: BTreeSet<&GrainName> = before.iter().map(|entry| &entry.call.callee).collect();
-        let again = after.iter().find(|entry| changed.contains(&entry.call.callee));
+        // The turn may also reverse what an undone callee has left behind.
+        let before = before.into_iter().flat_map(Entry::calls);
+        let changed: BTreeSet<&GrainName> = before.map(|call| &call.callee).collect();
+        let again = after
+            .into_iter()
+            .find(|it| it.calls().any(|call| changed.contains(&call.callee)));
         let RecordedCall { callee, method, .. } = &again.filter(|_| Rule::StopCompensation.holds())?.call;
         Some(format!(
             "the method called `{method}` of `{callee}` after a failure, so a retry could rely on an earlier call that \
@@ -319,7 +328,6 @@ impl Replay {
             return None;
         }
         match recorded.map(|call| &call.state) {
-            None if self.is_activating => None,
             None => {
                 let missed = self.first_unmatched()?;
                 Some(format!(
@@ -335,11 +343,17 @@ impl Replay {
 
     /// Describes the first call with an effect that this attempt has not made, unless the retry is forced.
     fn first_unmatched(&self) -> Option<String> {
-        if self.unmatched == 0 || self.is_forced || !Rule::MatchRecord.holds() {
+        let count = if self.is_activating {
+            self.unmatched_effects
+        } else {
+            self.unmatched
+        };
+        if count == 0 || self.is_forced || !Rule::MatchRecord.holds() {
             return None;
         }
+        let is_needed = |entry: &&Entry| entry.is_required() || (self.is_activating && entry.has_effect());
         let mut unmatched = self.entries.iter().filter(|entry| !entry.is_matched);
-        let RecordedCall { callee, method, .. } = &unmatched.find(|entry| entry.is_required())?.call;
+        let RecordedCall { callee, method, .. } = &unmatched.find(is_needed)?.call;
         Some(format!(
             "`{method}` of `{callee}`, which an earlier attempt has made with other arguments or in another state"
         ))

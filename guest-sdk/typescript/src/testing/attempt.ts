@@ -48,9 +48,9 @@ export class CallRecord {
     return createHash('shake256', { outputLength: 16 }).update(this.#seed).update(`${isOfActivate} ${index}`).digest();
   }
 
-  /** The IDs of the method's calls that took effect or may have, at any depth. */
-  required(): string[] {
-    return [...this.calls].flatMap(([id, made]) => (hasEffect(made) && !made.isOfActivate ? [id] : []));
+  /** The IDs of the calls that took effect or may have, at any depth. */
+  effects(): string[] {
+    return [...this.calls].flatMap(([id, made]) => (hasEffect(made) ? [id] : []));
   }
 }
 
@@ -58,9 +58,16 @@ function hasEffect({ isWrite, isInDoubt, isForgotten, reply, nested }: Made): bo
   return isWrite && !isForgotten && (reply !== undefined || isInDoubt || [...nested.calls.values()].some(hasEffect));
 }
 
+/** A call's callee, and if that was rolled back, the grains that it has called. */
+function calleesOf({ call, reply, nested }: Made): string[] {
+  const isPartial = reply === undefined && nested.effects().length > 0;
+  const below = isPartial ? [...nested.calls.values()].filter(({ isWrite }) => isWrite) : [];
+  return [`${call.type}/${call.key}`, ...below.flatMap(calleesOf)];
+}
+
 export class Attempt {
   isActivating = false;
-  /** The required calls that this attempt has yet to make. */
+  /** The calls with an effect that this attempt has not made. */
   #missing: Set<string>;
   /** The IDs of this attempt's calls that are under way or have committed. */
   #used = new Set<string>();
@@ -82,7 +89,7 @@ export class Attempt {
     readonly record: CallRecord,
     readonly isStrict: boolean,
   ) {
-    this.#missing = new Set(isStrict ? record.required() : []);
+    this.#missing = new Set(isStrict ? record.effects() : []);
   }
 
   /** Makes or answers concurrent calls, whose order is free. */
@@ -98,7 +105,7 @@ export class Attempt {
         nested: new CallRecord(this.record.isBackground),
       };
       const isNew = !known || known.isForgotten;
-      if (made.isWrite && isNew && !isOfActivate) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
+      if (made.isWrite && isNew) this.#stop ??= this.#partlyApplied(`called ${nameOf(call)} first`);
       if (made.isWrite && this.#stop) return this.#stop;
       this.record.calls.set(id, made);
       made.isForgotten = false;
@@ -152,7 +159,7 @@ export class Attempt {
   /** `cause` is the code that the turn has passed on, which is taken to mean the last failure with that code. */
   #noteHandled(cause: string | undefined): void {
     const blamed = cause === undefined ? undefined : this.#failedIn.get(cause);
-    const lastEffect = this.record.required().reduce((last, id) => Math.max(last, this.#made.get(id)?.step ?? 0), 0);
+    const lastEffect = this.record.effects().reduce((last, id) => Math.max(last, this.#made.get(id)?.step ?? 0), 0);
     for (const { made, step, reply } of this.#made.values()) {
       if (step === blamed) made.handled = undefined;
       else if (step < lastEffect && typeof reply !== 'string' && !reply.isCommitted) made.handled = reply;
@@ -162,10 +169,9 @@ export class Attempt {
   /** The failure of a turn that has changed a grain both before and after the failure that it passes on. */
   #compensation({ cause = '' }: Failure): Failure | undefined {
     const blamed = this.#failedIn.get(cause) ?? 0;
-    const required = this.record.required().flatMap((id) => this.#made.get(id) ?? []);
-    const calleeOf = ({ call }: Made) => `${call.type}/${call.key}`;
-    const changed = new Set(required.flatMap(({ made, step }) => (step <= blamed ? [calleeOf(made)] : [])));
-    const again = required.find(({ made, step }) => step > blamed && changed.has(calleeOf(made)));
+    const effects = this.record.effects().flatMap((id) => this.#made.get(id) ?? []);
+    const changed = new Set(effects.flatMap(({ made, step }) => (step <= blamed ? calleesOf(made) : [])));
+    const again = effects.find(({ made, step }) => step > blamed && calleesOf(made).some((name) => changed.has(name)));
     if (!again) return undefined;
     const message =
       `the method called ${nameOf(again.made.call)} after a failure (${cause}), so a retry could rely on an earlier ` +
@@ -184,8 +190,8 @@ export class Attempt {
   }
 
   #partlyApplied(instead: string): Failure | undefined {
-    const [id = ''] = this.#missing;
-    const missed = this.record.calls.get(id);
+    const missing = [...this.#missing].flatMap((id) => this.record.calls.get(id) ?? []);
+    const missed = missing.find(({ isOfActivate }) => this.isActivating || !isOfActivate);
     if (!missed) return undefined;
     const message = `an earlier attempt called ${nameOf(missed.call)}, but the retry ${instead}`;
     return { code: 'partly_applied', message, verdict: 'partly_applied' };

@@ -115,7 +115,7 @@ export class Deliveries {
     this.#retries.delete(retry);
     if (source && !source.take()) {
       const message = 'it was cancelled after its calls had taken effect';
-      if (record.required().length > 0) this.#report(retry, { code: 'partly_applied', message }, 'dead_letter');
+      if (record.effects().length > 0) this.#report(retry, { code: 'partly_applied', message }, 'dead_letter');
       return;
     }
     const result = this.#run(retry, record);

@@ -39,6 +39,7 @@ export class Till {
 
   async activate(): Promise<void> {
     if (ctx.key === 'member') await ctx.grain(Ledger, 'main').add(ctx.newId());
+    if (ctx.key === 'timed') await ctx.grain(Ledger, 'main').add(`${Date.now()}`);
     if (ctx.key !== 'gated') return;
     ctx.send(Ledger, 'main').add('activated');
     await ctx.grain(Gate, 'main').pass();
@@ -73,9 +74,10 @@ export class Till {
     if (step === 'random') await ledger.add(crypto.randomUUID());
     if (step === 'fallback') await gate.pass().catch(() => ledger.add('fallback'));
     if (step === 'pay' || step === 'clock' || step === 'fallback') await gate.pass(step === 'fallback');
-    if (step === 'refund') {
-      await ledger.add('paid');
-      await gate.pass().catch(async (error) => {
+    if (step === 'refund' || step === 'nested refund') {
+      if (step === 'refund') await ledger.add('paid');
+      const paying = step === 'refund' ? gate.pass() : ctx.grain(Till, 'inner').run('pay');
+      await paying.catch(async (error) => {
         await ledger.add('refunded');
         throw error;
       });

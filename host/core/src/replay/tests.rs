@@ -146,15 +146,25 @@ fn a_declined_call_is_not_repeated_after_its_refund_or_its_fallback() {
 }
 
 #[test]
-fn a_retry_may_omit_or_change_the_calls_of_activate_and_repeats_none() {
+fn a_retry_may_omit_the_calls_of_activate_but_not_change_them() {
     let mut attempts = Attempts::default();
     let activating = |call: Call<'_>| [101, 1, 2].into_iter().try_for_each(call);
     assert_eq!(attempts.run(&[2], activating), RETRIED);
     assert_eq!(attempts.run(&[2], activating), RETRIED);
     let changed = |call: Call<'_>| [111, 1, 2].into_iter().try_for_each(call);
-    assert_eq!(attempts.run(&[2], changed), RETRIED);
+    assert_eq!(attempts.run(&[2], changed), Some(Verdict::PartlyApplied));
     assert_eq!(attempts.run(&[], |call| call(1).and_then(|()| call(2))), None);
-    assert_eq!(attempts.paid, [101, 1, 111, 2]);
+    assert_eq!(attempts.paid, [101, 1, 2]);
+}
+
+#[test]
+fn activate_can_compensate_too() {
+    let guest = |call: Call<'_>| call(101).and_then(|()| call(102).or_else(|code| call(111).and(Err(code))));
+    let mut attempts = Attempts::default();
+    for down in [&[102][..], &[]] {
+        assert_eq!(attempts.run(down, guest), Some(Verdict::PartlyApplied));
+    }
+    assert_eq!(attempts.paid, [101, 111]);
 }
 
 #[test]

@@ -106,6 +106,15 @@ impl Payer {
         charge("bank", "paid").or_else(|error| charge("card", "refunded").and(Err(error)))
     }
 
+    /// Runs `relay`. If that fails, it refunds `fee` and passes the failure on.
+    pub fn relay_or_refund(&mut self, ctx: &Context) -> Result<(), PayError> {
+        let refund = || ctx.grain::<Self>("fee").charge("refunded".into());
+        Ok(ctx
+            .grain::<Self>("relay")
+            .relay()
+            .or_else(|error| refund().and(Err(error)))?)
+    }
+
     /// Sends a request at most once.
     pub fn pay_online(&mut self, ctx: &Context, url: String) -> Result<(), EffectError> {
         ctx.fetch::<Self>(Request::post(url).at_most_once()).paid_online()?;

@@ -116,6 +116,7 @@ pub(super) async fn call(
         true => Box::pin(activate(calls, instance, key, &id)).await,
         false => None,
     };
+    let has_activated = calls.activates_apart && failed.is_none();
     let answer = match failed {
         Some(answer) => answer,
         None => instance.call(calls.clone(), key, &id, method, args).await,
@@ -124,7 +125,12 @@ pub(super) async fn call(
     let end = match turn_end(answer) {
         Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
         Err(failure) if failure.did_not_run() => {
-            TurnEnd::Refused(CallFailure::before(Code::Overloaded, failure.to_string()))
+            let failure = CallFailure::before(Code::Overloaded, failure.to_string());
+            // A refusal would keep the state that `activate` has made, and lose its effects and its record.
+            match has_activated {
+                true => TurnEnd::Failed(failure),
+                false => TurnEnd::Refused(failure),
+            }
         }
         Err(failure) => {
             grain.parts.metrics.failed_turns.inc();

@@ -84,7 +84,7 @@ impl TurnCalls {
         let was_apart = request
             .record
             .iter()
-            .any(|it| it.calls.iter().any(|call| call.is_of_activate));
+            .any(|it| it.calls.iter().any(|call| call.depth == 0 && call.is_of_activate));
         Arc::new(TurnCalls {
             grain: grain.clone(),
             seq,

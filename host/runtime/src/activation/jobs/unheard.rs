@@ -40,10 +40,10 @@ pub(super) fn record(grain: &Grain, method: &str, request: &Request, end: &TurnE
             metrics.deliveries_undone.inc();
             tracing::info!(grain = %grain.name, %method, %request, code = %failure.code, "a delivery was undone");
             let next = match failure.aftermath.as_deref() {
-                Some(Aftermath::Undone(Verdict::Transient(_), _)) => "is retried until its time is up",
-                _ => "is not retried",
+                Some(Aftermath::Undone(Verdict::Transient(_), _)) => ", and is retried until its time is up",
+                _ => "",
             };
-            format!("`{method}` was undone, and {next}: {failure}")
+            format!("`{method}` was undone{next}: {failure}")
         }
         TurnEnd::Done(Outcome::Value(_)) | TurnEnd::Refused(_) | TurnEnd::Failed(_) => return,
     };
