@@ -4,10 +4,11 @@
 //! turn's context therefore notes the failures. An error is caused by one whose message it quotes, or else by the
 //! latest one if that was not handled. A failure is handled once a later call or effect succeeds, or once a function of
 //! the `#[grain]` block returns an `Err(..)` that it wrote out. A failure counts again if such a function has
-//! stored its `Result` in a variable and returns that.
+//! stored its `Result` in a variable and returns that, or applies `?` or `map_err` to any failure of a call or effect.
 //!
 //! The notes end with the context, so they are never part of a grain's state.
 
+use std::any::type_name;
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -51,6 +52,25 @@ struct Noted {
 pub fn own_error(ctx: &Context) {
     ctx.causes
         .update(|notes| (notes.is_handled, notes.returned) = (true, None));
+}
+
+/// Called by `#[grain]` with a `Result` whose error a function converts and returns.
+pub fn converted<T, E>(ctx: &Context, result: Result<T, E>) -> Result<T, E> {
+    if result.is_err() && is_failure::<E>() {
+        ctx.causes.update(|notes| {
+            notes.returned = notes.unhandled().or(notes.failures.back()).cloned();
+        });
+    }
+    result
+}
+
+/// Whether `E` is a `CallError` or an `EffectError`. A trait could tell too, but would force an error type that is not
+/// yet inferred, such as that of `text.parse()?`, to be one of those.
+fn is_failure<E>() -> bool {
+    let path = |name: &'static str| name.split('<').next();
+    [type_name::<CallError>(), type_name::<EffectError>()]
+        .map(path)
+        .contains(&path(type_name::<E>()))
 }
 
 /// The failure that occurred while a variable was initialized. `#[grain]` declares one for each stored `Result` that a

@@ -5,10 +5,11 @@
 
 use proc_macro2::{Span, TokenStream, TokenTree};
 use quote::ToTokens;
+use syn::spanned::Spanned;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
     Block, Expr, FnArg, Ident, ImplItem, ImplItemFn, Item, ItemImpl, Pat, PatTupleStruct, Path, ReturnType, Stmt,
-    parse_quote,
+    parse_quote, parse_quote_spanned,
 };
 
 use crate::stored_results::StoredResults;
@@ -116,7 +117,34 @@ impl Marker {
             Expr::Unsafe(inner) => self.mark_tail(&mut inner.block),
             Expr::Paren(inner) => self.mark_returned(&mut inner.expr),
             Expr::Group(inner) => self.mark_returned(&mut inner.expr),
-            _ => self.follow(expr),
+            _ => {
+                self.follow(expr);
+                self.mark_mapped(expr);
+            }
+        }
+    }
+
+    /// Marks the receiver of a `map_err`, after which the error's type no longer shows a failure.
+    fn mark_mapped(&mut self, result: &mut Expr) {
+        match result {
+            Expr::MethodCall(call) if call.method == "map_err" => self.mark_converted(&mut call.receiver),
+            // The last argument of a companion's `returned`.
+            Expr::MethodCall(call) if StoredResults::is_report(call) => {
+                call.args.last_mut().into_iter().for_each(|it| self.mark_mapped(it));
+            }
+            _ => {}
+        }
+    }
+
+    fn mark_converted(&mut self, result: &mut Expr) {
+        match result {
+            _ if self.stored.is_none() => {}
+            Expr::Paren(inner) => self.mark_converted(&mut inner.expr),
+            _ => {
+                let (ctx, place) = (&self.ctx, Span::mixed_site().located_at(result.span()));
+                *result = parse_quote_spanned!(place=> ::granary_sdk::__private::converted(#ctx, #result));
+                self.is_used = true;
+            }
         }
     }
 
@@ -136,7 +164,11 @@ impl VisitMut for Marker {
         visit_mut::visit_expr_mut(self, expr);
         match expr {
             Expr::Return(exit) => exit.expr.iter_mut().for_each(|value| self.mark_returned(value)),
-            Expr::Try(question) => self.follow(&mut question.expr),
+            Expr::Try(question) => {
+                self.follow(&mut question.expr);
+                self.mark_mapped(&mut question.expr);
+                self.mark_converted(&mut question.expr);
+            }
             _ => {}
         }
     }

@@ -6,7 +6,7 @@
 use proc_macro2::Span;
 use quote::format_ident;
 use syn::visit_mut::{self, VisitMut};
-use syn::{Block, Expr, Ident, Item, PatIdent, Stmt, parse_quote};
+use syn::{Block, Expr, ExprMethodCall, Ident, Item, PatIdent, Stmt, parse_quote};
 
 /// The variables of one function whose errors it returns.
 pub(crate) struct StoredResults {
@@ -27,6 +27,12 @@ impl StoredResults {
         self.names.extend(known.is_none().then(|| name.clone()));
         let ctx = &self.ctx;
         *result = parse_quote!(#companion.returned(#ctx, #result));
+    }
+
+    /// Whether [`StoredResults::follow`] has written this call.
+    pub(crate) fn is_report(call: &ExprMethodCall) -> bool {
+        let is_companion = |name: &Ident| name.to_string().starts_with("__failure_");
+        variable(&call.receiver).is_some_and(is_companion)
     }
 
     /// Declares the companions and lets them watch their variables' `let`. Returns whether there are any.

@@ -53,6 +53,21 @@ impl Till {
                 let _ = book(ctx, "closed", 1);
                 paid.map_err(|_| Opaque::Failed)
             }
+            "collected" => {
+                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid?;
+                }
+                Ok(())
+            }
+            "collected and mapped" => {
+                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid.map_err(|_| Opaque::Failed)?;
+                }
+                Ok(())
+            }
+            "audited" => book(ctx, "busy", 1)
+                .inspect_err(|_| book(ctx, "other", 1).unwrap())
+                .map_err(|_| Opaque::Failed),
             "handled and stored" => {
                 let paid: Result<(), Opaque> = book(ctx, "busy", 1).or(Ok(()));
                 book(ctx, "other", 1)?;
@@ -126,6 +141,9 @@ fn a_transient_failure_is_found_behind_any_error_type() {
         "quoted",
         "stored",
         "stored batch",
+        "collected",
+        "collected and mapped",
+        "audited",
         "batch",
         "tuple",
         "raw",
