@@ -53,21 +53,7 @@ impl Till {
                 let _ = book(ctx, "closed", 1);
                 paid.map_err(|_| Opaque::Failed)
             }
-            "collected" => {
-                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
-                    paid?;
-                }
-                Ok(())
-            }
-            "collected and mapped" => {
-                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
-                    paid.map_err(|_| Opaque::Failed)?;
-                }
-                Ok(())
-            }
-            "audited" => book(ctx, "busy", 1)
-                .inspect_err(|_| book(ctx, "other", 1).unwrap())
-                .map_err(|_| Opaque::Failed),
+            "collected" | "collected and mapped" | "audited" => Self::after_a_success(ctx, &case),
             "handled and stored" => {
                 let paid: Result<(), Opaque> = book(ctx, "busy", 1).or(Ok(()));
                 book(ctx, "other", 1)?;
@@ -103,6 +89,26 @@ impl Till {
                 None.ok_or(Opaque::Failed)
             }
             _ => Err(Opaque::Failed),
+        }
+    }
+
+    fn after_a_success(ctx: &Context, case: &str) -> Result<(), Opaque> {
+        match case {
+            "collected" => {
+                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid?;
+                }
+                Ok(())
+            }
+            "collected and mapped" => {
+                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid.map_err(|_| Opaque::Failed)?;
+                }
+                Ok(())
+            }
+            _ => book(ctx, "busy", 1)
+                .inspect_err(|_| book(ctx, "other", 1).unwrap())
+                .map_err(|_| Opaque::Failed),
         }
     }
 
