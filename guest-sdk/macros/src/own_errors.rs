@@ -12,7 +12,7 @@ use syn::{
     parse_quote, parse_quote_spanned,
 };
 
-use crate::stored_results::StoredResults;
+use crate::stored_results::{StoredResults, variable};
 use crate::types::{is_context, result_parts};
 
 pub(crate) fn mark(block: &mut ItemImpl) {
@@ -117,22 +117,7 @@ impl Marker {
             Expr::Unsafe(inner) => self.mark_tail(&mut inner.block),
             Expr::Paren(inner) => self.mark_returned(&mut inner.expr),
             Expr::Group(inner) => self.mark_returned(&mut inner.expr),
-            _ => {
-                self.follow(expr);
-                self.mark_mapped(expr);
-            }
-        }
-    }
-
-    /// Marks the receiver of a `map_err`, after which the error's type no longer shows a failure.
-    fn mark_mapped(&mut self, result: &mut Expr) {
-        match result {
-            Expr::MethodCall(call) if call.method == "map_err" => self.mark_converted(&mut call.receiver),
-            // The last argument of a companion's `returned`.
-            Expr::MethodCall(call) if StoredResults::is_report(call) => {
-                call.args.last_mut().into_iter().for_each(|it| self.mark_mapped(it));
-            }
-            _ => {}
+            _ => self.follow(expr),
         }
     }
 
@@ -149,8 +134,15 @@ impl Marker {
     }
 
     fn follow(&mut self, result: &mut Expr) {
-        if let Some(stored) = &mut self.stored {
-            stored.follow(result);
+        let name = variable(result).cloned();
+        // After a `map_err`, the error's type no longer shows a failure.
+        if let Expr::MethodCall(call) = result
+            && call.method == "map_err"
+        {
+            self.mark_converted(&mut call.receiver);
+        }
+        if let Some((stored, name)) = self.stored.as_mut().zip(name) {
+            stored.follow(&name, result);
         }
     }
 }
@@ -166,7 +158,6 @@ impl VisitMut for Marker {
             Expr::Return(exit) => exit.expr.iter_mut().for_each(|value| self.mark_returned(value)),
             Expr::Try(question) => {
                 self.follow(&mut question.expr);
-                self.mark_mapped(&mut question.expr);
                 self.mark_converted(&mut question.expr);
             }
             _ => {}

@@ -6,7 +6,7 @@
 use proc_macro2::Span;
 use quote::format_ident;
 use syn::visit_mut::{self, VisitMut};
-use syn::{Block, Expr, ExprMethodCall, Ident, Item, PatIdent, Stmt, parse_quote};
+use syn::{Block, Expr, Ident, Item, PatIdent, Stmt, parse_quote};
 
 /// The variables of one function whose errors it returns.
 pub(crate) struct StoredResults {
@@ -19,20 +19,13 @@ impl StoredResults {
         Self { ctx, names: Vec::new() }
     }
 
-    /// Takes a `Result` whose error the function returns, and reports that to the companion if it is a variable's.
-    pub(crate) fn follow(&mut self, result: &mut Expr) {
-        let Some(name) = variable(result) else { return };
+    /// Takes a `Result` whose error the function returns, and reports that to the companion of its [`variable`].
+    pub(crate) fn follow(&mut self, name: &Ident, result: &mut Expr) {
         let known = self.names.iter().position(|known| known == name);
         let companion = companion(known.unwrap_or(self.names.len()));
         self.names.extend(known.is_none().then(|| name.clone()));
         let ctx = &self.ctx;
         *result = parse_quote!(#companion.returned(#ctx, #result));
-    }
-
-    /// Whether [`StoredResults::follow`] has written this call.
-    pub(crate) fn is_report(call: &ExprMethodCall) -> bool {
-        let is_companion = |name: &Ident| name.to_string().starts_with("__failure_");
-        variable(&call.receiver).is_some_and(is_companion)
     }
 
     /// Declares the companions and lets them watch their variables' `let`. Returns whether there are any.
@@ -89,7 +82,7 @@ impl VisitMut for Bound {
 }
 
 /// The variable in `name`, or in `name.map_err(..)` and the like, which fail exactly if it holds an error.
-fn variable(expr: &Expr) -> Option<&Ident> {
+pub(crate) fn variable(expr: &Expr) -> Option<&Ident> {
     match expr {
         Expr::Path(path) => path.path.get_ident(),
         Expr::MethodCall(call)
