@@ -79,12 +79,37 @@ fn expand_steps(expression: &str) -> Option<String> {
 fn next_match(expression: &str, zone: &str, after: u64) -> Result<u64, String> {
     // `0 1,13 * * *` names fixed times too, which daylight saving neither skips nor repeats.
     let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
-    let cron = parser.parse(expression);
-    let cron = cron.map_err(|error| format!("invalid cron expression `{expression}`: {error}"))?;
+    let cron = parser.parse(expression).map_err(|error| {
+        let place = invalid_field(&parser, expression).map_or_else(String::new, |name| format!(", in the {name}"));
+        format!("invalid cron expression `{expression}`{place}: {error}")
+    })?;
     let zone =
         TimeZone::get(if zone.is_empty() { "UTC" } else { zone }).map_err(|_| format!("unknown time zone `{zone}`"))?;
     let after = Timestamp::from_second((after / 1000).cast_signed()).map_err(|error| error.to_string())?;
     let next = cron.find_next_occurrence(&after.to_zoned_datetime(zone), false);
     let next = next.map_err(|_| format!("the cron expression `{expression}` matches no future time"))?;
     Ok(next.timestamp().as_millisecond().cast_unsigned())
+}
+
+/// Names the first field of an invalid expression that is also invalid on its own. croner's errors do not say which.
+fn invalid_field(parser: &CronParser, expression: &str) -> Option<&'static str> {
+    const NAMES: [&str; 7] = [
+        "second",
+        "minute",
+        "hour",
+        "day of the month",
+        "month",
+        "day of the week",
+        "year",
+    ];
+    let fields: Vec<&str> = expression.split_whitespace().collect();
+    let names = NAMES
+        .get(usize::from(fields.len() == 5)..)
+        .filter(|_| (5..=7).contains(&fields.len()))?;
+    let is_invalid = |index: &usize| {
+        let mut alone = vec!["*"; fields.len()];
+        alone[*index] = fields[*index];
+        parser.parse(&alone.join(" ")).is_err()
+    };
+    (0..fields.len()).find(is_invalid).map(|index| names[index])
 }

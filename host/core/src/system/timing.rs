@@ -138,15 +138,39 @@ fn next_match(expression: &str, zone: &str, after_ms: u64) -> Result<u64, String
     }
     // As in Vixie cron, `0 1,13 * * *` names fixed times, which daylight saving neither skips nor repeats.
     let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
-    let cron = parser
-        .parse(expression)
-        .map_err(|error| format!("invalid cron expression `{expression}`: {error}"))?;
+    let cron = parser.parse(expression).map_err(|error| {
+        let place = invalid_field(&parser, expression).map_or_else(String::new, |name| format!(", in the {name}"));
+        format!("invalid cron expression `{expression}`{place}: {error}")
+    })?;
     let zone = TimeZone::get(if zone.is_empty() { "UTC" } else { zone })
         .map_err(|_| format!("unknown time zone `{zone}`: expected an IANA name such as `Europe/Berlin`"))?;
     let never = || format!("the cron expression `{expression}` never matches again");
     let after = Timestamp::from_second((after_ms / 1000) as i64).map_err(|_| never())?;
     let next = cron.find_next_occurrence(&after.to_zoned_datetime(zone), false);
     u64::try_from(next.map_err(|_| never())?.timestamp().as_millisecond()).map_err(|_| never())
+}
+
+/// Names the first field of an invalid expression that is also invalid on its own. croner's errors do not say which.
+fn invalid_field(parser: &CronParser, expression: &str) -> Option<&'static str> {
+    const NAMES: [&str; 7] = [
+        "second",
+        "minute",
+        "hour",
+        "day of the month",
+        "month",
+        "day of the week",
+        "year",
+    ];
+    let fields: Vec<&str> = expression.split_whitespace().collect();
+    let names = NAMES
+        .get(usize::from(fields.len() == 5)..)
+        .filter(|_| (5..=7).contains(&fields.len()))?;
+    let is_invalid = |index: &usize| {
+        let mut alone = vec!["*"; fields.len()];
+        alone[*index] = fields[*index];
+        parser.parse(&alone.join(" ")).is_err()
+    };
+    (0..fields.len()).find(is_invalid).map(|index| names[index])
 }
 
 impl Encoding for Repeat {
@@ -226,13 +250,30 @@ mod tests {
     }
 
     #[test]
-    fn the_test_kit_rewrites_steps_with_the_same_code() {
-        let function = |source: &'static str| {
-            let (_, rest) = source.split_once("\nfn expand_steps")?;
-            Some(rest.split_once("\n}\n")?.0)
-        };
+    fn the_test_kit_reads_expressions_with_the_same_code() {
         let copy = include_str!("../../../../guest-sdk/src/testing/effects/timing.rs");
-        assert_eq!(function(copy).unwrap(), function(include_str!("timing.rs")).unwrap());
+        for start in ["\nfn expand_steps", "\nfn invalid_field"] {
+            let function = |source: &'static str| Some(source.split_once(start)?.1.split_once("\n}\n")?.0);
+            assert_eq!(function(copy).unwrap(), function(include_str!("timing.rs")).unwrap());
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_invalid_field() {
+        for (expression, place) in [
+            ("61 * * * *", "`, in the minute: "),
+            ("61 * * * * *", "`, in the second: "),
+            ("0 9-25 L * 1#2", "`, in the hour: "),
+            ("0 0 32 * ?", "`, in the day of the month: "),
+            ("0 0 1 JUNE *", "`, in the month: "),
+            ("0 0 * * 8", "`, in the day of the week: "),
+            ("0 0 0 1 1 * x", "`, in the year: "),
+            ("61 * * *", "`: "),
+            ("* * * * * * * 61", "`: "),
+        ] {
+            let detail = start(expression).unwrap_err().detail;
+            assert!(detail.contains(&format!("`{expression}{place}")), "{detail}");
+        }
     }
 
     #[test]
