@@ -11,7 +11,8 @@
 //! callers would queue at a cold grain, and each reply would be too old for the cache by the time it came.
 //!
 //! **Room.** Replies are kept in two generations. When the newer one has filled half of the room, the older one goes as
-//! a whole. A reply that is still asked for is renewed, and so is in the newer one again soon.
+//! a whole. A reply that is still asked for is renewed, and so is in the newer one again soon. If one grain has most of
+//! the newer generation, only its replies grow older, so that its ever new arguments do not displace other grains'.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +92,7 @@ impl ReadCache {
             return;
         }
         if self.newer.bytes + bytes > self.room / 2 {
-            self.older = std::mem::take(&mut self.newer);
+            self.older = self.newer.take_aging();
         }
         let kept = Kept {
             reply,
@@ -106,6 +107,22 @@ impl ReadCache {
     /// Bytes of all replies.
     pub fn bytes(&self) -> usize {
         self.newer.bytes + self.older.bytes
+    }
+}
+
+impl Generation {
+    /// Removes the replies of the grain that has more than half of the bytes, or all replies if there is no such grain.
+    fn take_aging(&mut self) -> Generation {
+        let mut shares = BTreeMap::<GrainId, usize>::new();
+        for (key, kept) in &self.replies {
+            *shares.entry(key.grain).or_default() += cost(&kept.reply);
+        }
+        let Some((grain, bytes)) = shares.into_iter().find(|(_, bytes)| *bytes > self.bytes / 2) else {
+            return std::mem::take(self);
+        };
+        self.bytes -= bytes;
+        let replies = self.replies.extract_if(.., |key, _| key.grain == grain).collect();
+        Generation { replies, bytes }
     }
 }
 
@@ -220,6 +237,25 @@ mod tests {
         let sum = |generation: &Generation| generation.replies.values().map(|kept| cost(&kept.reply)).sum::<usize>();
         assert_eq!(cache.newer.bytes, sum(&cache.newer));
         assert!(cache.newer.replies.len() + cache.older.replies.len() < 100);
+    }
+
+    #[test]
+    fn a_flood_of_one_grain_displaces_only_its_own_replies() {
+        let room = 64 << 10;
+        let mut cache = ReadCache::new(room);
+        cache.keep(key(1), reply(b"1"), at(0));
+        let flooding = |number| ReadKey {
+            grain: GrainId([2; 16]),
+            ..key(number)
+        };
+        for number in 0..=u8::MAX {
+            cache.keep(flooding(number), reply(&[b'x'; 700]), at(0));
+            assert!(cache.bytes() <= room);
+        }
+        assert_eq!(found(&mut cache, 0), Some(b"1".to_vec()));
+        assert!(cache.look(&flooding(0), MAX_AGE, at(0)).is_none());
+        // It still has the room that nobody else needs.
+        assert!(cache.look(&flooding(u8::MAX - 30), MAX_AGE, at(0)).is_some());
     }
 
     #[test]
