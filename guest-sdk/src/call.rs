@@ -4,7 +4,8 @@ use std::marker::PhantomData;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{AnyError, CallError, CalleeError, Context, Grain, finite};
+use crate::finite::{self, Objection};
+use crate::{AnyError, CallError, CalleeError, Context, Grain};
 
 /// An untyped call whose arguments are already encoded. Convert it to a [`Call`] to run it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,8 +58,8 @@ impl Failure {
 #[derive(Debug, Clone)]
 #[must_use = "a prepared call does nothing until passed to `ctx.all` or `ctx.run`"]
 pub struct Call<T, E = AnyError> {
-    /// The raw call, or why its arguments have no JSON form.
-    call: Result<RawCall, String>,
+    call: RawCall,
+    objection: Option<Objection>,
     reply: PhantomData<fn() -> Result<T, E>>,
 }
 
@@ -66,23 +67,23 @@ impl<T, E> Call<T, E> {
     /// Prepares a call without a typed client. `args` must serialize to a JSON array with one value per parameter, as a
     /// tuple or a `Vec` does. For no arguments, pass `&[(); 0]`, because `()` serializes to `null`.
     ///
-    /// If `args` cannot be serialized, running the call fails with `bad_arguments`. With the feature `edition-2`, that
-    /// includes NaN and infinity.
+    /// If `args` cannot be serialized, running the call fails with `bad_arguments`. In edition 2, that includes NaN and
+    /// infinity.
     pub fn new(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized)) -> Self {
-        Self::encoded(grain_type, key, method, finite::to_json(args, finite::PROJECT_EDITION))
+        Self::encoded(grain_type, key, method, args, finite::PROJECT_EDITION)
     }
 
-    fn encoded(grain_type: &str, key: &str, method: &str, args: serde_json::Result<Vec<u8>>) -> Self {
-        let call = args
-            .map(|args| RawCall {
-                grain_type: grain_type.to_owned(),
-                key: key.to_owned(),
-                method: method.to_owned(),
-                args,
-            })
-            .map_err(|error| format!("an argument of `{method}` cannot be serialized as JSON: {error}"));
+    fn encoded(grain_type: &str, key: &str, method: &str, args: &(impl Serialize + ?Sized), edition: u32) -> Self {
+        let (args, objection) = Objection::to_json(args, edition, format_args!("an argument of `{method}`"));
+        let call = RawCall {
+            grain_type: grain_type.to_owned(),
+            key: key.to_owned(),
+            method: method.to_owned(),
+            args,
+        };
         Self {
             call,
+            objection,
             reply: PhantomData,
         }
     }
@@ -91,19 +92,22 @@ impl<T, E> Call<T, E> {
     pub fn untyped(self) -> Call<serde_json::Value> {
         Call {
             call: self.call,
+            objection: self.objection,
             reply: PhantomData,
         }
     }
 
-    pub(crate) fn into_raw(self) -> Result<RawCall, String> {
-        self.call
+    /// The raw call, or why this sender cannot send its arguments as JSON.
+    pub(crate) fn into_raw(self, ctx: &Context) -> Result<RawCall, String> {
+        Objection::raise(self.objection.as_ref(), ctx).map(|()| self.call)
     }
 }
 
 impl<T, E> From<RawCall> for Call<T, E> {
     fn from(call: RawCall) -> Self {
         Self {
-            call: Ok(call),
+            call,
+            objection: None,
             reply: PhantomData,
         }
     }
@@ -111,7 +115,7 @@ impl<T, E> From<RawCall> for Call<T, E> {
 
 impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
     pub(crate) fn run(self, ctx: &Context) -> Result<T, CallError<E>> {
-        let call = self.call.map_err(CallError::bad_arguments)?;
+        let call = self.into_raw(ctx).map_err(CallError::bad_arguments)?;
         Self::read(ctx.invoke(call))
     }
 
@@ -143,7 +147,7 @@ impl<T: DeserializeOwned, E: CalleeError> CallList for Vec<Call<T, E>> {
     type Replies = Vec<Result<T, CallError<E>>>;
 
     fn run(self, ctx: &Context) -> Self::Replies {
-        let replies = invoke_all(ctx, self.into_iter().map(|call| call.call)).into_iter();
+        let replies = invoke_all(ctx, self.into_iter().map(|call| call.into_raw(ctx))).into_iter();
         ctx.causes
             .batch(replies.len(), || replies.map(|reply| read_reply(ctx, reply)).collect())
     }
@@ -153,7 +157,7 @@ impl<T: DeserializeOwned, E: CalleeError, const N: usize> CallList for [Call<T, 
     type Replies = [Result<T, CallError<E>>; N];
 
     fn run(self, ctx: &Context) -> Self::Replies {
-        let mut replies = invoke_all(ctx, self.into_iter().map(|call| call.call)).into_iter();
+        let mut replies = invoke_all(ctx, self.into_iter().map(|call| call.into_raw(ctx))).into_iter();
         ctx.causes
             .batch(N, || std::array::from_fn(|_| read_next(ctx, &mut replies)))
     }
@@ -166,7 +170,7 @@ macro_rules! tuples {
 
             fn run(self, ctx: &Context) -> Self::Replies {
                 let ($($call,)+) = self;
-                let mut replies = invoke_all(ctx, [$($call.call),+]).into_iter();
+                let mut replies = invoke_all(ctx, [$($call.into_raw(ctx)),+]).into_iter();
                 // A tuple's parts are evaluated in the order in which they're written.
                 ctx.causes.batch(replies.len(), || ($(read_next::<$value, $error>(ctx, &mut replies),)+))
             }
@@ -232,6 +236,6 @@ impl CallTo {
 
     /// A call of one method.
     pub fn call<T, E>(&self, method: &str, args: &impl Serialize) -> Call<T, E> {
-        Call::encoded(self.grain_type, &self.key, method, finite::to_json(args, self.edition))
+        Call::encoded(self.grain_type, &self.key, method, args, self.edition)
     }
 }

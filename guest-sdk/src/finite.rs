@@ -1,7 +1,11 @@
 //! Refuses NaN and infinity in edition 2. JSON cannot represent them, and serde_json writes `null` instead.
 
+use std::fmt;
+
 use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::{Error, Result};
+
+use crate::Context;
 
 /// The edition that applies where no grain type is at hand.
 pub(crate) const PROJECT_EDITION: u32 = if cfg!(feature = "edition-2") { 2 } else { 1 };
@@ -10,11 +14,51 @@ pub(crate) const PROJECT_EDITION: u32 = if cfg!(feature = "edition-2") { 2 } els
 #[inline]
 pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T, edition: u32) -> Result<Vec<u8>> {
     let json = serde_json::to_vec(value)?;
-    // Most values need no second pass.
-    if edition >= 2 && json.windows(4).any(|bytes| bytes == b"null") {
-        check(value)?;
+    if edition >= 2 {
+        check_written(value, &json)?;
     }
     Ok(json)
+}
+
+/// Why the value of a prepared call or request may not be sent. It is serialized before its sender's edition is known.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Objection {
+    why: String,
+    /// Otherwise only a turn of edition 2 objects.
+    is_for_all: bool,
+}
+
+impl Objection {
+    /// Serializes a value. `edition` is the lowest that applies, and `what` names the value.
+    pub(crate) fn to_json<T: Serialize + ?Sized>(
+        value: &T,
+        edition: u32,
+        what: fmt::Arguments<'_>,
+    ) -> (Vec<u8>, Option<Self>) {
+        let (json, error, is_for_all) = match serde_json::to_vec(value) {
+            Ok(json) => match check_written(value, &json) {
+                Ok(()) => return (json, None),
+                Err(error) => (json, error, edition >= 2),
+            },
+            Err(error) => (Vec::new(), error, true),
+        };
+        let why = format!("{what} cannot be serialized as JSON: {error}");
+        (json, Some(Self { why, is_for_all }))
+    }
+
+    /// Fails with the reason if the objection applies to this sender.
+    pub(crate) fn raise(objection: Option<&Self>, ctx: &Context) -> std::result::Result<(), String> {
+        let applying = objection.filter(|objection| objection.is_for_all || ctx.causes.is_started());
+        applying.map_or(Ok(()), |objection| Err(objection.why.clone()))
+    }
+}
+
+/// As [`check`]. Most values need no second pass, because their JSON has no `null`.
+fn check_written<T: Serialize + ?Sized>(value: &T, json: &[u8]) -> Result<()> {
+    match json.windows(4).any(|bytes| bytes == b"null") {
+        true => check(value),
+        false => Ok(()),
+    }
 }
 
 /// Fails if the value contains a float that is not finite.

@@ -30,7 +30,7 @@ impl Sink for Fetch<'_> {
     }
 
     fn record(&self, call: Call<()>) -> Result<RequestId, EffectError> {
-        let callback = self.request.check().and_then(|()| sink::own(self.ctx, call));
+        let callback = self.request.check(self.ctx).and_then(|()| sink::own(self.ctx, call));
         let id = callback.and_then(|callback| self.ctx.link.fetch(&self.request, callback));
         self.ctx.causes.effect(id).map(RequestId)
     }

@@ -93,7 +93,7 @@ impl Context {
     /// `effect_not_allowed` in a turn that [cannot have effects](crate::effects).
     pub fn send_call<T, E>(&self, call: Call<T, E>, delay: Duration) -> Result<(), EffectError> {
         self.causes
-            .effect(sink::raw(call).and_then(|call| self.link.send(call, millis(delay))))
+            .effect(sink::raw(self, call).and_then(|call| self.link.send(call, millis(delay))))
     }
 
     /// Deletes this grain, its schedules and its pending requests when this turn commits. The turn's reply and the

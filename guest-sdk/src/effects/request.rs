@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::finite;
+use crate::Context;
+use crate::finite::{self, Objection};
 
 use super::{EffectError, millis};
 
@@ -40,7 +41,7 @@ pub struct Request {
     pub stream_to: Option<String>,
     /// Why [`Request::json`] failed. Reported by `fetch`, so that the builder needs no `?`.
     #[serde(skip)]
-    json_error: Option<String>,
+    json_error: Option<Objection>,
 }
 
 /// A header of a [`Request`].
@@ -120,10 +121,8 @@ impl Request {
 
     /// Sets a JSON body, and `Content-Type: application/json` unless the request has a content type.
     pub fn json(mut self, value: &(impl Serialize + ?Sized)) -> Self {
-        match finite::to_json(value, finite::PROJECT_EDITION) {
-            Ok(json) => self = self.body(json),
-            Err(error) => self.json_error = Some(error.to_string()),
-        }
+        let what = format_args!("the request body");
+        (self.body, self.json_error) = Objection::to_json(value, finite::PROJECT_EDITION, what);
         let mut names = self.headers.iter().map(|header| &header.name);
         if names.any(|name| name.eq_ignore_ascii_case("content-type")) {
             return self;
@@ -155,11 +154,8 @@ impl Request {
         self
     }
 
-    pub(super) fn check(&self) -> Result<(), EffectError> {
-        self.json_error.as_ref().map_or(Ok(()), |error| {
-            let why = format!("the request body cannot be serialized as JSON: {error}");
-            Err(EffectError::new("bad_request", why))
-        })
+    pub(super) fn check(&self, ctx: &Context) -> Result<(), EffectError> {
+        Objection::raise(self.json_error.as_ref(), ctx).map_err(|why| EffectError::new("bad_request", why))
     }
 
     fn with_header(mut self, name: String, value: String, secret: Option<String>) -> Self {
@@ -203,6 +199,9 @@ mod tests {
     #[test]
     fn a_body_without_a_json_form_is_refused() {
         let body = std::collections::BTreeMap::from([((1, 2), 3)]);
-        assert_eq!(Request::post("/").json(&body).check().unwrap_err().code, "bad_request");
+        let checked = Request::post("/")
+            .json(&body)
+            .check(crate::testing::Host::new().outside());
+        assert_eq!(checked.unwrap_err().code, "bad_request");
     }
 }

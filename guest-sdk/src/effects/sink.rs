@@ -32,14 +32,14 @@ impl CallbackResult for FetchResult {}
 /// Compiles only if `T` is [`FetchResult`].
 pub const fn is_callback_result<T: CallbackResult>() {}
 
-pub(super) fn raw<T, E>(call: Call<T, E>) -> Result<RawCall, EffectError> {
-    call.into_raw().map_err(|why| EffectError::new("bad_arguments", why))
+pub(super) fn raw<T, E>(ctx: &Context, call: Call<T, E>) -> Result<RawCall, EffectError> {
+    call.into_raw(ctx).map_err(|why| EffectError::new("bad_arguments", why))
 }
 
 /// As [`raw`], for a method of the turn's own grain. The host gets only the method's name, so it would not notice that
 /// the method belongs to another type.
 pub(super) fn own(ctx: &Context, call: Call<()>) -> Result<RawCall, EffectError> {
-    let call = raw(call)?;
+    let call = raw(ctx, call)?;
     match ctx.grain_type.get() {
         Some(own) if *own != call.grain_type => Err(EffectError::new(
             "unknown_method",

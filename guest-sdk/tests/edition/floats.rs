@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use granary_sdk::effects::EffectError;
+use granary_sdk::effects::{EffectError, FetchResult, Request};
 use granary_sdk::prelude::*;
 use granary_sdk::testing::Host;
 
@@ -35,6 +35,31 @@ impl Meter {
     pub fn announce(&mut self, ctx: &Context) -> Result<(), EffectError> {
         ctx.publish("ratios", &f64::NAN)
     }
+
+    pub fn forward(&mut self, ctx: &Context) -> Vec<Option<String>> {
+        let request = Request::post("https://a.example/").json(&f64::NAN);
+        let posted = ctx.fetch::<Self>(request).posted().err().map(|error| error.message);
+        [forward(ctx), vec![posted]].concat()
+    }
+
+    #[callback]
+    pub fn posted(&mut self, _result: FetchResult) {}
+}
+
+/// Sends NaN to a grain of edition 1 in every way, and returns the errors.
+fn forward(ctx: &Context) -> Vec<Option<String>> {
+    let untyped = || Call::<()>::new(OldMeter::NAME, "old", "note", &[f64::NAN]);
+    let [listed] = ctx.all([ctx.prepare::<OldMeter>("old").note(Some(f64::NAN))]);
+    let calls = [
+        ctx.grain::<OldMeter>("old").note(Some(f64::NAN)),
+        listed,
+        ctx.run(untyped()),
+    ];
+    let sent = ctx.send::<OldMeter>("old").note(Some(f64::NAN));
+    let calls = calls
+        .into_iter()
+        .map(|result| result.err().map(|error| error.to_string()));
+    calls.chain([sent.err().map(|error| error.message)]).collect()
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -44,6 +69,12 @@ pub struct OldMeter;
 impl OldMeter {
     pub fn ratio(&mut self) -> Option<f64> {
         Some(f64::NAN)
+    }
+
+    pub fn note(&mut self, _ratio: Option<f64>) {}
+
+    pub fn forward(&mut self, ctx: &Context) -> Vec<Option<String>> {
+        forward(ctx)
     }
 }
 
@@ -83,6 +114,15 @@ fn an_event_or_argument_that_is_not_finite_is_refused() {
     for error in errors {
         assert!(error.starts_with("bad_arguments") && error.ends_with("NaN"), "{error}");
     }
+}
+
+#[test]
+fn the_senders_edition_counts_although_the_receiver_would_accept_null() {
+    let host = Host::new().with::<Meter>().with::<OldMeter>();
+    for error in host.grain::<Meter>("1").forward().unwrap() {
+        assert!(error.as_ref().is_some_and(|error| error.ends_with("NaN")), "{error:?}");
+    }
+    assert_eq!(host.grain::<OldMeter>("1").forward(), Ok(vec![None; 4]));
 }
 
 #[test]
