@@ -8,12 +8,13 @@
 //!
 //! The notes end with the context, so they are never part of a grain's state.
 
-use std::any::type_name;
+pub(crate) mod hooks;
+
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::effects::EffectError;
-use crate::{CallError, CalleeError, Context, Fault, FaultKind};
+use crate::{CallError, CalleeError, Fault, FaultKind};
 
 /// Bounds the memory of a turn that makes failing calls in a loop. The latest failures are kept.
 const MAX_FAILURES: usize = 64;
@@ -46,61 +47,6 @@ struct Notes {
 struct Noted {
     code: String,
     message: String,
-}
-
-/// Called by `#[grain]` where a function returns an `Err(..)` that it wrote out.
-pub fn own_error(ctx: &Context) {
-    ctx.causes
-        .update(|notes| (notes.is_handled, notes.returned) = (true, None));
-}
-
-/// Called by `#[grain]` with a `Result` whose error a function converts and returns.
-pub fn converted<T, E>(ctx: &Context, result: Result<T, E>) -> Result<T, E> {
-    if result.is_err() && is_failure::<E>() {
-        ctx.causes.update(|notes| {
-            notes.returned = notes.unhandled().or(notes.failures.back()).cloned();
-        });
-    }
-    result
-}
-
-/// Whether `E` is a `CallError` or an `EffectError`. A trait could tell too, but would force an error type that is not
-/// yet inferred, such as that of `text.parse()?`, to be one of those.
-fn is_failure<E>() -> bool {
-    let path = |name: &'static str| name.split('<').next();
-    [type_name::<CallError>(), type_name::<EffectError>()]
-        .map(path)
-        .contains(&path(type_name::<E>()))
-}
-
-/// The failure that occurred while a variable was initialized. `#[grain]` declares one for each stored `Result` that a
-/// function returns.
-#[derive(Debug, Default)]
-pub struct StoredFailure {
-    count_before: u64,
-    failure: Option<Noted>,
-}
-
-impl StoredFailure {
-    /// Called before the variable's `let`.
-    pub fn begin(&mut self, ctx: &Context) {
-        ctx.causes.update(|notes| self.count_before = notes.count);
-    }
-
-    /// Called after the variable's `let`.
-    pub fn end(&mut self, ctx: &Context) {
-        ctx.causes.update(|notes| {
-            self.failure = notes.unhandled().filter(|_| notes.count != self.count_before).cloned();
-        });
-    }
-
-    /// Called with the variable's value where the function returns its error.
-    pub fn returned<T, E>(&self, ctx: &Context, result: Result<T, E>) -> Result<T, E> {
-        if result.is_err() && self.failure.is_some() {
-            ctx.causes.update(|notes| notes.returned.clone_from(&self.failure));
-        }
-        result
-    }
 }
 
 impl Causes {

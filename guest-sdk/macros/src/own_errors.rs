@@ -4,7 +4,7 @@
 //! how the marks are used. The same walk finds the returned values for `stored_results`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
-use quote::ToTokens;
+use quote::{ToTokens, format_ident};
 use syn::spanned::Spanned;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
@@ -14,6 +14,9 @@ use syn::{
 
 use crate::stored_results::{StoredResults, variable};
 use crate::types::{is_context, result_parts};
+
+/// The methods of `Result` that fail if their receiver has.
+const KEEP_ERROR: [&str; 6] = ["and", "and_then", "inspect", "inspect_err", "map", "map_err"];
 
 pub(crate) fn mark(block: &mut ItemImpl) {
     for item in &mut block.items {
@@ -26,9 +29,10 @@ pub(crate) fn mark(block: &mut ItemImpl) {
 }
 
 fn mark_function(function: &mut ImplItemFn) {
-    let Some(ctx) = function.sig.inputs.iter().find_map(context_name) else {
+    let contexts: Vec<Ident> = function.sig.inputs.iter().filter_map(context_name).collect();
+    if contexts.is_empty() {
         return;
-    };
+    }
     let mut caught = CaughtErrors(vec![Ident::new("unwrap_err", Span::call_site())]);
     caught.visit_block_mut(&mut function.block);
     // A copy under a hygienic name, because the function may shadow its parameter.
@@ -44,7 +48,12 @@ fn mark_function(function: &mut ImplItemFn) {
     marker.mark_tail(&mut function.block);
     let has_stored = marker.stored.is_some_and(|stored| stored.finish(&mut function.block));
     if marker.is_used || has_stored {
-        function.block.stmts.insert(0, parse_quote!(let #copy = #ctx;));
+        let prologue: Vec<Stmt> = parse_quote! {
+            #[allow(unused_imports, reason = "few functions need both")]
+            use ::granary_sdk::__private::{ForeignContext as _, ReturnedResult as _};
+            let #copy = ::core::option::Option::None #(.or(::granary_sdk::__private::NamedContext(#contexts).own()))*;
+        };
+        function.block.stmts.splice(..0, prologue);
     }
 }
 
@@ -133,14 +142,28 @@ impl Marker {
         }
     }
 
+    /// Marks each `map_err` and `inspect_err` that an error passes on its way out of `result`. After the former, the
+    /// error's type no longer shows a failure, and a call in either's closure would seem to have handled it.
+    fn mark_closures(&mut self, result: &mut Expr) {
+        match result {
+            _ if self.stored.is_none() => {}
+            Expr::Paren(inner) => self.mark_closures(&mut inner.expr),
+            Expr::MethodCall(call) if KEEP_ERROR.iter().any(|name| call.method == name) && call.args.len() == 1 => {
+                self.mark_closures(&mut call.receiver);
+                if call.method == "map_err" || call.method == "inspect_err" {
+                    let ctx = &self.ctx;
+                    call.method = format_ident!("returned_{}", call.method);
+                    call.args.insert(0, parse_quote!(#ctx));
+                    self.is_used = true;
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn follow(&mut self, result: &mut Expr) {
         let name = variable(result).cloned();
-        // After a `map_err`, the error's type no longer shows a failure.
-        if let Expr::MethodCall(call) = result
-            && call.method == "map_err"
-        {
-            self.mark_converted(&mut call.receiver);
-        }
+        self.mark_closures(result);
         if let Some((stored, name)) = self.stored.as_mut().zip(name) {
             stored.follow(&name, result);
         }

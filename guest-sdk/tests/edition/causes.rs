@@ -20,6 +20,20 @@ impl From<CallError<String>> for Opaque {
     }
 }
 
+mod templates {
+    pub struct Context;
+}
+
+const AFTER_A_SUCCESS: [&str; 7] = [
+    "collected",
+    "collected and mapped",
+    "borrowed",
+    "chained",
+    "audited",
+    "audited in map_err",
+    "audited after map_err",
+];
+
 #[derive(Default, Serialize, Deserialize)]
 pub struct Till {
     turns: u32,
@@ -53,7 +67,8 @@ impl Till {
                 let _ = book(ctx, "closed", 1);
                 paid.map_err(|_| Opaque::Failed)
             }
-            "collected" | "collected and mapped" | "audited" => Self::after_a_success(ctx, &case),
+            _ if AFTER_A_SUCCESS.contains(&&*case) => Self::after_a_success(ctx, &case),
+            "unrelated" => Ok(Self::render(&templates::Context, ctx)?),
             "handled and stored" => {
                 let paid: Result<(), Opaque> = book(ctx, "busy", 1).or(Ok(()));
                 book(ctx, "other", 1)?;
@@ -106,10 +121,47 @@ impl Till {
                 }
                 Ok(())
             }
+            "borrowed" => {
+                for paid in &["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid.as_ref().map_err(|_| Opaque::Failed)?;
+                }
+                Ok(())
+            }
+            "chained" => {
+                for paid in ["busy", "other"].map(|key| book(ctx, key, 1)) {
+                    paid.map_err(|_| Opaque::Failed)
+                        .map(|()| 1)
+                        .and_then(|_| Self::helper(ctx))?;
+                }
+                Ok(())
+            }
+            "audited in map_err" => book(ctx, "busy", 1).map_err(|_| {
+                book(ctx, "other", 1).unwrap();
+                Opaque::Failed
+            }),
+            "audited after map_err" => book(ctx, "busy", 1)
+                .map_err(|_| Opaque::Failed)
+                .inspect_err(|_| book(ctx, "other", 1).unwrap()),
             _ => book(ctx, "busy", 1)
                 .inspect_err(|_| book(ctx, "other", 1).unwrap())
                 .map_err(|_| Opaque::Failed),
         }
+    }
+
+    /// Has another library's `Context` first, and then one function with only that.
+    fn render(page: &templates::Context, ctx: &Context) -> Result<(), Opaque> {
+        Self::check_all(page, &[Ok(1)]).map_err(Opaque::Detailed)?;
+        match book(ctx, "busy", 1) {
+            Ok(()) => Ok(()),
+            Err(_) => Err(Opaque::Failed),
+        }
+    }
+
+    fn check_all(_page: &templates::Context, checks: &[Result<u32, &'static str>]) -> Result<(), String> {
+        for check in checks {
+            check.map_err(String::from)?;
+        }
+        Ok(())
     }
 
     fn helper(ctx: &Context) -> Result<(), Opaque> {
@@ -140,20 +192,18 @@ fn check(case: &str, outcome: DeliveryOutcome, code: &str) {
 
 #[test]
 fn a_transient_failure_is_found_behind_any_error_type() {
-    for case in [
+    let cases = [
         "from",
         "tail",
         "written out",
         "quoted",
         "stored",
         "stored batch",
-        "collected",
-        "collected and mapped",
-        "audited",
         "batch",
         "tuple",
         "raw",
-    ] {
+    ];
+    for case in cases.into_iter().chain(AFTER_A_SUCCESS) {
         check(case, Retried, "overloaded");
     }
 }
@@ -173,6 +223,7 @@ fn an_error_after_a_handled_failure_commits() {
         "handled in helper",
         "handled by success",
         "handled and stored",
+        "unrelated",
         "no failure",
     ] {
         check(case, OwnError, "guest_error");
