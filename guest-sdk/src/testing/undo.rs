@@ -80,7 +80,7 @@ pub(super) type Record = BTreeMap<String, Made>;
 pub(super) struct Made {
     /// The callee and the method, for messages.
     name: String,
-    /// The callee, and if it was rolled back, the grains that it has called.
+    /// The callee, and if it was rolled back, the grains that it has changed.
     callees: BTreeSet<GrainName>,
     /// Whether the method's call took effect or may have, so that a retry must make it too.
     is_required: bool,
@@ -176,7 +176,10 @@ impl Attempt {
         let nested = nested.filter(|record| committed != Committed::Yes && record.values().any(|made| made.has_effect));
         let is_partial = nested.is_some();
         let nested = nested.into_iter().flat_map(Record::into_values);
-        let mut callees: BTreeSet<_> = nested.flat_map(|made| made.callees).collect();
+        let mut callees: BTreeSet<_> = nested
+            .filter(|made| made.has_effect)
+            .flat_map(|made| made.callees)
+            .collect();
         callees.insert(GrainName::from(&request.call));
         let had_effect = self.record.get(key).is_some_and(|made| made.has_effect);
         let has_effect = committed != Committed::No || is_partial || had_effect;
@@ -227,7 +230,7 @@ impl Attempt {
     /// The failure of a retry that did something else, if a required call is missing.
     fn partly_applied(&self, instead: &str) -> Option<Failure> {
         let mut missing = self.missing.iter().filter_map(|key| self.record.get(key));
-        let name = &missing.find(|made| made.is_required || self.is_activating)?.name;
+        let name = &missing.find(|made| made.is_required != self.is_activating)?.name;
         let why = format!("an earlier attempt called {name}, but the retry {instead}");
         Some(failure(PARTLY_APPLIED, &why))
     }

@@ -33,6 +33,11 @@ impl Payer {
         paid.inspect_err(|_| book(ctx, "a", 0).unwrap())
     }
 
+    pub fn relay_and_audit(&mut self, ctx: &Context) -> Result<(), CallError> {
+        let paid = ctx.grain::<Payer>("relay").pay(keys(&["a", "audit"]), 1);
+        paid.inspect_err(|_| book(ctx, "audit", 0).unwrap())
+    }
+
     pub fn pay_or_refund(&mut self, ctx: &Context) -> Result<(), CallError> {
         book(ctx, "a", 1)?;
         Ok(book(ctx, "down", 1).or_else(|error| book(ctx, "a", 0).and(Err(error)))?)
@@ -188,6 +193,15 @@ fn a_refund_of_a_callees_call_counts_as_compensation() {
     host.advance(SECOND);
     assert_eq!(one_failure(&host, DeadLetter, "partly_applied"), 1);
     assert_eq!(entries(&host, "a"), [1, 0]);
+}
+
+#[test]
+fn a_call_to_a_grain_that_an_undone_callee_did_not_change_is_no_compensation() {
+    let host = with_types(Host::new());
+    host.fail_next::<Ledger>("audit", "overloaded");
+    host.outside().send::<Payer>("p").relay_and_audit().unwrap();
+    host.settle();
+    assert_eq!(one_failure(&host, Retried, "overloaded"), 1);
 }
 
 #[test]

@@ -109,6 +109,19 @@ test("a refund of a callee's call counts as compensation", async () => {
   assert.deepEqual(failures(), ['dead_letter partly_applied 1']);
 });
 
+test('a call to a grain that an undone callee did not change is no compensation', async () => {
+  const { till, failures } = start();
+  await till.queue('a', ['probe']);
+  assert.deepEqual(failures(), ['retried trap 1']);
+});
+
+test('a callee whose reply was lost is not taken for undone', async () => {
+  const { host, till, failures } = start();
+  host.failNext('till', 'inner', 'reply_lost');
+  await till.queue('a', ['lost']);
+  assert.deepEqual(failures(), ['retried deadline 1']);
+});
+
 test('a retry stops if `activate` changes its calls', async () => {
   const { host, till, ledger, failures } = start();
   await till.queue('timed', ['wrapped']);

@@ -12,7 +12,7 @@
 //!    after it. A retry would get the first call's recorded reply, although the second may have reversed it. Rule 4
 //!    covers its failed call, so that an operator's retry does not send it either.
 //! 6. A retry may omit the calls of `activate`, which runs only until some turn has created the state. If it runs again,
-//!    rule 3 covers them too.
+//!    rule 3 applies among them too.
 //!
 //! **Not here:** the calls' IDs ([`child_calls`](crate::child_calls)), and when the next attempt runs (the ledger).
 
@@ -43,8 +43,8 @@ pub struct Replay {
     by_id: BTreeMap<CallId, usize>,
     /// Required entries whose call this attempt has not made yet.
     unmatched: usize,
-    /// The same for all entries with an effect.
-    unmatched_effects: usize,
+    /// The same for those that `activate` has to make if it runs.
+    unmatched_of_activate: usize,
     reply_bytes: usize,
     /// Why the attempt has stopped.
     stop: Option<String>,
@@ -96,7 +96,7 @@ impl Replay {
             is_activating: false,
             by_id: entries.iter().map(|entry| entry.call.id).zip(0..).collect(),
             unmatched: entries.iter().filter(|entry| entry.is_required()).count(),
-            unmatched_effects: entries.iter().filter(|entry| entry.has_effect()).count(),
+            unmatched_of_activate: entries.iter().filter(|entry| entry.binds_activate()).count(),
             reply_bytes: record.calls.iter().map(RecordedCall::reply_bytes).sum(),
             entries,
             stop: None,
@@ -114,7 +114,7 @@ impl Replay {
             let entry = &mut self.entries[*index];
             let is_first = !std::mem::replace(&mut entry.is_matched, true);
             self.unmatched -= usize::from(is_first && entry.is_required());
-            self.unmatched_effects -= usize::from(is_first && entry.has_effect());
+            self.unmatched_of_activate -= usize::from(is_first && entry.binds_activate());
         }
     }
 
@@ -282,11 +282,10 @@ impl Replay {
         let made = self.entries.iter().filter(|it| it.has_effect() && it.step.is_some());
         let (before, after): (Vec<&Entry>, Vec<&Entry>) = made.partition(|entry| entry.step <= Some(step));
         // The turn may also reverse what an undone callee has left behind.
-        let before = before.into_iter().flat_map(Entry::calls);
-        let changed: BTreeSet<&GrainName> = before.map(|call| &call.callee).collect();
+        let changed: BTreeSet<&GrainName> = before.into_iter().flat_map(Entry::changed).collect();
         let again = after
             .into_iter()
-            .find(|it| it.calls().any(|call| changed.contains(&call.callee)));
+            .find(|it| it.changed().any(|grain| changed.contains(grain)));
         let RecordedCall { callee, method, .. } = &again.filter(|_| Rule::StopCompensation.holds())?.call;
         Some(format!(
             "the method called `{method}` of `{callee}` after a failure, so a retry could rely on an earlier call that \
@@ -343,17 +342,15 @@ impl Replay {
 
     /// Describes the first call with an effect that this attempt has not made, unless the retry is forced.
     fn first_unmatched(&self) -> Option<String> {
-        let count = if self.is_activating {
-            self.unmatched_effects
-        } else {
-            self.unmatched
+        let (count, is_needed): (usize, fn(&Entry) -> bool) = match self.is_activating {
+            true => (self.unmatched_of_activate, Entry::binds_activate),
+            false => (self.unmatched, Entry::is_required),
         };
         if count == 0 || self.is_forced || !Rule::MatchRecord.holds() {
             return None;
         }
-        let is_needed = |entry: &&Entry| entry.is_required() || (self.is_activating && entry.has_effect());
         let mut unmatched = self.entries.iter().filter(|entry| !entry.is_matched);
-        let RecordedCall { callee, method, .. } = &unmatched.find(is_needed)?.call;
+        let RecordedCall { callee, method, .. } = &unmatched.find(|entry| is_needed(entry))?.call;
         Some(format!(
             "`{method}` of `{callee}`, which an earlier attempt has made with other arguments or in another state"
         ))
@@ -411,6 +408,23 @@ impl Entry {
 
     fn has_effect(&self) -> bool {
         self.calls().any(RecordedCall::has_effect)
+    }
+
+    /// The grains that a call with an effect has changed, and the undone callees on the way to them.
+    fn changed(&self) -> impl Iterator<Item = &GrainName> {
+        // Backwards, a call's caller is the next one with a lower depth.
+        let mut depth = 0;
+        let nested = self.nested.iter().rev().filter(move |call| {
+            let counts = call.has_effect() || call.depth < depth;
+            depth = if counts { call.depth } else { depth };
+            counts
+        });
+        nested.chain([&self.call]).map(|call| &call.callee)
+    }
+
+    /// Whether an `activate` that runs again has to make the call again. An overflow may stand for its calls.
+    fn binds_activate(&self) -> bool {
+        self.has_effect() && (self.call.is_of_activate || self.call.state == CallState::Overflow)
     }
 
     /// Whether a retry has to make the call again.

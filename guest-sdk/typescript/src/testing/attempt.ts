@@ -58,10 +58,10 @@ function hasEffect({ isWrite, isInDoubt, isForgotten, reply, nested }: Made): bo
   return isWrite && !isForgotten && (reply !== undefined || isInDoubt || [...nested.calls.values()].some(hasEffect));
 }
 
-/** A call's callee, and if that was rolled back, the grains that it has called. */
+/** A call's callee, and if that was rolled back, the grains that it has changed. */
 function calleesOf({ call, reply, nested }: Made): string[] {
-  const isPartial = reply === undefined && nested.effects().length > 0;
-  const below = isPartial ? [...nested.calls.values()].filter(({ isWrite }) => isWrite) : [];
+  const isUndone = reply === undefined && nested.stored === undefined;
+  const below = isUndone ? [...nested.calls.values()].filter(hasEffect) : [];
   return [`${call.type}/${call.key}`, ...below.flatMap(calleesOf)];
 }
 
@@ -191,7 +191,7 @@ export class Attempt {
 
   #partlyApplied(instead: string): Failure | undefined {
     const missing = [...this.#missing].flatMap((id) => this.record.calls.get(id) ?? []);
-    const missed = missing.find(({ isOfActivate }) => this.isActivating || !isOfActivate);
+    const missed = missing.find(({ isOfActivate }) => isOfActivate === this.isActivating);
     if (!missed) return undefined;
     const message = `an earlier attempt called ${nameOf(missed.call)}, but the retry ${instead}`;
     return { code: 'partly_applied', message, verdict: 'partly_applied' };

@@ -66,9 +66,17 @@ export class Till {
     return this.run('pay');
   }
 
+  /** Makes a call, and then passes the failure on. */
+  #after(call: () => Promise<void>): (error: unknown) => Promise<never> {
+    return async (error) => {
+      await call();
+      throw error;
+    };
+  }
+
   async run(step: string): Promise<void> {
     this.done.push(step);
-    const [gate, ledger] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main')];
+    const [gate, ledger, inner] = [ctx.grain(Gate, 'main'), ctx.grain(Ledger, 'main'), ctx.grain(Till, 'inner')];
     if (step === 'pay') await Promise.all([ledger.add(ctx.newId()), ledger.add('fee'), ledger.add('fee')]);
     if (step === 'clock') await ledger.add(`${Date.now()}`);
     if (step === 'random') await ledger.add(crypto.randomUUID());
@@ -76,13 +84,16 @@ export class Till {
     if (step === 'pay' || step === 'clock' || step === 'fallback') await gate.pass(step === 'fallback');
     if (step === 'refund' || step === 'nested refund') {
       if (step === 'refund') await ledger.add('paid');
-      const paying = step === 'refund' ? gate.pass() : ctx.grain(Till, 'inner').run('pay');
+      const paying = step === 'refund' ? gate.pass() : inner.run('pay');
       await paying.catch(async (error) => {
         await ledger.add('refunded');
         throw error;
       });
     }
-    if (step === 'nested') await ctx.grain(Till, 'inner').run('pay');
+    if (step === 'probe') await inner.run('pay').catch(this.#after(() => gate.open()));
+    if (step === 'lost') await inner.run('entry').catch(this.#after(() => ledger.add('lost')));
+    if (step === 'entry') await ledger.add('entry');
+    if (step === 'nested') await inner.run('pay');
     if (step === 'handled') await gate.pass().catch(() => {});
     if (step === 'refused') await gate.refuse();
     if (step === 'effect') ctx.schedule(Till, 'fast', { every: 1 }).run('note');

@@ -158,6 +158,66 @@ fn a_retry_may_omit_the_calls_of_activate_but_not_change_them() {
 }
 
 #[test]
+fn a_retry_may_be_the_first_attempt_to_run_activate() {
+    let mut attempts = Attempts::default();
+    assert_eq!(attempts.run(&[2], |call| call(1).and_then(|()| call(2))), RETRIED);
+    assert_eq!(
+        attempts.run(&[], |call| [103, 1, 2].into_iter().try_for_each(call)),
+        None
+    );
+    assert_eq!(attempts.paid, [1, 103, 2]);
+}
+
+/// A recorded call of the grain with this key.
+fn recorded_call(key: usize, depth: u32, state: CallState) -> RecordedCall {
+    RecordedCall {
+        id: CallId((key as u128 + 1000).to_le_bytes()),
+        depth,
+        callee: GrainName::new(GrainType::new("t").unwrap(), GrainKey::new(&key.to_string()).unwrap()),
+        method: "pay".into(),
+        repeats: 0,
+        state,
+        handled: None,
+        is_of_activate: true,
+    }
+}
+
+#[test]
+fn no_retry_passes_an_overflow_even_if_it_began_in_activate() {
+    let mut attempts = Attempts::default();
+    let calls = (0..20_000).map(|key| recorded_call(key, 0, CallState::Returned(None)));
+    attempts.record.calls = calls.collect();
+    trim(&mut attempts.record.calls, 0);
+    attempts.record.calls.retain(|call| call.state == CallState::Overflow);
+    for guest in [|call: Call<'_>| call(1), |call: Call<'_>| call(101)] {
+        assert_eq!(attempts.run(&[], guest), Some(Verdict::PartlyApplied));
+    }
+    assert!(attempts.paid.is_empty());
+}
+
+#[test]
+fn an_undone_callee_has_changed_only_the_grains_on_the_way_to_its_effects() {
+    let (open, done) = (|| CallState::Open, CallState::Returned(None));
+    let calls = [
+        (0, open()),
+        (1, open()),
+        (1, open()),
+        (2, open()),
+        (2, done),
+        (1, open()),
+    ];
+    let calls = calls.into_iter().enumerate();
+    let replay = Replay::new(&CallRecord {
+        calls: calls
+            .map(|(key, (depth, state))| recorded_call(key, depth, state))
+            .collect(),
+        is_forced: false,
+    });
+    let changed: Vec<&str> = replay.entries[0].changed().map(|grain| grain.key.as_str()).collect();
+    assert_eq!(changed, ["4", "2", "0"]);
+}
+
+#[test]
 fn activate_can_compensate_too() {
     let guest = |call: Call<'_>| call(101).and_then(|()| call(102).or_else(|code| call(111).and(Err(code))));
     let mut attempts = Attempts::default();

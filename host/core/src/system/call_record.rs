@@ -184,6 +184,8 @@ pub(crate) fn trim(calls: &mut Vec<RecordedCall>, mut reply_bytes: usize) {
         calls.truncate(first + 1);
         let last = &mut calls[first];
         (last.id, last.depth, last.state, last.handled) = (CallId([0; 16]), 0, CallState::Overflow, None);
+        // No retry may omit what the marker stands for.
+        last.is_of_activate = false;
     }
     for call in calls.iter_mut().filter(|call| call.reply_bytes() > SMALL_REPLY) {
         match reply_bytes.checked_sub(call.reply_bytes()) {
