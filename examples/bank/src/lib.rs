@@ -30,7 +30,7 @@ pub enum BankError {
     Call(CallError),
 }
 
-#[grain(name = "bank")]
+#[grain(name = "bank", edition = 2)]
 impl Account {
     /// Deposits an amount and returns the new balance.
     pub fn deposit(&mut self, amount: u64) -> Result<u64, BankError> {
@@ -91,7 +91,7 @@ impl Account {
     #[internal]
     pub fn receive(&mut self, ctx: &Context, from: String, amount: u64) {
         let accepted = self.deposit(amount).is_ok();
-        // If the outbox is full, the panic undoes the deposit and the host retries. In edition 2, so would `?`.
+        // If the outbox is full, the panic undoes the deposit and the host retries. So would `?`.
         let sent = ctx.send::<Account>(from).confirm(amount, accepted);
         sent.expect("the confirmation fits into the outbox");
     }

@@ -67,8 +67,10 @@ fn a_standing_order_pays_while_there_is_money_and_until_it_is_cancelled() {
     assert_eq!(alice.cancel_standing_order("bob".into()), Ok(true));
     host.advance(5 * DAY);
     assert_eq!([account(&host, "alice"), account(&host, "bob")], [(80, 0), (120, 0)]);
-    // In edition 2, an error of a scheduled method fails the test unless the test takes it.
-    for skipped in host.take_failures() {
+    // An error of a scheduled method fails the test unless the test takes it.
+    let failures = host.take_failures();
+    assert_eq!(failures.len(), 2);
+    for skipped in failures {
         assert_eq!(skipped.outcome, DeliveryOutcome::OwnError);
         assert_eq!(skipped.message, "Insufficient funds.");
     }

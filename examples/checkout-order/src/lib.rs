@@ -2,8 +2,8 @@
 //!
 //! Each step commits its new status together with the message, schedule or request that leads to the next one, so a
 //! crash cannot leave an order stuck. Steps that no client waits for use `expect`: a panic undoes the step, and the
-//! host retries it or keeps it as a dead letter. In edition 2, `?` on a failed call or effect does the same, but an
-//! error of the method's own, such as `NotConfigured`, would commit and leave the order stuck.
+//! host retries it or keeps it as a dead letter. `?` on a failed call or effect does the same, but an error of the
+//! method's own, such as `NotConfigured`, would commit and leave the order stuck.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ pub enum OrderError {
     Refused(CallError),
 }
 
-#[grain(name = "checkout-order")]
+#[grain(name = "checkout-order", edition = 2)]
 impl Order {
     /// Starts to reserve the items. The status becomes `AwaitingPayment` or `OutOfStock`.
     pub fn place(&mut self, ctx: &Context, product: String, quantity: u32) -> Result<Status, OrderError> {

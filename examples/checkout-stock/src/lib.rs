@@ -12,7 +12,7 @@ pub struct Stock {
     price_cents: u32,
 }
 
-#[grain(name = "checkout-stock")]
+#[grain(name = "checkout-stock", edition = 2)]
 impl Stock {
     /// Adds items, sets the unit price, and returns how many are available.
     pub fn restock(&mut self, quantity: u32, price_cents: u32) -> u32 {
@@ -37,7 +37,7 @@ impl Stock {
         }
         // An untyped message, because the order's crate depends on this one and Cargo allows no cycles.
         let answer: Call<()> = Call::new("checkout-order", &order, "reserved", &[total_cents]);
-        // If the outbox is full, the panic undoes the reservation and the host retries. In edition 2, so would `?`.
+        // If the outbox is full, the panic undoes the reservation and the host retries. So would `?`.
         ctx.send_call(answer, Duration::ZERO)
             .expect("the order can be answered");
     }

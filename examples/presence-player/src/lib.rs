@@ -20,7 +20,12 @@ pub struct Presence {
     pub score: u64,
 }
 
-#[grain(name = "presence-player", durability = "relaxed", placement = "prefer-local")]
+#[grain(
+    name = "presence-player",
+    durability = "relaxed",
+    placement = "prefer-local",
+    edition = 2
+)]
 impl Player {
     /// Records a heartbeat from a session.
     pub fn seen(&mut self, session: String, score: u64) {

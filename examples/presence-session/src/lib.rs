@@ -28,7 +28,7 @@ pub enum SessionError {
     Call(CallError),
 }
 
-#[grain(name = "presence-session", durability = "relaxed")]
+#[grain(name = "presence-session", durability = "relaxed", edition = 2)]
 impl Session {
     /// Records that a player is in the session with this score, and returns the number of players.
     pub fn heartbeat(&mut self, ctx: &Context, player: String, score: u64) -> Result<u64, SessionError> {

@@ -35,7 +35,7 @@ pub enum OrderError {
     Call(CallError),
 }
 
-#[grain(name = "shop-order")]
+#[grain(name = "shop-order", edition = 2)]
 impl Order {
     /// Reserves the pieces and returns the reservation's ID.
     pub fn place(&mut self, ctx: &Context, product: String, pieces: u32) -> Result<String, OrderError> {

@@ -27,7 +27,7 @@ pub enum StockError {
     SoldOut { free: u32 },
 }
 
-#[grain(name = "shop-stock")]
+#[grain(name = "shop-stock", edition = 2)]
 impl Stock {
     /// Reserves pieces for an order. If there are too few, the order is notified of the next delivery.
     pub fn reserve(&mut self, order: String, reservation: String, pieces: u32) -> Result<(), StockError> {

@@ -160,7 +160,11 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
             .iter()
             .fold(text.to_owned(), |text, (old, new)| text.replace(old, new))
     };
-    let strict = |text: String| text.replace("\n#[grain(name", "\n#[grain(deny_drops, name");
+    // The examples select their edition by type, since they are built with other guests. A project has one setting.
+    let strict = |text: String| {
+        text.replace("\n#[grain(name", "\n#[grain(deny_drops, name")
+            .replace(", edition = 2)]", ")]")
+    };
     let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
     let mut files = vec![File::new(format!("{at}Cargo.toml"), manifest)];
     files.extend(sources);
@@ -182,4 +186,20 @@ fn vendored() -> impl Iterator<Item = File> {
             text.replace("\n[lints]\nworkspace = true\n", ""),
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_manifest_selects_the_edition() {
+        let templates = Template::value_variants().iter();
+        for files in templates.filter_map(|template| template.files("shop", Some("sdk"))) {
+            assert!(files[0].text.contains(EDITION), "{}", files[0].text);
+            for file in files {
+                assert!(!file.text.contains("edition = 2"), "{}", file.text);
+            }
+        }
+    }
 }
