@@ -80,13 +80,34 @@ fn a_callees_own_error_is_a_dead_letter_at_once_and_is_replayed_unless_it_is_to_
 
     set_mode(&host, "bank", "works");
     granary(&host, &["dead-letters", "retry", "payer/order", "--all"]).ok();
-    assert_ne!(until_dead(&host, "order")["id"], dead["id"]);
+    let again = until_dead(&host, "order");
+    assert_ne!(again["id"], dead["id"]);
+    assert_eq!((&again["schedule"], &again["sender"]), (&json!("pay"), &json!(null)));
     granary(&host, &["dead-letters", "retry", "payer", "--all", "--repeat-failed"]).ok();
     until_journal(&host, "order", json!(["begun", "done"]));
     assert_eq!(
         [journal(&host, "fee"), journal(&host, "bank")],
         [json!(["paid"]), json!(["paid"])]
     );
+}
+
+#[test]
+fn a_misspelt_method_does_not_look_like_success() {
+    let host = start();
+    for command in [
+        &["dead-letters", "payer"][..],
+        &["dead-letters", "retry", "payer", "--all"],
+        &["dead-letters", "drop", "payer/order", "--all"],
+        &["deliveries", "drop", "payer/order"],
+    ] {
+        let misspelt = granary(&host, &[command, &["--method", "pya"]].concat());
+        assert!(
+            misspelt.expect(1).stderr.contains("matches --method pya"),
+            "{misspelt:?}"
+        );
+    }
+    let unmatched = granary(&host, &["dead-letters", "drop", "payer", "--all", "--method", "pay"]);
+    assert_eq!(unmatched.ok(), "dropped 0 dead letters");
 }
 
 #[test]
@@ -192,6 +213,10 @@ fn a_declined_call_is_not_repeated_while_its_refund_stands() {
     set_mode(&host, "bank", "declines");
     post(&host, "order/pay_or_refund", json!([]));
     assert_eq!(until_dead(&host, "order")["code"], "guest_error");
+    let listed = granary(&host, &["dead-letters"]);
+    for part in ["pay_or_refund from a client", "--force --repeat-failed: declined"] {
+        assert!(listed.ok().contains(part), "{listed:?}");
+    }
     set_mode(&host, "bank", "works");
     granary(&host, &["dead-letters", "retry", "payer", "--all", "--repeat-failed"]).ok();
     assert_eq!(until_dead(&host, "order")["code"], "partly_applied");

@@ -77,6 +77,7 @@ responses! {
         pub sender: Option<GrainAddress>,
         pub since_ms: u64,
         pub args: Option<Box<RawValue>>,
+        pub from_client: bool,
     }
 
     /// A call that failed attempts have made, and that has changed its callee or may have.
@@ -91,6 +92,9 @@ responses! {
         /// For `failed`.
         #[serde(skip_serializing_if = "Option::is_none")]
         pub detail: Option<String>,
+        /// Whether the turn has answered the call's failure with a fallback or a compensation.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        pub handled: bool,
     }
 
     /// A pending HTTP request.
@@ -155,5 +159,7 @@ responses! {
         pub sender: Option<GrainAddress>,
         pub r#type: String,
         pub args: Option<Box<RawValue>>,
+        /// If so, `sender` is the receiver itself.
+        pub from_client: bool,
     }
 }

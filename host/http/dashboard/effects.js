@@ -6,7 +6,7 @@ import * as format from './format.js';
 /** @typedef {{ type: string, key: string }} Address */
 /** @typedef {Address & { method: string, depth: number, outcome: string, detail?: string }} Call */
 /** @typedef {{ method: string, args: unknown }} Invocation */
-/** @typedef {Invocation & { sender: Address | null, schedule: string | null, code: string, detail: string, calls?: Call[] | null }} Failed */
+/** @typedef {Invocation & { sender: Address | null, schedule: string | null, from_client?: boolean, code: string, detail: string, calls?: Call[] | null }} Failed */
 /**
  * @typedef {object} Effects
  * @property {(Invocation & { name: string, next_ms: number, every_ms?: number, cron?: string, zone?: string })[]} schedules
@@ -35,7 +35,8 @@ const folded = (summary, text) => element('details', {}, element('summary', {}, 
 export const method = (call) => folded(call.method, format.pretty(call.args));
 
 /** @param {Failed} failed */
-export function origin({ sender, schedule }) {
+export function origin({ sender, schedule, from_client: isFromClient }) {
+  if (isFromClient) return 'client';
   if (sender) return grainLink(sender.type, sender.key);
   return schedule === null ? 'callback' : `schedule ${schedule}`;
 }

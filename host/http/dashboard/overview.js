@@ -70,8 +70,11 @@ function problems(view, activity, modules) {
 function backlog({ age_ms: age, cause, type, key, sender }) {
   const since = `${format.ago(age)}.`;
   switch (cause) {
-    case 'messages':
-      return ['Messages from ', grainLink(sender.type, sender.key), ' to ', grainLink(type, key), ` were due ${since}`];
+    case 'messages': {
+      const isOwn = sender.type === type && sender.key === key;
+      const from = isOwn ? 'clients or the grain itself' : grainLink(sender.type, sender.key);
+      return ['Messages from ', from, ' to ', grainLink(type, key), ` were due ${since}`];
+    }
     case 'retry':
       return ['A schedule or callback of ', grainLink(type, key), ` began to fail ${since}`];
     case 'paused':

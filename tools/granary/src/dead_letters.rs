@@ -3,8 +3,9 @@
 use clap::{Args, Subcommand};
 use granary_api::effects::{Call, DeadLetter, DeadLetterPage, Resolved, ResolvedPage};
 use granary_api::grains::GrainAddress;
-use serde_json::json;
+use granary_api::modules::Module;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
@@ -103,6 +104,21 @@ impl Filter {
         let given = [("method", &self.method), ("code", &self.code)].into_iter();
         given.filter_map(|(name, value)| Some(format!("{name}={}", segment(value.as_ref()?))))
     }
+
+    /// Explains an empty selection: a misspelt method would look like success. Only then is the method checked, because
+    /// dead letters outlive the methods that they are for.
+    fn check_method(&self, client: &Client, receiver: &str) -> Result<(), Failure> {
+        let Some(method) = &self.method else { return Ok(()) };
+        let kind = receiver.split_once('/').map_or(receiver, |(kind, _)| kind);
+        let module: Module<Vec<Value>> = client.get(&format!("/v1/modules/{}", segment(kind)))?;
+        match module.methods.iter().any(|known| known["name"] == **method) {
+            true => Ok(()),
+            false => Err(Failure::Refused(format!(
+                "no dead letter matches --method {}, and {kind} has no such method",
+                escape::key(method)
+            ))),
+        }
+    }
 }
 
 impl List {
@@ -113,7 +129,7 @@ impl List {
             Some((_, Some((kind, key)))) => format!("type={}&key={}", segment(kind), segment(key)),
         };
         let filter: String = self.filter.parameters().fold(filter, |all, one| format!("{all}&{one}"));
-        let (client, mut cursor) = (Client::new(&self.target), String::new());
+        let (client, mut cursor, mut is_empty) = (Client::new(&self.target), String::new(), true);
         loop {
             // They stay in the host's own text, so that numbers in their arguments keep all their digits.
             let page: DeadLetterPage<Box<RawValue>> = client.get(&format!("/v1/dead-letters?{filter}{cursor}"))?;
@@ -121,9 +137,12 @@ impl List {
                 let dead = parse(text.get())?;
                 self.format.print(text, || line(&dead));
             }
-            let Some(next) = page.next else { return Ok(()) };
+            is_empty &= page.dead_letters.is_empty();
+            let Some(next) = page.next else { break };
             cursor = format!("&cursor={}", segment(&next));
         }
+        let receiver = self.receiver.filter(|_| is_empty);
+        receiver.map_or(Ok(()), |receiver| self.filter.check_method(&client, &receiver))
     }
 }
 
@@ -146,6 +165,9 @@ impl Selection {
             (all.count, all.skipped) = (count, skipped);
             Ok(())
         };
+        if ended.is_ok() && all.count + all.skipped == 0 && all.failures.is_empty() {
+            self.filter.check_method(&client, &self.grain)?;
+        }
         if ended.is_ok() || all.count > 0 {
             out!("{done} {}", counted(all.count, "dead letter"));
         }
@@ -183,15 +205,16 @@ impl Selection {
 
 /// One dead letter, with the first line of its failure, and an indented line for each call that it has made.
 pub(crate) fn line(dead: &DeadLetter) -> String {
-    let origin = origin(dead.sender.as_ref(), dead.schedule.as_deref());
+    let origin = origin(dead.sender.as_ref(), dead.schedule.as_deref(), dead.from_client);
     let (receiver, method) = (address(&dead.r#type, &dead.key), escape::key(&dead.method));
     let failure = failure(&dead.code, &dead.detail, dead.calls.as_deref().unwrap_or_default());
     format!("{receiver} {} {method} from {origin}: {failure}", dead.id)
 }
 
 /// What has caused a delivery.
-pub(crate) fn origin(sender: Option<&GrainAddress>, schedule: Option<&str>) -> String {
+pub(crate) fn origin(sender: Option<&GrainAddress>, schedule: Option<&str>, from_client: bool) -> String {
     match (sender, schedule) {
+        _ if from_client => "a client".to_owned(),
         (Some(sender), _) => address(&sender.r#type, &sender.key),
         (None, Some(name)) => format!("schedule {}", json!(name)),
         (None, None) => "an HTTP request".to_owned(),
@@ -209,7 +232,8 @@ pub(crate) fn failure(code: &str, detail: &str, calls: &[Call]) -> String {
             "more" => "and further calls".to_owned(),
             _ => {
                 let error = first_line(call.detail.as_deref().unwrap_or_default());
-                format!("returned an error, which a retry replays unless it has --repeat-failed: {error}")
+                let force = if call.handled { "--force " } else { "" };
+                format!("returned an error, which a retry replays unless it has {force}--repeat-failed: {error}")
             }
         };
         let (indent, callee) = (

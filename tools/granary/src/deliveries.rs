@@ -12,7 +12,7 @@ use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::dead_letters::address;
 use crate::output::{counted, note, out};
-use crate::{Failure, Target, units};
+use crate::{Failure, Target, escape, units};
 
 /// Backlogs that the status names.
 const BACKLOGS: usize = 5;
@@ -61,8 +61,15 @@ impl Deliveries {
                 out!("{}", if was_paused { "resumed" } else { "was not paused" });
             }
             Action::Drop { grain, method } => {
-                let query = method.map_or_else(String::new, |method| format!("?method={}", segment(&method)));
+                let query = (method.as_ref()).map_or_else(String::new, |it| format!("?method={}", segment(it)));
                 let DroppedMessages { count } = grain.send(Method::DELETE, &query)?;
+                // The messages may be for any type, so a misspelt method shows only by matching nothing.
+                if let Some(method) = method.filter(|_| count == 0) {
+                    let method = escape::key(&method);
+                    return Err(Failure::Refused(format!(
+                        "no pending message matches --method {method}: list them with `granary inspect`"
+                    )));
+                }
                 out!("dropped {}", counted(count, "message"));
             }
         }
@@ -115,7 +122,9 @@ fn backlog(backlog: &Backlog) -> String {
     let (kind, age) = (&backlog.r#type, units::span(Duration::from_millis(backlog.age_ms)));
     match (backlog.key.as_ref().map(|key| address(kind, key)), &backlog.sender) {
         (Some(to), Some(sender)) => {
-            let from = address(&sender.r#type, &sender.key);
+            // A grain keeps its clients' messages in its own outbox.
+            let from = Some(address(&sender.r#type, &sender.key)).filter(|from| *from != to);
+            let from = from.as_deref().unwrap_or("clients or the grain itself");
             format!("backlog messages from {from} to {to} have waited {age}")
         }
         (Some(grain), None) if backlog.cause == "paused" => {
@@ -135,6 +144,7 @@ mod tests {
         assert!(lines(&StuckWork::default()).is_empty());
         let work = r#"{"dead_letter_grains": 100, "more_dead_letter_grains": true, "silent": [], "backlogs": [
             {"age_ms": 61000, "type": "bank", "key": "bob", "sender": {"type": "shop", "key": "a"}},
+            {"age_ms": 61000, "type": "bank", "key": "bob", "sender": {"type": "bank", "key": "bob"}},
             {"age_ms": 60000, "cause": "retry", "type": "bank", "key": "eve", "sender": null},
             {"age_ms": 60000, "cause": "paused", "type": "bank", "key": "eve", "sender": null},
             {"age_ms": 60000, "type": "bank", "key": null, "sender": null}]}"#;
@@ -142,6 +152,7 @@ mod tests {
         let expected = [
             "100 grains or more",
             "from shop/a to bank/bob",
+            "from clients or the grain itself to bank/bob",
             "bank/eve has been failing",
             "bank/eve have been paused",
             "schedules of bank",

@@ -125,7 +125,7 @@ fn details(effects: &Effects) -> Vec<String> {
     );
     lines.extend((effects.retry_count > 0).then(|| format!("being retried: {}", effects.retry_count)));
     for retry in &effects.retries {
-        let origin = dead_letters::origin(retry.sender.as_ref(), retry.schedule.as_deref());
+        let origin = dead_letters::origin(retry.sender.as_ref(), retry.schedule.as_deref(), retry.from_client);
         let failure = dead_letters::failure(&retry.code, &retry.detail, &retry.calls);
         let (method, attempts, age) = (
             json!(retry.method),

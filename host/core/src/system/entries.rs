@@ -114,16 +114,22 @@ pub struct DeadLetter {
 fields!(DeadLetter: message, sender, schedule, code, detail, at_ms);
 
 impl DeadLetter {
+    /// Who has caused the delivery. For a client's message and an operator's retry, `sender` is the receiver itself.
+    pub fn caller(&self) -> Identity {
+        match (&self.message.on_behalf_of, &self.sender, &self.schedule) {
+            (Some(caller), ..) => Identity::clone(caller),
+            (None, Some(sender), _) => Identity::Grain(sender.clone()),
+            (None, None, Some(name)) => Identity::Schedule(name.clone()),
+            (None, None, None) => Identity::Callback,
+        }
+    }
+
     /// The message for another attempt, which has the same caller as the first.
     pub(super) fn retry(&self) -> Message {
-        let caller = match (&self.sender, &self.schedule) {
-            (Some(sender), _) => Identity::Grain(sender.clone()),
-            (None, Some(name)) => Identity::Schedule(name.clone()),
-            (None, None) => Identity::Callback,
-        };
-        let mut message = Message::clone(&self.message);
-        message.on_behalf_of.get_or_insert(Arc::new(caller));
-        message
+        Message {
+            on_behalf_of: Some(Arc::new(self.caller())),
+            ..Message::clone(&self.message)
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 use granary_api::effects::{self as body, Effects};
 use granary_api::grains::GrainAddress;
 use granary_core::id::{GrainName, GrainType};
+use granary_core::identity::Identity;
 use granary_core::system::{Attempted, CallState, DeadLetter, Details, Listing, Message, Repeat, Retry};
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -82,20 +83,31 @@ pub(super) fn dead_letter(
     dead: &DeadLetter,
     attempted: Option<&Attempted>,
 ) -> body::DeadLetter {
-    let message = &dead.message;
+    let (message, (sender, schedule, from_client)) = (&dead.message, origin(dead));
     body::DeadLetter {
         r#type: message.target.kind.as_str().into(),
         key: message.target.key.as_str().into(),
         method: message.method.to_string(),
         request_id: message.request.to_string(),
         id,
-        sender: dead.sender.as_ref().map(address),
+        sender,
         calls: attempted.map(calls),
-        schedule: dead.schedule.as_deref().map(str::to_owned),
+        schedule,
+        from_client,
         code: dead.code.to_string(),
         detail: dead.detail.to_string(),
         at_ms: dead.at_ms,
         args: args(caller, &message.target.kind, message),
+    }
+}
+
+/// The fields `sender`, `schedule` and `from_client`.
+fn origin(dead: &DeadLetter) -> (Option<GrainAddress>, Option<String>, bool) {
+    match dead.caller() {
+        Identity::Grain(sender) => (Some(address(&sender)), None, false),
+        Identity::Schedule(name) => (None, Some(name.to_string()), false),
+        Identity::Callback => (None, None, false),
+        Identity::Service(_) | Identity::User(_) => (Some(address(&dead.message.target)), None, true),
     }
 }
 
@@ -107,10 +119,12 @@ pub(super) fn address(grain: &GrainName) -> GrainAddress {
 }
 
 fn retry(caller: &Caller, Retry { last, attempted }: &Retry) -> body::Retry {
+    let (sender, schedule, from_client) = origin(last);
     body::Retry {
         method: last.message.method.to_string(),
-        sender: last.sender.as_ref().map(address),
-        schedule: last.schedule.as_deref().map(str::to_owned),
+        sender,
+        schedule,
+        from_client,
         attempts: attempted.count,
         since_ms: attempted.since_ms,
         code: last.code.to_string(),
@@ -136,6 +150,7 @@ fn calls(attempted: &Attempted) -> Vec<body::Call> {
             depth: call.depth,
             outcome: outcome.to_owned(),
             detail,
+            handled: call.handled.is_some(),
         })
     });
     shown.collect()

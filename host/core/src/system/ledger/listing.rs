@@ -103,7 +103,11 @@ pub(super) fn without_arguments(message: &Message) -> Arc<Message> {
         target: message.target.clone(),
         method: message.method.clone(),
         args: Box::default(),
-        on_behalf_of: None,
+        // A user's claims can be as long as arguments, and a listing says only that the caller was a client.
+        on_behalf_of: (message.on_behalf_of.as_ref()).map(|caller| match caller.user() {
+            Some(_) => Arc::default(),
+            None => caller.clone(),
+        }),
         ..*message
     })
 }
@@ -125,7 +129,7 @@ fn summary(attempted: &Attempted) -> Attempted {
             })),
             state => state.clone(),
         },
-        handled: None,
+        handled: call.handled.as_ref().map(|handled| handled.code_only()),
         ..*call
     });
     let record = CallRecord {
