@@ -163,7 +163,9 @@ fn crate_of(at: &str, example: &str, names: &Names, manifest: String) -> Vec<Fil
     // The examples select their edition by type, since they are built with other guests. A project has one setting.
     let strict = |text: String| {
         text.replace("\n#[grain(name", "\n#[grain(deny_drops, name")
+            .replace("\n#[grain(\n", "\n#[grain(\n    deny_drops,\n")
             .replace(", edition = 2)]", ")]")
+            .replace(",\n    edition = 2\n)]", "\n)]")
     };
     let sources = embedded::below(example).map(|(path, text)| File::new(format!("{at}{path}"), strict(renamed(text))));
     let mut files = vec![File::new(format!("{at}Cargo.toml"), manifest)];
@@ -193,12 +195,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_manifest_selects_the_edition() {
+    fn only_the_manifest_selects_the_edition_and_every_type_denies_drops() {
         let templates = Template::value_variants().iter();
         for files in templates.filter_map(|template| template.files("shop", Some("sdk"))) {
             assert!(files[0].text.contains(EDITION), "{}", files[0].text);
             for file in files {
                 assert!(!file.text.contains("edition = 2"), "{}", file.text);
+                let count = |part| file.text.matches(part).count();
+                assert!(count("\n#[grain") <= count("deny_drops"), "{}", file.text);
             }
         }
     }
