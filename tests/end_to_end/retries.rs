@@ -98,7 +98,6 @@ fn a_misspelt_method_does_not_look_like_success() {
         &["dead-letters", "payer"][..],
         &["dead-letters", "retry", "payer", "--all"],
         &["dead-letters", "drop", "payer/order", "--all"],
-        &["deliveries", "drop", "payer/order"],
     ] {
         let misspelt = granary(&host, &[command, &["--method", "pya"]].concat());
         assert!(
@@ -106,6 +105,8 @@ fn a_misspelt_method_does_not_look_like_success() {
             "{misspelt:?}"
         );
     }
+    let dropped = granary(&host, &["deliveries", "drop", "payer/order", "--method", "pya"]);
+    assert!(dropped.expect(0).stderr.contains("matches --method pya"), "{dropped:?}");
     let unmatched = granary(&host, &["dead-letters", "drop", "payer", "--all", "--method", "pay"]);
     assert_eq!(unmatched.ok(), "dropped 0 dead letters");
 }

@@ -63,14 +63,12 @@ impl Deliveries {
             Action::Drop { grain, method } => {
                 let query = (method.as_ref()).map_or_else(String::new, |it| format!("?method={}", segment(it)));
                 let DroppedMessages { count } = grain.send(Method::DELETE, &query)?;
+                out!("dropped {}", counted(count, "message"));
                 // The messages may be for any type, so a misspelt method shows only by matching nothing.
                 if let Some(method) = method.filter(|_| count == 0) {
                     let method = escape::key(&method);
-                    return Err(Failure::Refused(format!(
-                        "no pending message matches --method {method}: list them with `granary inspect`"
-                    )));
+                    note!("granary: warning: no pending message matches --method {method}; see `granary inspect`");
                 }
-                out!("dropped {}", counted(count, "message"));
             }
         }
         Ok(())
