@@ -1,6 +1,8 @@
 //! Refuses NaN and infinity in edition 2. JSON cannot represent them, and serde_json writes `null` instead.
 
 use std::fmt;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::{Error, Result};
@@ -20,35 +22,53 @@ pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T, edition: u32) -> Result<
     Ok(json)
 }
 
-/// Why the value of a prepared call or request may not be sent. It is serialized before its sender's edition is known.
+/// Whether this process has run a turn of edition 2. Until then no sender objects to a float, so a program of edition 1
+/// serializes each value only once, which may be all that its `Serialize` allows.
+static HAS_EDITION_2: AtomicBool = AtomicBool::new(false);
+
+/// Called at the start of each turn of edition 2.
+pub(crate) fn enable_objections() {
+    // A write, even of the same value, would make the host compare the page after every turn.
+    if !HAS_EDITION_2.load(Relaxed) {
+        HAS_EDITION_2.store(true, Relaxed);
+    }
+}
+
+/// Why the value of a prepared call or request may not be sent. It is serialized before its sender is known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Objection {
     why: String,
-    /// Otherwise only a turn of edition 2 objects.
-    is_for_all: bool,
+    /// For a float that is not finite, the edition of a sender that is no grain, such as a test. `None` if the value has
+    /// no JSON at all.
+    outside_edition: Option<u32>,
 }
 
 impl Objection {
-    /// Serializes a value. `edition` is the lowest that applies, and `what` names the value.
+    /// Serializes a value, which `what` names.
     pub(crate) fn to_json<T: Serialize + ?Sized>(
         value: &T,
-        edition: u32,
+        outside_edition: u32,
         what: fmt::Arguments<'_>,
     ) -> (Vec<u8>, Option<Self>) {
-        let (json, error, is_for_all) = match serde_json::to_vec(value) {
+        let (json, error, outside_edition) = match serde_json::to_vec(value) {
+            Ok(json) if outside_edition < 2 && !HAS_EDITION_2.load(Relaxed) => return (json, None),
             Ok(json) => match check_written(value, &json) {
                 Ok(()) => return (json, None),
-                Err(error) => (json, error, edition >= 2),
+                Err(error) => (json, error, Some(outside_edition)),
             },
-            Err(error) => (Vec::new(), error, true),
+            Err(error) => (Vec::new(), error, None),
         };
         let why = format!("{what} cannot be serialized as JSON: {error}");
-        (json, Some(Self { why, is_for_all }))
+        (json, Some(Self { why, outside_edition }))
     }
 
     /// Fails with the reason if the objection applies to this sender.
     pub(crate) fn raise(objection: Option<&Self>, ctx: &Context) -> std::result::Result<(), String> {
-        let applying = objection.filter(|objection| objection.is_for_all || ctx.causes.is_started());
+        let applying = objection.filter(|objection| match (objection.outside_edition, ctx.grain_type.get()) {
+            (None, _) => true,
+            (Some(_), Some(_)) => ctx.causes.is_started(),
+            (Some(edition), None) => edition >= 2,
+        });
         applying.map_or(Ok(()), |objection| Err(objection.why.clone()))
     }
 }

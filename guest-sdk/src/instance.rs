@@ -124,6 +124,7 @@ fn with_cause<G: Grain, T>(ctx: &Context, run: impl FnOnce() -> Result<T, Fault>
         return run();
     }
     ctx.causes.start();
+    crate::finite::enable_objections();
     run().map_err(|fault| ctx.causes.attribute(fault))
 }
 

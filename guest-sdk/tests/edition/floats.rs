@@ -42,6 +42,8 @@ impl Meter {
         [forward(ctx), vec![posted]].concat()
     }
 
+    pub fn note(&mut self, _ratio: Option<f64>) {}
+
     #[callback]
     pub fn posted(&mut self, _result: FetchResult) {}
 }
@@ -72,6 +74,10 @@ impl OldMeter {
     }
 
     pub fn note(&mut self, _ratio: Option<f64>) {}
+
+    pub fn tell_meter(&mut self, ctx: &Context) -> Result<(), CallError> {
+        ctx.grain::<Meter>("1").note(Some(f64::NAN))
+    }
 
     pub fn forward(&mut self, ctx: &Context) -> Vec<Option<String>> {
         forward(ctx)
@@ -123,6 +129,7 @@ fn the_senders_edition_counts_although_the_receiver_would_accept_null() {
         assert!(error.as_ref().is_some_and(|error| error.ends_with("NaN")), "{error:?}");
     }
     assert_eq!(host.grain::<OldMeter>("1").forward(), Ok(vec![None; 4]));
+    assert_eq!(host.grain::<OldMeter>("1").tell_meter(), Ok(()));
 }
 
 #[test]
