@@ -62,8 +62,8 @@ use crate::{Fault, describe, finite};
 /// - A function of the `#[grain]` block that takes the context stored the failed `Result` with `let`, and returns it
 ///   later: `paid?` or `paid.map_err(..)`.
 /// - Such a function applies `?` to a `CallError` or an `EffectError`, or returns one through `map_err` or
-///   `inspect_err`, even after other calls have succeeded, or if the closure makes some. The cause is then the turn's
-///   last failure.
+///   `inspect_err`, even after other calls have succeeded. The cause is then the turn's last failure. The calls in
+///   those closures handle no failure.
 ///
 /// To handle a failure and return an error of your own, write out `Err(..)`, without the failure in it, in a function
 /// of the `#[grain]` block that takes the context:

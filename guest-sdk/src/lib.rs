@@ -411,7 +411,7 @@ pub mod prelude {
 pub mod __private {
     pub use crate::args::{Args, Param};
     pub use crate::call::CallTo;
-    pub use crate::cause::hooks::{ForeignContext, NamedContext, ReturnedResult, StoredFailure, converted, own_error};
+    pub use crate::cause::hooks::{ForeignContext, Held, HoldCause, NamedContext, StoredFailure, converted, own_error};
     pub use crate::describe::{Description, Method};
     pub use crate::effects::sink::{CallbackResult, Sink, is_callback_result};
     pub use crate::error::{guest_error, passed_on};

@@ -4,7 +4,7 @@
 //! how the marks are used. The same walk finds the returned values for `stored_results`.
 
 use proc_macro2::{Span, TokenStream, TokenTree};
-use quote::{ToTokens, format_ident};
+use quote::ToTokens;
 use syn::spanned::Spanned;
 use syn::visit_mut::{self, VisitMut};
 use syn::{
@@ -12,11 +12,8 @@ use syn::{
     parse_quote, parse_quote_spanned,
 };
 
-use crate::stored_results::{StoredResults, variable};
+use crate::stored_results::{StoredResults, hold_causes, variable};
 use crate::types::{is_context, result_parts};
-
-/// The methods of `Result` that fail if their receiver has.
-const KEEP_ERROR: [&str; 6] = ["and", "and_then", "inspect", "inspect_err", "map", "map_err"];
 
 pub(crate) fn mark(block: &mut ItemImpl) {
     for item in &mut block.items {
@@ -50,7 +47,7 @@ fn mark_function(function: &mut ImplItemFn) {
     if marker.is_used || has_stored {
         let prologue: Vec<Stmt> = parse_quote! {
             #[allow(unused_imports, reason = "few functions need both")]
-            use ::granary_sdk::__private::{ForeignContext as _, ReturnedResult as _};
+            use ::granary_sdk::__private::{ForeignContext as _, HoldCause as _};
             let #copy = ::core::option::Option::None #(.or(::granary_sdk::__private::NamedContext(#contexts).own()))*;
         };
         function.block.stmts.splice(..0, prologue);
@@ -142,28 +139,9 @@ impl Marker {
         }
     }
 
-    /// Marks each `map_err` and `inspect_err` that an error passes on its way out of `result`. After the former, the
-    /// error's type no longer shows a failure, and a call in either's closure would seem to have handled it.
-    fn mark_closures(&mut self, result: &mut Expr) {
-        match result {
-            _ if self.stored.is_none() => {}
-            Expr::Paren(inner) => self.mark_closures(&mut inner.expr),
-            Expr::MethodCall(call) if KEEP_ERROR.iter().any(|name| call.method == name) && call.args.len() == 1 => {
-                self.mark_closures(&mut call.receiver);
-                if call.method == "map_err" || call.method == "inspect_err" {
-                    let ctx = &self.ctx;
-                    call.method = format_ident!("returned_{}", call.method);
-                    call.args.insert(0, parse_quote!(#ctx));
-                    self.is_used = true;
-                }
-            }
-            _ => {}
-        }
-    }
-
     fn follow(&mut self, result: &mut Expr) {
         let name = variable(result).cloned();
-        self.mark_closures(result);
+        self.is_used |= self.stored.is_some() && hold_causes(&self.ctx, result);
         if let Some((stored, name)) = self.stored.as_mut().zip(name) {
             stored.follow(&name, result);
         }

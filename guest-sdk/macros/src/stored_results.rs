@@ -6,7 +6,7 @@
 use proc_macro2::Span;
 use quote::format_ident;
 use syn::visit_mut::{self, VisitMut};
-use syn::{Block, Expr, Ident, Item, PatIdent, Stmt, parse_quote};
+use syn::{Block, Expr, Ident, Item, Local, PatIdent, Stmt, parse_quote};
 
 /// The variables of one function whose errors it returns.
 pub(crate) struct StoredResults {
@@ -53,6 +53,11 @@ impl VisitMut for StoredResults {
             }
             let indices = (0..self.names.len()).filter(|index| bound.0.contains(&self.names[*index]));
             let companions = indices.map(companion);
+            if let Stmt::Local(Local { init: Some(init), .. }) = &mut statement
+                && companions.clone().next().is_some()
+            {
+                hold_causes(ctx, &mut init.expr);
+            }
             let before = companions
                 .clone()
                 .map(|name| -> Stmt { parse_quote!(#name.begin(#ctx);) });
@@ -94,6 +99,27 @@ pub(crate) fn variable(expr: &Expr) -> Option<&Ident> {
         }
         _ => None,
     }
+}
+
+/// Marks each method that runs other code while an error passes through a chain of `Result`'s methods. After `map_err`,
+/// the error's type no longer shows a failure, and a later call that succeeds would seem to have handled it. Returns
+/// whether there is any.
+pub(crate) fn hold_causes(ctx: &Ident, result: &mut Expr) -> bool {
+    let call = match result {
+        Expr::Paren(inner) => return hold_causes(ctx, &mut inner.expr),
+        Expr::MethodCall(call) if call.args.len() == 1 => call,
+        _ => return false,
+    };
+    match &*call.method.to_string() {
+        "and_then" | "inspect" | "map" => return hold_causes(ctx, &mut call.receiver),
+        // On its own, it could be that of `Option`, and it keeps the error's type.
+        "and" if hold_causes(ctx, &mut call.receiver) => {}
+        "inspect_err" | "map_err" => _ = hold_causes(ctx, &mut call.receiver),
+        _ => return false,
+    }
+    let receiver = &call.receiver;
+    call.receiver = parse_quote!(#receiver.hold_cause(#ctx));
+    true
 }
 
 fn companion(index: usize) -> Ident {

@@ -35,43 +35,64 @@ pub fn own_error(ctx: Option<&Context>) {
 
 /// Called with a `Result` whose error a function converts and returns.
 pub fn converted<T, E>(ctx: Option<&Context>, result: Result<T, E>) -> Result<T, E> {
-    if result.is_err() && is_failure::<E>() {
-        returning::<E, ()>(ctx, || ());
+    match is_failure::<E>() {
+        true => result.hold_cause(ctx).then(|result| result),
+        false => result,
     }
-    result
 }
 
-/// Replaces the methods that run a closure on an error which the function then returns.
-pub trait ReturnedResult<T, E> {
+/// Inserted before a method of `Result` that runs other code while an error is on its way out of the function.
+pub trait HoldCause<T, E> {
+    /// Remembers the cause of the error, if there is one.
+    fn hold_cause(self, ctx: Option<&Context>) -> Held<'_, T, E>;
+}
+
+impl<T, E> HoldCause<T, E> for Result<T, E> {
+    fn hold_cause(self, ctx: Option<&Context>) -> Held<'_, T, E> {
+        let mut cause = None;
+        update(ctx.filter(|_| self.is_err()), |notes| {
+            let last = notes.failures.back().filter(|_| is_failure::<E>());
+            cause = notes.unhandled().or(last).cloned();
+        });
+        Held {
+            result: self,
+            ctx,
+            cause,
+        }
+    }
+}
+
+/// A `Result` whose cause outlasts the calls in a method's argument, such as an audit.
+#[derive(Debug)]
+pub struct Held<'a, T, E> {
+    result: Result<T, E>,
+    ctx: Option<&'a Context>,
+    cause: Option<Noted>,
+}
+
+impl<T, E> Held<'_, T, E> {
     /// As [`Result::map_err`].
-    fn returned_map_err<F, O: FnOnce(E) -> F>(self, ctx: Option<&Context>, op: O) -> Result<T, F>;
+    pub fn map_err<F, O: FnOnce(E) -> F>(self, op: O) -> Result<T, F> {
+        self.then(|result| result.map_err(op))
+    }
 
     /// As [`Result::inspect_err`].
-    fn returned_inspect_err<O: FnOnce(&E)>(self, ctx: Option<&Context>, op: O) -> Result<T, E>;
-}
-
-impl<T, E> ReturnedResult<T, E> for Result<T, E> {
-    fn returned_map_err<F, O: FnOnce(E) -> F>(self, ctx: Option<&Context>, op: O) -> Result<T, F> {
-        self.map_err(|error| returning::<E, F>(ctx, || op(error)))
+    pub fn inspect_err<O: FnOnce(&E)>(self, op: O) -> Result<T, E> {
+        self.then(|result| result.inspect_err(op))
     }
 
-    fn returned_inspect_err<O: FnOnce(&E)>(self, ctx: Option<&Context>, op: O) -> Result<T, E> {
-        self.inspect_err(|error| returning::<E, ()>(ctx, || op(error)))
+    /// As [`Result::and`].
+    pub fn and<U>(self, other: Result<U, E>) -> Result<U, E> {
+        self.then(|result| result.and(other))
     }
-}
 
-/// Notes the cause of an `E` that is being returned. The calls of `meanwhile`, such as an audit, do not handle it.
-fn returning<E, R>(ctx: Option<&Context>, meanwhile: impl FnOnce() -> R) -> R {
-    let mut cause = None;
-    update(ctx, |notes| {
-        let last = notes.failures.back().filter(|_| is_failure::<E>());
-        cause = notes.unhandled().or(last).cloned();
-    });
-    let value = meanwhile();
-    if cause.is_some() {
-        update(ctx, |notes| notes.returned = cause);
+    fn then<R>(self, method: impl FnOnce(Result<T, E>) -> R) -> R {
+        let value = method(self.result);
+        if self.cause.is_some() {
+            update(self.ctx, |notes| notes.returned = self.cause);
+        }
+        value
     }
-    value
 }
 
 /// Whether `E` is a `CallError` or an `EffectError`, or a reference to one. A trait could tell too, but would force an

@@ -24,7 +24,7 @@ mod templates {
     pub struct Context;
 }
 
-const AFTER_A_SUCCESS: [&str; 7] = [
+const AFTER_A_SUCCESS: [&str; 9] = [
     "collected",
     "collected and mapped",
     "borrowed",
@@ -32,6 +32,8 @@ const AFTER_A_SUCCESS: [&str; 7] = [
     "audited",
     "audited in map_err",
     "audited after map_err",
+    "audited and stored",
+    "and",
 ];
 
 #[derive(Default, Serialize, Deserialize)]
@@ -139,6 +141,17 @@ impl Till {
                 book(ctx, "other", 1).unwrap();
                 Opaque::Failed
             }),
+            "audited and stored" => {
+                let paid = book(ctx, "busy", 1).map_err(|_| {
+                    book(ctx, "other", 1).unwrap();
+                    Opaque::Failed
+                });
+                paid?;
+                Ok(())
+            }
+            "and" => book(ctx, "busy", 1)
+                .map_err(|_| Opaque::Failed)
+                .and(book(ctx, "other", 1).map_err(|_| Opaque::Failed)),
             "audited after map_err" => book(ctx, "busy", 1)
                 .map_err(|_| Opaque::Failed)
                 .inspect_err(|_| book(ctx, "other", 1).unwrap()),
