@@ -89,6 +89,11 @@ fn replicas_that_missed_commits_are_not_believed() {
     // The only quorum is then one replica that is current and one that is behind.
     cluster.hosts[1].stop();
     cluster.hosts[2].start_again();
+    // A query gives no share if its host is behind on the configuration.
+    let configuration = |host: usize| cluster.hosts[host].view()["cluster"]["configuration"].take();
+    wait::until("the restarted host has caught up", || {
+        (configuration(2) == configuration(0)).then_some(())
+    });
     for host in [2, 0] {
         let (lines, completeness) = ask(&mut cluster.hosts[host].client(), "counter/get?reduce=sum&deadline=60s");
         let expected = (&[json!({"value": 1500, "count": 15})][..], &json!(100.0));
