@@ -17,7 +17,27 @@ use tempfile::TempDir;
 use crate::own_crate::{Dev, new};
 
 #[test]
-fn the_sdk_passes_its_lints_type_checks_and_tests() {
+fn the_sdk_passes_its_lints_and_type_checks() {
+    check_sdk("lint");
+}
+
+/// In shards, because together they would take most of a test's time limit.
+#[test]
+fn the_sdk_passes_the_first_third_of_its_tests() {
+    check_sdk("1/3");
+}
+
+#[test]
+fn the_sdk_passes_the_second_third_of_its_tests() {
+    check_sdk("2/3");
+}
+
+#[test]
+fn the_sdk_passes_the_last_third_of_its_tests() {
+    check_sdk("3/3");
+}
+
+fn check_sdk(part: &str) {
     if !has_tools("typescript::the_sdk_passes") {
         return;
     }
@@ -26,7 +46,7 @@ fn the_sdk_passes_its_lints_type_checks_and_tests() {
     let sources = entries.filter(|path| !path.ends_with("node_modules"));
     succeed(Command::new("cp").arg("-r").args(sources).arg(copy.path()));
     link_packages(copy.path(), "sdk", &["package.json", "package-lock.json"]);
-    succeed(&mut Command::new(copy.path().join("test/run")));
+    succeed(Command::new(copy.path().join("test/run")).arg(part));
 }
 
 #[test]
@@ -155,6 +175,10 @@ fn link_packages(project: &Path, name: &str, manifests: &[&str]) {
         kept.join("made-of"),
         manifests.iter().flat_map(read).collect::<Vec<u8>>(),
     );
+    // Several tests share the packages.
+    fs::create_dir_all(kept.parent().unwrap()).unwrap();
+    let lock = fs::File::create(kept.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
     if fs::read(&mark).ok().as_ref() != Some(&wanted) {
         let _ = fs::remove_dir_all(&kept);
         fs::create_dir_all(&kept).unwrap();
