@@ -23,7 +23,7 @@ fn hosts_join_a_released_directory_and_take_over_its_grains() {
         let mut cluster = Cluster::of(member);
         fixture.install("data", &cluster.hosts[0]);
         cluster.hosts[0].start_again();
-        // Compile every revision once for all hosts, but leave most grains as the release wrote them.
+        // The others join a host that is in use, but most grains stay as the release wrote them.
         for path in ["counter/k39/get", "counter/k0/get", "bank/b0/balance", "probe/big/get"] {
             releases::get(&cluster.hosts[0], &format!("/v1/grains/{path}"));
         }
@@ -54,7 +54,6 @@ fn released_clusters_open_whole() {
         let mut cluster = Cluster::of(|| restore(0));
         cluster.hosts[0].start_again();
         for mut host in [restore(1), restore(2)] {
-            host.take_machine_code_of(&cluster.hosts[0]);
             host.start_again();
             cluster.hosts.push(host);
         }

@@ -9,15 +9,11 @@ mod sources;
 
 #[test]
 fn released_directories_open_whole() {
-    let mut previous = None;
     for release in releases::all().iter().rev() {
         for name in ["killed", "stopped"] {
             let mut fixture = release.unpack(name);
             let mut host = Host::prepared(&[]);
             fixture.install("data", &host);
-            if let Some(previous) = &previous {
-                host.take_machine_code_of(previous);
-            }
             host.start_again();
             fixture.check(&host);
             fixture.write(&host);
@@ -31,8 +27,6 @@ fn released_directories_open_whole() {
             fixture.roll_back(&host);
             fixture.check(&host);
             fixture.check_repeats(&host);
-            host.kill();
-            previous = Some(host);
         }
     }
 }

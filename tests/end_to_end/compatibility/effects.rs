@@ -17,6 +17,7 @@ fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() 
 
         let mut host = Host::prepared(&[]);
         std::fs::rename(path("data"), host.data()).unwrap();
+        host.take_machine_code();
         host.start_again();
         effects::check(&host);
         check_typescript(&mut host);

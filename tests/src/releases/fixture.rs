@@ -30,6 +30,7 @@ impl Fixture {
     /// Moves the data directory `name` to a host that has not started yet.
     pub fn install(&self, name: &str, host: &Host) {
         std::fs::rename(self.directory.path().join(name), host.data()).unwrap();
+        host.take_machine_code();
     }
 
     /// A type's first module, as the release's SDK built it. Call this before [`Fixture::install`].

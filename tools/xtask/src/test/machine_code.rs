@@ -3,35 +3,43 @@
 //!
 //! One host gets all guests. Hosts that tests start begin with a copy of the compiled modules, as if they had had them
 //! before. Tests of compiling say that they want no copy.
+//!
+//! The modules in the releases' fixtures are among them. A host names machine code by everything that it depends on, so
+//! the code outlives a change of the binary, as it does in an upgrade.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::SystemTime;
 
 use crate::host::Host;
 use crate::http;
 use crate::work::run_quietly;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, printed};
 
 /// Other modules that many tests upload, as a guest and the bytes appended to it. `granary deploy` runs the init hook of
 /// `probe_relaxed` and uploads the result, whereas most tests upload the file itself.
 const VARIANTS: [(&str, &[u8]); 2] = [("probe_relaxed", &[]), ("values", &[0, 3, 1, b'x', 0])];
 
-/// The folder of compiled modules that hosts begin with. The folder is made anew when the binary or a guest has
+/// The directory of compiled modules that hosts begin with. It is updated when the binary, a guest or a fixture has
 /// changed.
 pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
     let data = workspace.target.join("test-machine-code");
     let made = data.join("compiled");
     let modules = modules(workspace)?;
-    let (mark, content) = (data.join("made-of"), content(workspace, &modules)?);
+    let fixtures = fixtures(workspace)?;
+    let (mark, content) = (
+        data.join("made-of"),
+        content(workspace, &[&modules[..], &fixtures].concat())?,
+    );
     if fs::read_to_string(&mark).is_ok_and(|of| of == content) {
         return Ok(made);
     }
-    match fs::remove_dir_all(&data) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(said(&data, error)),
-        _ => {}
-    }
+    remove_entries(&data, |path| path != made)?;
+    remove_entries(&made, |path| !is_code(path) && !path.ends_with("key"))?;
+    let began = SystemTime::now();
     let mut host = Host::start(&workspace.granary(), &data, "127.0.0.1:0")?;
     let url = format!("http://{}", host.address());
     for module in &modules {
@@ -48,9 +56,78 @@ pub(super) fn folder(workspace: &Workspace) -> Result<PathBuf, String> {
             return Err(format!("cannot deploy a variant of {guest}: {}", reply.body));
         }
     }
+    deploy_released(&host, &fixtures, &data.join("fixtures"))?;
     host.stop();
+    // A host updates the time of the code that it loads.
+    let is_unused = |path: &Path| {
+        path.metadata()
+            .and_then(|file| file.modified())
+            .is_ok_and(|time| time < began)
+    };
+    remove_entries(&made, |path| is_code(path) && is_unused(path))?;
     fs::write(&mark, content).map_err(|error| said(&mark, error))?;
     Ok(made)
+}
+
+/// Deploys each distinct module of the fixtures, which are unpacked in `scratch`.
+fn deploy_released(host: &Host, fixtures: &[PathBuf], scratch: &Path) -> Result<(), String> {
+    let mut modules = BTreeSet::new();
+    for fixture in fixtures {
+        fs::create_dir_all(scratch).map_err(|error| said(scratch, error))?;
+        let mut tar = Command::new("tar");
+        tar.arg("-xJf").arg(fixture).arg("-C").arg(scratch);
+        printed("tar", tar.args(["--wildcards", "*/modules/*"]))?;
+        for directory in entries(scratch)? {
+            for file in entries(&directory.join("modules"))? {
+                modules.insert(fs::read(&file).map_err(|error| said(&file, error))?);
+            }
+        }
+        remove_entries(scratch, |_| true)?;
+    }
+    // An archive has its modules in a format of its own.
+    for (index, module) in modules.into_iter().filter(|it| it.starts_with(b"\0asm")).enumerate() {
+        let reply = http::request(host.address(), "PUT", &format!("/v1/modules/released-{index}"), module)?;
+        if reply.status != 201 {
+            // The tests of compatibility say which promise that breaks, and the others can still run.
+            println!("cannot deploy a released module: {}", reply.body);
+        }
+    }
+    Ok(())
+}
+
+/// The recorded data directories of all releases.
+fn fixtures(workspace: &Workspace) -> Result<Vec<PathBuf>, String> {
+    let mut fixtures = Vec::new();
+    for release in entries(&workspace.root.join("tests/releases"))? {
+        fixtures.extend(entries(&release)?);
+    }
+    fixtures.retain(|path| path.extension().is_some_and(|extension| extension == "xz"));
+    Ok(fixtures)
+}
+
+fn is_code(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "code")
+}
+
+/// In order, and none if there is no such directory.
+fn entries(directory: &Path) -> Result<BTreeSet<PathBuf>, String> {
+    if !directory.is_dir() {
+        return Ok(BTreeSet::new());
+    }
+    let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    paths.map_err(|error| said(directory, error))
+}
+
+fn remove_entries(directory: &Path, is_selected: impl Fn(&Path) -> bool) -> Result<(), String> {
+    for path in entries(directory)?.into_iter().filter(|path| is_selected(path)) {
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
+        };
+        removed.map_err(|error| said(&path, error))?;
+    }
+    Ok(())
 }
 
 /// The guests' modules, in order.
