@@ -7,6 +7,7 @@
 mod agenda;
 mod arguments;
 mod buffer;
+mod cron;
 mod delivery;
 mod events;
 mod failures;

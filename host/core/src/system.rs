@@ -20,6 +20,9 @@
 //! **Not here:** when turns run and commits are made ([`activation`](crate::activation)).
 
 pub(crate) mod call_record;
+// The SDK is copied into projects, so it cannot depend on this crate.
+#[path = "../../../guest-sdk/src/testing/effects/cron.rs"]
+mod cron;
 mod due;
 mod edit;
 mod effects;

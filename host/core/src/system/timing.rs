@@ -10,6 +10,7 @@ use croner::parser::{CronParser, FixedTimeRule};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use super::cron::{expand_steps, invalid_field};
 use super::encoding::Encoding;
 use crate::api::{CallFailure, Code};
 use crate::codec::{DecodeError, Reader};
@@ -94,41 +95,6 @@ impl Repeat {
     }
 }
 
-/// Rewrites each step from a start as a step over a range, such as `5/20` as `5-59/20`. `None` if there is none.
-///
-/// croner can parse such steps itself, but hosts of release b32cbec do not let it, and would end a stored schedule after
-/// its next run. The SDK's test kit has a copy of this function.
-fn expand_steps(expression: &str) -> Option<String> {
-    let fields: Vec<&str> = expression.split_whitespace().collect();
-    // Seconds, minutes, hours, day of the month, month, day of the week and year.
-    let ends = [59, 59, 23, 31, 12, 6, croner::YEAR_UPPER_LIMIT];
-    let expand = |item: &str, field: usize| {
-        let (start, step) = item.split_once('/')?;
-        // A `+` before the days of the week requires both day fields to match.
-        let (plus, start) = start.split_at(usize::from(start.starts_with('+')));
-        let is_name = start.len() == 3 && start.bytes().all(|byte| byte.is_ascii_alphabetic());
-        let range = match (field, start.parse::<u16>()) {
-            // With `*`, the times follow the clock through daylight saving even if the step is 1.
-            (0..=2, Ok(0)) => "*".to_owned(),
-            _ if start.is_empty() => "*".to_owned(),
-            (5, Ok(7)) => "0-6".to_owned(),
-            (_, Err(_)) if !is_name => return None,
-            _ => format!("{start}-{}", ends.get(field)?),
-        };
-        Some(format!("{plus}{range}/{step}"))
-    };
-    let (mut expanded, mut has_changed) = (Vec::new(), false);
-    for (field, text) in (usize::from(fields.len() == 5)..).zip(fields) {
-        let items = text
-            .split(',')
-            .map(|item| expand(item, field).unwrap_or_else(|| item.to_owned()));
-        let items = items.collect::<Vec<_>>().join(",");
-        has_changed |= items != text;
-        expanded.push(items);
-    }
-    has_changed.then(|| expanded.join(" "))
-}
-
 /// The first time after `after_ms` that a cron expression matches.
 fn next_match(expression: &str, zone: &str, after_ms: u64) -> Result<u64, String> {
     if expression.len().max(zone.len()) > TEXT_LIMIT {
@@ -148,29 +114,6 @@ fn next_match(expression: &str, zone: &str, after_ms: u64) -> Result<u64, String
     let after = Timestamp::from_second((after_ms / 1000) as i64).map_err(|_| never())?;
     let next = cron.find_next_occurrence(&after.to_zoned_datetime(zone), false);
     u64::try_from(next.map_err(|_| never())?.timestamp().as_millisecond()).map_err(|_| never())
-}
-
-/// Names the first field of an invalid expression that is also invalid on its own. croner's errors do not say which.
-fn invalid_field(parser: &CronParser, expression: &str) -> Option<&'static str> {
-    const NAMES: [&str; 7] = [
-        "second",
-        "minute",
-        "hour",
-        "day of the month",
-        "month",
-        "day of the week",
-        "year",
-    ];
-    let fields: Vec<&str> = expression.split_whitespace().collect();
-    let names = NAMES
-        .get(usize::from(fields.len() == 5)..)
-        .filter(|_| (5..=7).contains(&fields.len()))?;
-    let is_invalid = |index: &usize| {
-        let mut alone = vec!["*"; fields.len()];
-        alone[*index] = fields[*index];
-        parser.parse(&alone.join(" ")).is_err()
-    };
-    (0..fields.len()).find(is_invalid).map(|index| names[index])
 }
 
 impl Encoding for Repeat {
@@ -246,15 +189,6 @@ mod tests {
         assert_eq!(&*stored("0/1 5/6 1/1 * ?"), "*/1 5-23/6 1-31/1 * ?");
         for expression in ["*/5  1-9/2 L * mon", "@daily"] {
             assert_eq!(&*stored(expression), expression);
-        }
-    }
-
-    #[test]
-    fn the_test_kit_reads_expressions_with_the_same_code() {
-        let copy = include_str!("../../../../guest-sdk/src/testing/effects/timing.rs");
-        for start in ["\nfn expand_steps", "\nfn invalid_field"] {
-            let function = |source: &'static str| Some(source.split_once(start)?.1.split_once("\n}\n")?.0);
-            assert_eq!(function(copy).unwrap(), function(include_str!("timing.rs")).unwrap());
         }
     }
 
