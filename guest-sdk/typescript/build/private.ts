@@ -3,17 +3,21 @@
 
 import fs from 'node:fs';
 import {
+  isAwaitExpression,
   isBlock,
+  isCallExpression,
   isClassDeclaration,
   isClassExpression,
   isNewExpression,
+  isOptionalChain,
   isReturnStatement,
   type Node,
   type SourceFile,
   SyntaxKind,
 } from 'typescript/ast';
 import { type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/sync';
-import { isPublic } from './schemas.ts';
+import { fieldsOf, Places } from './private-places.ts';
+import { STANDARD_LIBRARY } from './schemas.ts';
 
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -27,10 +31,12 @@ const FUNCTIONS = [
 
 /** It has no line break, so that stack traces keep their lines. */
 type Insertion = [at: number, code: string];
-type Parts = Node & { name?: { text?: string }; body?: Node; modifiers?: Node[] };
+type Wrapping = [node: Node, before: string, after: string];
+type Parts = Node & { type?: Node; name?: { text?: string }; body?: Node; modifiers?: Node[] };
 
 export class HiddenFields {
   #checker: Checker;
+  #places: Places;
   /** The classes that register themselves. */
   #classes = new Set<TsSymbol | undefined>();
   /** By real path, the text to bundle in place of a file's own. */
@@ -39,14 +45,23 @@ export class HiddenFields {
   /** `files` are all that the script imports, apart from packages and the SDK. */
   constructor(checker: Checker, files: SourceFile[]) {
     this.#checker = checker;
+    this.#places = new Places(checker, (type) => this.#classes.has(type.getSymbol()));
     const implementations = files.filter(({ isDeclarationFile }) => !isDeclarationFile);
     const nodes = implementations.map((file) => ({ file, all: descendants(file, (node) => !isAmbient(node)) }));
     // All classes come first, because a file may construct those of a later one.
     const ofClasses = nodes.map(({ all }) => all.flatMap((node) => this.#registerClass(node)));
     for (const [index, { file, all }] of nodes.entries()) {
-      const others = all.flatMap((node) => [...this.#registerConstructed(node), ...wrapToJsonResults(node)]);
-      // An expression may end where its class's body does, and the sort keeps this order.
-      const insertions = [...others, ...(ofClasses[index] ?? [])];
+      const wrappings = all.flatMap((node) => [
+        ...this.#registerConstructed(node),
+        ...this.#registerReturned(node),
+        ...wrapToJsonResults(node),
+      ]);
+      // An expression may end where another one or its class's body does, and the sort keeps this order.
+      const insertions = [
+        ...wrappings.toReversed().map(([node, , after]): Insertion => [node.end, after]),
+        ...wrappings.map(([node, before]): Insertion => [node.getStart(), before]),
+        ...(ofClasses[index] ?? []),
+      ];
       if (insertions.length > 0) this.sources.set(fs.realpathSync(file.fileName), insert(file.text, insertions));
     }
   }
@@ -77,25 +92,55 @@ export class HiddenFields {
   }
 
   /** A package's class is registered where the script constructs it. */
-  #registerConstructed(node: Node): Insertion[] {
+  #registerConstructed(node: Node): Wrapping[] {
     if (!isNewExpression(node)) return [];
     const type = this.#checker.getTypeAtLocation(node);
     const symbol = type.getSymbol();
     const hidden =
       symbol && symbol.flags & SymbolFlags.Class && !this.#classes.has(symbol) ? fieldsOf(type, false) : [];
-    return hidden.length > 0
-      ? around(node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},[]))`)
-      : [];
+    return hidden.length > 0 ? [[node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},[]))`]] : [];
+  }
+
+  /** It is also registered where one of the package's functions or an `await` yields an instance. */
+  #registerReturned(node: Node): Wrapping[] {
+    if (!isAwaitExpression(node) && !this.#isPackageCall(node)) return [];
+    const type = this.#checker.getTypeAtLocation(node);
+    const awaited = this.#checker.getAwaitedType(type) ?? type;
+    const places = this.#places.in(awaited);
+    if (places.length === 0) return [];
+    if (awaited === type) return [[node, ' __granary.hideFieldsIn(', `,${JSON.stringify(places)})`]];
+    // Observing a promise would hide an unhandled rejection, and replacing it would show. So its `await` does the work,
+    // unless a function returns it and may hide its type.
+    const returner = functionReturning(node);
+    const isAsync = returner?.modifiers?.some(({ kind }) => kind === SyntaxKind.AsyncKeyword) ?? false;
+    if (!isAsync && !returner?.type) return [];
+    return [[node, ' __granary.hideFieldsLater(', `,${JSON.stringify(places)},${isAsync})`]];
+  }
+
+  /** The script's own functions and those of collections only return instances that came from somewhere else. */
+  #isPackageCall(node: Node): boolean {
+    if (!isCallExpression(node)) return false;
+    // Wrapping a part of `a?.b().c` would make the rest run when `a` is absent.
+    if (isOptionalChain(node) && isOptionalChain(node.parent) && node.parent.expression === node) return false;
+    const file = this.#checker.getResolvedSignature(node)?.declaration?.path ?? '';
+    return /\/node_modules\/|\.d\.[cm]?ts$/.test(file) && !STANDARD_LIBRARY.test(file);
   }
 }
 
+function functionReturning(node: Node): Parts | undefined {
+  let around: Parts = node.parent;
+  if (!isReturnStatement(around)) return (around as Parts).body === node ? around : undefined;
+  while (!FUNCTIONS.includes(around.kind)) around = around.parent;
+  return around;
+}
+
 /** `JSON.stringify` does not call the `toJSON` of what a `toJSON` has returned, which is what omits the fields. */
-function wrapToJsonResults(node: Node): Insertion[] {
+function wrapToJsonResults(node: Node): Wrapping[] {
   const { name = (node.parent as Parts).name, body } = node as Parts;
   if (!FUNCTIONS.includes(node.kind) || name?.text !== 'toJSON' || !body) return [];
   const returned = (statement: Node) => (isReturnStatement(statement) ? (statement.expression ?? []) : []);
   const results = isBlock(body) ? descendants(body, ({ kind }) => !FUNCTIONS.includes(kind)).flatMap(returned) : [body];
-  return results.flatMap((result) => around(result, ' __granary.shown((', '))'));
+  return results.map((result) => [result, ' __granary.shown((', '))']);
 }
 
 function partsOf(type: Type): readonly Type[] {
@@ -118,23 +163,8 @@ function descendants(root: Node, isWanted: (node: Node) => boolean): Node[] {
   return found;
 }
 
-function around(node: Node, before: string, after: string): Insertion[] {
-  return [
-    [node.getStart(), before],
-    [node.end, after],
-  ];
-}
-
 function insert(text: string, insertions: Insertion[]): string {
   const sorted = insertions.toSorted(([a], [b]) => a - b);
   const parts = sorted.map(([at, code], index) => text.slice(sorted[index - 1]?.[0] ?? 0, at) + code);
   return parts.join('') + text.slice(sorted.at(-1)?.[0]);
-}
-
-/** The names of a type's public fields, or of its `private` and `protected` ones. */
-function fieldsOf(type: Type, arePublic: boolean): string[] {
-  const fields = type
-    .getProperties()
-    .filter(({ flags, name }) => flags & SymbolFlags.Property && !/^(#|__[#@])/.test(name));
-  return fields.filter((field) => isPublic(field) === arePublic).map(({ name }) => name);
 }

@@ -12,6 +12,8 @@ import {
 import type { Schema } from '../src/schema.ts';
 import type { HiddenFields } from './private.ts';
 
+export const STANDARD_LIBRARY = /\/lib\.[\w.]+\.d\.ts$/;
+
 /** A generic type can expand forever. The host accepts 64 levels of JSON, about two for each type. */
 const DEPTH_LIMIT = 30;
 const SAFE = Number.MAX_SAFE_INTEGER;
@@ -152,7 +154,7 @@ export class Schemas {
     if (this.#checker.isArrayType(type)) return { type: 'array', items: arg(0) };
     if (symbol?.name === 'FetchResult' && type.getProperty('header')) return {};
     // The project may have its own `Map` or `Error`.
-    if (!symbol?.declarations.some(({ path }) => /\/lib\.[\w.]+\.d\.ts$/.test(path))) return undefined;
+    if (!symbol?.declarations.some(({ path }) => STANDARD_LIBRARY.test(path))) return undefined;
     const name = symbol.name.replace('Readonly', '');
     if (name === 'Date') return { type: 'string', format: 'date-time', 'x-js': 'Date' };
     if (name === 'Uint8Array') return { type: 'string', contentEncoding: 'base64', 'x-js': 'Uint8Array' };

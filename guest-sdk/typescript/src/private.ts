@@ -3,8 +3,10 @@
 
 import type { Class } from './classes.ts';
 
+type Fields = { hidden: string[]; revealed: string[] };
+
 /** Weak, because a function may declare a class each time that it runs. */
-const namesByPrototype = new WeakMap<object, string[]>();
+const fieldsByPrototype = new WeakMap<object, Fields>();
 let isHiding = false;
 
 /**
@@ -12,12 +14,20 @@ let isHiding = false;
  * nothing. The script's own uses of `JSON.stringify` see no such method. `revealed` are those that only a base hides.
  */
 export function hideFields(type: Class, names: string[], revealed: string[]): Class {
-  const { prototype } = type;
-  if (namesByPrototype.has(prototype)) return type;
-  // The build does not know the base of a mixin.
-  const inherited = (hiddenNames(prototype) ?? []).filter((name) => !revealed.includes(name));
-  namesByPrototype.set(prototype, [...new Set([...inherited, ...names])]);
-  if ('toJSON' in prototype || isCollection(prototype)) return type;
+  hideFieldsOf(type.prototype, names, revealed);
+  return type;
+}
+
+/** Likewise for a prototype, which may have been given some of the names before. */
+export function hideFieldsOf(prototype: object, names: string[], revealed: string[] = []): void {
+  const own = fieldsByPrototype.get(prototype);
+  if (own && names.every((name) => own.hidden.includes(name) || own.revealed.includes(name))) return;
+  // The build does not know the base of a mixin, nor which subclass a package returns.
+  const known = own ?? fieldsOf(prototype);
+  const allRevealed = [...(known?.revealed ?? []), ...revealed];
+  const hidden = [...new Set([...(known?.hidden ?? []), ...names])].filter((name) => !allRevealed.includes(name));
+  fieldsByPrototype.set(prototype, { hidden, revealed: allRevealed });
+  if ('toJSON' in prototype || isCollection(prototype) || !Object.isExtensible(prototype)) return;
   Object.defineProperty(prototype, 'toJSON', {
     configurable: true,
     get: () => (isHiding ? toJSON : undefined),
@@ -25,18 +35,17 @@ export function hideFields(type: Class, names: string[], revealed: string[]): Cl
       Object.defineProperty(this, 'toJSON', { value, enumerable: true, writable: true, configurable: true });
     },
   });
-  return type;
 }
 
 /** What a `toJSON` method returns in place of `value`, whose own `toJSON` is not called by `JSON.stringify` either. */
 export function shown(value: unknown): unknown {
   if (!isHiding || typeof value !== 'object' || value === null) return value;
-  if (!hiddenNames(value) || isCollection(value)) return value;
+  if (!fieldsOf(value) || isCollection(value)) return value;
   return toJSON.call(value);
 }
 
 /** The JSON of a collection has only its items. */
-function isCollection(object: object): boolean {
+export function isCollection(object: object): boolean {
   return [Array, Map, Set].some((type) => object instanceof type);
 }
 
@@ -45,14 +54,14 @@ function toJSON(this: object): object {
 }
 
 export function publicEntries(object: object): [string, unknown][] {
-  const names = hiddenNames(object);
+  const names = fieldsOf(object)?.hidden;
   return names ? Object.entries(object).filter(([name]) => !names.includes(name)) : Object.entries(object);
 }
 
-function hiddenNames(object: object): string[] | undefined {
+function fieldsOf(object: object): Fields | undefined {
   for (let prototype = Object.getPrototypeOf(object); prototype; prototype = Object.getPrototypeOf(prototype)) {
-    const names = namesByPrototype.get(prototype);
-    if (names) return names;
+    const fields = fieldsByPrototype.get(prototype);
+    if (fields) return fields;
   }
   return undefined;
 }

@@ -124,6 +124,91 @@ test("the private fields of a package's class and of one outside the project are
   assert.throws(() => build({ 'a.ts': wrapped }, '2'), /`C`, whose `toJSON` returns an instance with private fields/);
 });
 
+test('the private fields of an instance that a package constructs are omitted', async () => {
+  // Each function returns a class of its own, so that no call registers that of another.
+  const vault = {
+    'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
+      export const one = make, maybe = make, wrapped = make;
+      export const later = async () => make(), awaited = later;
+      export const thenable = () => ({ then: (resolve) => resolve(make()) });
+      export const page = () => ({ items: [make()], byId: { a: make() }, map: new Map([['a', make()]]) });
+      export const pair = () => [1, make()];
+      export const plain = () => ({ secret: 2 }), either = plain;
+      export const absent = undefined;`,
+    'vault.d.ts': `declare class Vault { name: string; private secret; }
+      export const one: () => Vault, wrapped: () => Vault, plain: () => Vault, maybe: (() => Vault | null) | undefined;
+      export const later: () => Promise<Vault>, awaited: () => Promise<Vault>, thenable: () => PromiseLike<Vault>;
+      export const page: () => { items: Vault[]; byId: Record<string, Vault>; map: Map<string, Vault> };
+      export const pair: () => [number, Vault], either: () => Vault | { secret: number };
+      export const absent: { open(): Vault } | undefined;`,
+  };
+  const script = `import * as vault from './vault.js';
+    export default class A {
+      later(): Promise<unknown> { return vault.later(); }
+      async all(): Promise<unknown[]> {
+        const single = [vault.one(), vault.maybe?.(), await vault.awaited(), await vault.thenable()];
+        const others = [vault.plain(), vault.either(), vault.absent?.open().name];
+        return [...single, { toJSON: () => vault.wrapped() }, vault.page(), vault.pair(), ...others];
+      }
+    }`;
+  const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
+  const grain = host.grain<{ later(): unknown; all(): unknown }>('a', 'a');
+  const shown = { name: 'a' };
+  assert.deepEqual(await grain.later(), shown);
+  assert.deepEqual(await grain.all(), [
+    ...Array(5).fill(shown),
+    { items: [shown], byId: { a: shown }, map: { a: shown } },
+    [1, shown],
+    { secret: 2 },
+    { secret: 2 },
+    null,
+  ]);
+});
+
+test("registering a package's classes changes neither its promises nor public fields", async () => {
+  const vault = {
+    'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
+      export class Base { token = 1; }
+      export class Open { secret = 2; }
+      const cached = Promise.resolve(make());
+      export const ready = () => cached, use = (base) => base, mixed = () => [make(), new Open()];
+      export const abortable = () => Object.assign(Promise.resolve(make()), { abort: () => 'aborted' });
+      export const failing = () => { const failed = Promise.reject(1); failed.catch(() => {}); return failed; };
+      export const frozen = () => { const made = make(); Object.freeze(Object.getPrototypeOf(made)); return made; };
+      export const thenable = () => ({ then: (resolve) => resolve(make()) });
+      const items = Array.from({ length: 100 }, make);
+      export const list = () => items, grow = () => { items.push(make()); }, wide = () => ({ last: make() });`,
+    'vault.d.ts': `declare class Vault { name: string; private secret; }
+      export class Base { protected token: number; }
+      export class Open { secret: number; }
+      export const ready: () => Promise<Vault>, failing: () => Promise<Vault>, thenable: () => PromiseLike<Vault>;
+      export const abortable: () => Promise<Vault> & { abort(): string }, use: (base: Base) => Base;
+      export const mixed: () => [Vault, unknown], frozen: () => Vault, list: () => Vault[], grow: () => void;
+      export const wide: () => { ${Array.from({ length: 210 }, (_, index) => `f${index}?: string;`).join('')} last: Vault };`,
+  };
+  const script = `import * as vault from './vault.js';
+    class Mine extends vault.Base { override token = 3; }
+    class Heir extends Mine {}
+    const abortable = (): ReturnType<typeof vault.abortable> => vault.abortable();
+    export default class A {
+      same(): unknown[] {
+        void vault.failing();
+        const promises = [vault.ready() === vault.ready(), vault.abortable().abort(), abortable().abort()];
+        return [...promises, vault.frozen().name, vault.use(new Mine()), vault.use(new Heir()), vault.mixed()[1]];
+      }
+      async returned(): Promise<unknown> { return vault.thenable(); }
+      async hidden(): Promise<unknown[]> {
+        vault.list();
+        vault.grow();
+        return [...(await Promise.all([vault.thenable()])), vault.list().at(-1), vault.wide().last];
+      }
+    }`;
+  const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
+  const grain = host.grain<Record<'same' | 'returned' | 'hidden', () => unknown>>('a', 'a');
+  assert.deepEqual(await grain.same(), [true, 'aborted', 'aborted', 'a', { token: 3 }, { token: 3 }, { secret: 2 }]);
+  assert.deepEqual([await grain.returned(), await grain.hidden()], [{ name: 'a' }, Array(3).fill({ name: 'a' })]);
+});
+
 test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {
   const [old, { sample }] = [start(first), start(second)];
   const refused = [

@@ -7,6 +7,7 @@ import { CallError, causeCode, EffectError, errorValue, GrainError } from '../er
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import { hideFields, shown } from '../private.ts';
+import { hideFieldsIn, hideFieldsLater } from '../private-places.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
@@ -50,6 +51,8 @@ let unhandled: Map<unknown, unknown> | undefined;
 export function prepare(): void {
   host.classes = [];
   host.hideFields = hideFields;
+  host.hideFieldsIn = hideFieldsIn;
+  host.hideFieldsLater = hideFieldsLater;
   host.shown = shown;
   const { edition, sources }: Setup = JSON.parse(host.setup);
   project.edition = edition;
