@@ -124,6 +124,7 @@ export enum Committed { Yes, No, Unknown }
  */
 export function committed(): Committed {
   if (failure == null) return Committed.Yes;
+  if (failure!.message.startsWith("the callee was rolled back: ")) return Committed.No;
   const code = failure!.code, propagated = failure!.message.startsWith("a call made by the method failed: ");
   if (propagated || code == "guest_error" || code == "reply_not_kept") return Committed.Yes;
   // Codes of calls whose turn didn't run, or left no trace.

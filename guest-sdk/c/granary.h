@@ -580,7 +580,10 @@ static enum granary_committed granary_committed(void) {
         " bad_arguments chain_too_deep deadlock disk_reserve forbidden idempotency_full"
         " idempotency_mismatch mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb"
         " trap turn_timeout unauthenticated unknown_method unknown_type ";
+    // Starts the message of an application error whose turn was rolled back.
+    static const char rolled_back[] = "the callee was rolled back: ";
     text code = granary_failed();
+    if (code && !strncmp(granary_result.message.at, rolled_back, sizeof rolled_back - 1)) return GRANARY_COMMITTED_NO;
     if (!code || !strcmp(code, "guest_error") || !strcmp(code, "reply_not_kept")) return GRANARY_COMMITTED_YES;
     if (!strncmp(granary_result.message.at, propagated, sizeof propagated - 1)) return GRANARY_COMMITTED_YES;
     return strstr(without_effect, granary_format(" %s ", code)) ? GRANARY_COMMITTED_NO : GRANARY_COMMITTED_UNKNOWN;

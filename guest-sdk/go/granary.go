@@ -65,6 +65,9 @@ const (
 
 // Committed reports whether the callee's turn was committed. A callee that returns an error still commits.
 func (e *CallError) Committed() Committed {
+	if strings.HasPrefix(e.Message, "the callee was rolled back: ") {
+		return CommittedNo
+	}
 	propagated := strings.HasPrefix(e.Message, "a call made by the method failed: ")
 	if propagated || e.Code == "guest_error" || e.Code == "reply_not_kept" {
 		return CommittedYes

@@ -4,6 +4,8 @@ use std::marker::PhantomData;
 
 use serde::{Serialize, de::DeserializeOwned};
 
+use crate::current_turn;
+use crate::error::{Committed, ROLLED_BACK};
 use crate::finite::{self, Objection};
 use crate::{AnyError, CallError, CalleeError, Context, Grain};
 
@@ -35,8 +37,15 @@ impl Failure {
             return CallError::Failed { code, message };
         }
         let json = error.as_deref().unwrap_or(b"null");
-        match E::read(json, &message) {
-            Ok(error) => CallError::Guest(error),
+        let (committed, message) = match message.strip_prefix(ROLLED_BACK) {
+            Some(message) => (Committed::No, message),
+            None => (Committed::Yes, &*message),
+        };
+        match E::read(json, message) {
+            Ok(error) => {
+                current_turn::note_guest_error(committed);
+                CallError::Guest(error)
+            }
             Err(unreadable) => CallError::bad_reply(format!(
                 "the callee's error does not match the type this grain was compiled with ({unreadable}): {message}"
             )),

@@ -198,10 +198,18 @@ impl Context {
     }
 
     pub(crate) fn invoke(&self, call: RawCall) -> Result<Vec<u8>, Failure> {
+        self.begin_call();
         self.link.invoke(&self.request_id, call)
     }
 
     pub(crate) fn invoke_all(&self, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
+        self.begin_call();
         self.link.invoke_all(&self.request_id, calls)
+    }
+
+    fn begin_call(&self) {
+        if cfg!(not(target_arch = "wasm32")) && self.grain_type.get().is_none() {
+            crate::current_turn::begin_outside_call();
+        }
     }
 }

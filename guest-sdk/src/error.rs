@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{Fault, describe, finite};
+use crate::{Fault, current_turn, describe, finite};
 
 /// An application error that a grain's method returns. Derive it for your own type, or use `String`.
 ///
@@ -271,7 +271,9 @@ impl CalleeError for AnyError {
 
 /// Whether the callee of a failed call committed its turn, as returned by [`CallError::committed`]. It corresponds to
 /// the field `committed` of an HTTP error response.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(description = "Whether the callee of a failed call committed its turn.")]
 pub enum Committed {
     /// The callee's turn completed, and its changes persist.
     Yes,
@@ -279,6 +281,19 @@ pub enum Committed {
     No,
     /// The callee's turn may have committed, or may still commit.
     Unknown,
+}
+
+impl Committed {
+    /// The outcome of a call that failed with anything but an application error.
+    pub(crate) fn of_failure(code: &str, message: &str) -> Self {
+        if code == "reply_not_kept" || message.starts_with(PROPAGATED) {
+            Self::Yes
+        } else if WITHOUT_EFFECT.contains(&code) {
+            Self::No
+        } else {
+            Self::Unknown
+        }
+    }
 }
 
 /// The error of a failed call to another grain. `E` is the callee's application error type.
@@ -314,7 +329,7 @@ pub enum Committed {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[schemars(description = "A call to another grain failed.")]
 pub enum CallError<E = AnyError> {
-    /// The callee returned an application error. Its turn was not rolled back.
+    /// The callee returned an application error.
     Guest(E),
     /// The call failed for any other reason.
     Failed {
@@ -340,17 +355,16 @@ impl<E> CallError<E> {
     /// Returns whether the callee's turn was committed, taking all attempts of the call into account.
     ///
     /// A callee that returns an error commits the changes that it made before, whether the error is its own or the
-    /// failure of a call that it made. In edition 2, two kinds of [`CallError::Guest`] give [`Committed::Yes`] although
-    /// the callee was rolled back: the error of its `activate`, and an error [with a
-    /// cause](GrainError#the-cause-of-an-error) below a message, schedule or callback.
+    /// failure of a call that it made. A callee of edition 2 is rolled back by the error of its `activate`, and by an
+    /// error [with a cause](GrainError#the-cause-of-an-error) below a message, schedule or callback.
+    ///
+    /// For [`CallError::Guest`], the answer covers all application errors that the current turn has received so far: it
+    /// is [`Committed::Unknown`] if only some of their callees were rolled back. To keep the answer for a later turn,
+    /// store the [`Committed`]. Outside a grain, as in a test, it is about the latest application error.
     pub fn committed(&self) -> Committed {
         match self {
-            Self::Guest(_) => Committed::Yes,
-            Self::Failed { code, message } if code == "reply_not_kept" || message.starts_with(PROPAGATED) => {
-                Committed::Yes
-            }
-            Self::Failed { code, .. } if WITHOUT_EFFECT.contains(&code.as_str()) => Committed::No,
-            Self::Failed { .. } => Committed::Unknown,
+            Self::Guest(_) => current_turn::guest_error_outcome(),
+            Self::Failed { code, message } => Committed::of_failure(code, message),
         }
     }
 
@@ -380,6 +394,8 @@ impl<E> CallError<E> {
 
 /// Starts the message of a failure that the callee propagated after committing its own turn.
 pub(crate) const PROPAGATED: &str = "a call made by the method failed: ";
+/// Starts the message of an application error whose turn was rolled back.
+pub(crate) const ROLLED_BACK: &str = "the callee was rolled back: ";
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.

@@ -1,13 +1,11 @@
 //! Refuses NaN and infinity in edition 2. JSON cannot represent them, and serde_json writes `null` instead.
 
 use std::fmt;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 
 use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::{Error, Result};
 
-use crate::Context;
+use crate::{Context, current_turn};
 
 /// The edition that applies where no grain type is at hand.
 pub(crate) const PROJECT_EDITION: u32 = if cfg!(feature = "edition-2") { 2 } else { 1 };
@@ -20,18 +18,6 @@ pub(crate) fn to_json<T: Serialize + ?Sized>(value: &T, edition: u32) -> Result<
         check_written(value, &json)?;
     }
     Ok(json)
-}
-
-/// Whether this process has run a turn of edition 2. Until then no sender objects to a float, so a program of edition 1
-/// serializes each value only once, which may be all that its `Serialize` allows.
-static HAS_EDITION_2: AtomicBool = AtomicBool::new(false);
-
-/// Called at the start of each turn of edition 2.
-pub(crate) fn enable_objections() {
-    // A write, even of the same value, would make the host compare the page after every turn.
-    if !HAS_EDITION_2.load(Relaxed) {
-        HAS_EDITION_2.store(true, Relaxed);
-    }
 }
 
 /// Why the value of a prepared call or request may not be sent. It is serialized before its sender is known.
@@ -51,7 +37,8 @@ impl Objection {
         what: fmt::Arguments<'_>,
     ) -> (Vec<u8>, Option<Self>) {
         let (json, error, outside_edition) = match serde_json::to_vec(value) {
-            Ok(json) if outside_edition < 2 && !HAS_EDITION_2.load(Relaxed) => return (json, None),
+            // Edition 1 serializes each value only once, which may be all that its `Serialize` allows.
+            Ok(json) if outside_edition.max(current_turn::edition()) < 2 => return (json, None),
             Ok(json) => match check_written(value, &json) {
                 Ok(()) => return (json, None),
                 Err(error) => (json, error, Some(outside_edition)),

@@ -56,6 +56,7 @@ impl<G: Grain> Instance<G> {
         #[cfg(not(target_arch = "wasm32"))]
         run_init_hook::<G>();
         ctx.grain_type.get_or_init(|| G::NAME);
+        let _turn = crate::current_turn::enter(G::EDITION);
         let state = match &mut self.state {
             Some(state) => state,
             none => none.insert(with_cause::<G, _>(ctx, || G::activate_first(ctx))?),
@@ -124,7 +125,6 @@ fn with_cause<G: Grain, T>(ctx: &Context, run: impl FnOnce() -> Result<T, Fault>
         return run();
     }
     ctx.causes.start();
-    crate::finite::enable_objections();
     run().map_err(|fault| ctx.causes.attribute(fault))
 }
 

@@ -202,6 +202,7 @@ mod bytes;
 mod call;
 mod cause;
 mod context;
+mod current_turn;
 pub mod describe;
 mod drops;
 pub mod effects;

@@ -167,6 +167,7 @@ pub const Committed = enum { yes, no, unknown };
 /// Returns whether the callee of the last failed call committed its turn. A callee that returns an error still commits.
 pub fn committed() Committed {
     const code = fault.code.slice();
+    if (std.mem.startsWith(u8, fault.message.slice(), "the callee was rolled back: ")) return .no;
     if (std.mem.eql(u8, code, "guest_error") or std.mem.eql(u8, code, "reply_not_kept")) return .yes;
     if (std.mem.startsWith(u8, fault.message.slice(), "a call made by the method failed: ")) return .yes;
     // Codes of calls whose turn didn't run, or left no trace.

@@ -147,6 +147,24 @@ fn handled_failures_and_own_errors_commit_and_a_refused_effect_does_not() {
 }
 
 #[test]
+fn a_caller_learns_whether_an_error_has_rolled_its_callee_back() {
+    let host = start();
+    set_mode(&host, "bank", "declines");
+    post(&host, "a/watch", json!(["relay"]));
+    until_journal(&host, "a", json!(["No: no"]));
+    assert_eq!(journal(&host, "relay"), json!([]));
+
+    for callee in [r#"["new"]"#, r#"["relay"]"#] {
+        host.client().call("payer/b/watch", callee).expect(200);
+    }
+    assert_eq!(
+        journal(&host, "b"),
+        json!(["No: `activate` failed: declined", "Yes: no"])
+    );
+    assert_eq!(journal(&host, "relay"), json!(["relayed"]));
+}
+
+#[test]
 fn a_failed_activate_changes_nothing() {
     let host = start();
     set_mode(&host, "bank", "traps");

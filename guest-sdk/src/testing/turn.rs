@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::access::{self, Action};
 use crate::call::Failure;
-use crate::error::PROPAGATED;
+use crate::error::{PROPAGATED, ROLLED_BACK};
 use crate::{Context, Fault, FaultKind, RawCall};
 
 use super::caller::{Caller, Resident};
@@ -220,7 +220,10 @@ impl Place {
         };
         drop(attempt);
         caller.save_record(Some(&undone.cause));
-        let failure = undone.failure.clone();
+        let mut failure = undone.failure.clone();
+        if failure.code == "guest_error" && !(kept.kind.is_read)(&request.call.method) {
+            failure.message.insert_str(0, ROLLED_BACK);
+        }
         request.tracking.ending.replace(Some(Ending::Undone(undone)));
         Err(failure)
     }
@@ -273,6 +276,7 @@ fn committed_error(kind: GrainKind, request: &Request, mut fault: Fault) -> Fail
             false => format!("{PROPAGATED}{}", fault.message),
         };
     }
+    fault.message = fault.message.trim_start_matches(ROLLED_BACK).to_owned();
     call_error(fault)
 }
 

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::call::Failure;
 use crate::describe::Kind;
-use crate::error::PROPAGATED;
-use crate::{CallError, Committed, Fault};
+use crate::error::{PROPAGATED, ROLLED_BACK};
+use crate::{Committed, Fault};
 
 use super::catalog::Catalog;
 use super::name::GrainName;
@@ -292,8 +292,11 @@ fn is_transient(code: &str) -> bool {
 }
 
 fn committed(failure: &Failure) -> Committed {
-    let error: CallError = failure.clone().read();
-    error.committed()
+    match &*failure.code {
+        "guest_error" if failure.message.starts_with(ROLLED_BACK) => Committed::No,
+        "guest_error" => Committed::Yes,
+        code => Committed::of_failure(code, &failure.message),
+    }
 }
 
 fn is_write(catalog: &Catalog, request: &Request) -> bool {

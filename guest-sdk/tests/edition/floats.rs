@@ -1,5 +1,6 @@
 //! NaN and infinity, which JSON cannot represent.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use granary_sdk::effects::{EffectError, FetchResult, Request};
@@ -82,6 +83,31 @@ impl OldMeter {
     pub fn forward(&mut self, ctx: &Context) -> Vec<Option<String>> {
         forward(ctx)
     }
+
+    /// Sends an argument, after a turn of edition 2 on the same thread, and returns how often it was serialized.
+    pub fn count_passes(&mut self, ctx: &Context) -> Result<u32, CallError> {
+        ctx.grain::<Meter>("1").note(None)?;
+        let counted = Counted::default();
+        ctx.run(Call::<()>::new(Meter::NAME, "1", "note", &[&counted]))?;
+        Ok(counted.0.get())
+    }
+}
+
+/// Serializes as `null`, which edition 2 examines in a second pass.
+#[derive(Default)]
+struct Counted(Cell<u32>);
+
+impl Serialize for Counted {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.0.set(self.0.get() + 1);
+        serializer.serialize_none()
+    }
+}
+
+#[test]
+fn edition_1_serializes_an_argument_once() {
+    let host = Host::new().with::<Meter>().with::<OldMeter>();
+    assert_eq!(host.grain::<OldMeter>("old").count_passes(), Ok(1));
 }
 
 #[test]

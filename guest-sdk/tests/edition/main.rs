@@ -7,4 +7,5 @@
 mod causes;
 mod floats;
 mod grains;
+mod outcomes;
 mod retries;

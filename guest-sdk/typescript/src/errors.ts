@@ -10,6 +10,7 @@ const WITHOUT_EFFECT =
   internal_method mailbox_full memory_limit no_quorum not_implemented overloaded quota read_only_verb trap turn_timeout
   unauthenticated unknown_method unknown_type`.split(/\s+/);
 const PROPAGATED = 'a call made by the method failed: ';
+export const ROLLED_BACK = 'the callee was rolled back: ';
 
 /**
  * An application error. The turn's changes are committed, and the caller gets `guest_error` with a value: the message,
@@ -65,7 +66,9 @@ export class CallError extends Error {
     /** The value of the callee's application error. */
     readonly error?: unknown,
   ) {
-    super(message);
+    const isRolledBack = code === 'guest_error' && message.startsWith(ROLLED_BACK);
+    super(isRolledBack ? message.slice(ROLLED_BACK.length) : message);
+    if (isRolledBack) Object.defineProperty(this, 'committed', { value: 'no', configurable: true });
   }
 
   /** Whether the callee's turn was committed. Only `no` guarantees that the call had no effect. */

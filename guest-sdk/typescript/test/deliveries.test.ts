@@ -35,6 +35,15 @@ test('a transient failure is undone and retried in order, without repeating a ca
   }
 });
 
+test('a caller learns whether an error has rolled its callee back', async () => {
+  const { host, till } = start();
+  await till.queue('a', ['watch refused', 'watch own']);
+  assert.deepEqual(await till.steps(), ['watch refused', 'no: refused', 'watch own', 'yes: own']);
+  await till.run('watch refused');
+  assert.match((await till.steps()).at(-1) ?? '', /^yes: .*refused$/);
+  assert.deepEqual(await host.grain<Till>('till', 'inner').steps(), ['own', 'refused']);
+});
+
 test('other failures commit or become dead letters', async () => {
   const { host, till, failures } = start();
   await till.queue('a', ['refused', 'effect', 'own', 'trap', 'handled']);

@@ -11,6 +11,8 @@ use crate::system::Aftermath;
 /// Starts the message of a failure that a method propagated after its turn committed. The guest interface has no field
 /// for [`Committed`], so the SDKs recognize such a failure by this prefix. It must never change.
 pub const PROPAGATED: &str = "a call made by the method failed: ";
+/// For guests, starts the message of a [`Code::GuestError`] whose turn was rolled back.
+pub const ROLLED_BACK: &str = "the callee was rolled back: ";
 
 /// Whether a call's effect on its grain lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -200,7 +202,7 @@ codes! {
 impl Code {
     /// Whether compiled guests conclude from this code that the call had no effect. Every released SDK embeds this
     /// list or a part of it, and treats any other code as in doubt.
-    fn means_no_effect_to_guests(self) -> bool {
+    pub(crate) fn means_no_effect_to_guests(self) -> bool {
         use Code::*;
         matches!(
             self,
@@ -310,20 +312,35 @@ impl CallFailure {
         }
     }
 
-    /// The failure as a calling guest gets it. Guests derive [`Committed`] from the code and the [`PROPAGATED`] prefix.
-    ///
-    /// An unknown outcome becomes `deadline` rather than a new code: a guest may propagate the code into a stored
-    /// reply, which hosts of earlier releases have to read.
-    pub fn for_guest(self) -> CallFailure {
-        let (code, detail) = match self.committed {
-            Committed::Yes => return self,
-            Committed::Unknown if self.code.means_no_effect_to_guests() => {
-                (Code::Deadline, format!("the outcome is unknown after {self}"))
-            }
-            // A read method propagates failures too, but commits nothing.
-            Committed::No | Committed::Unknown => (self.code, self.detail.trim_start_matches(PROPAGATED).to_owned()),
+    /// The failure as a calling guest gets it. Guests derive [`Committed`] from the code and the prefixes [`PROPAGATED`]
+    /// and [`ROLLED_BACK`]. `is_write` is whether the callee's method may change its grain.
+    pub fn for_guest(mut self, is_write: bool) -> CallFailure {
+        if self.code == Code::GuestError {
+            // The callee may have copied the message of its own callee.
+            self.detail = self.detail.trim_start_matches(ROLLED_BACK).to_owned();
+        }
+        let failure = self.with_evident_doubt();
+        // A read method propagates failures too, but commits nothing.
+        let message = failure.detail.trim_start_matches(PROPAGATED);
+        let detail = match failure.committed {
+            Committed::Yes => return failure,
+            Committed::No if failure.code == Code::GuestError && is_write => format!("{ROLLED_BACK}{message}"),
+            Committed::No | Committed::Unknown => message.to_owned(),
         };
-        CallFailure { code, detail, ..self }
+        CallFailure { detail, ..failure }
+    }
+
+    /// Gives an unknown outcome a code that guests take for one. That is `deadline` rather than a new code: a guest may
+    /// propagate the code into a stored reply, which hosts of earlier releases have to read.
+    pub(crate) fn with_evident_doubt(self) -> CallFailure {
+        if self.committed != Committed::Unknown || !self.code.means_no_effect_to_guests() {
+            return self;
+        }
+        CallFailure {
+            code: Code::Deadline,
+            detail: format!("the outcome is unknown after {self}"),
+            ..self
+        }
     }
 
     /// The failure of a request that reached an ended or ending activation: the request didn't run.
@@ -396,8 +413,8 @@ mod tests {
     #[test]
     fn guests_get_an_unknown_outcome_as_a_deadline_that_names_the_cause() {
         let refused = CallFailure::before(Code::NoQuorum, "two replicas are down");
-        assert_eq!(refused.clone().for_guest(), refused);
-        let unknown = refused.in_doubt().for_guest();
+        assert_eq!(refused.clone().for_guest(true), refused);
+        let unknown = refused.in_doubt().for_guest(true);
         assert_eq!(unknown.code, Code::Deadline);
         assert!(unknown.detail.contains("no_quorum: two replicas are down"), "{unknown}");
     }
@@ -412,6 +429,7 @@ mod tests {
             include_str!("../../../guest-sdk/assemblyscript/granary.ts"),
         ] {
             assert!(sdk.contains(&format!("\"{PROPAGATED}\"")));
+            assert!(sdk.contains(&format!("\"{ROLLED_BACK}\"")));
             let (_, list) = sdk.split_once("Codes of calls whose turn").unwrap();
             let (_, list) = list.split_once('"').unwrap();
             let list = list.split([';', '}']).next().unwrap();
@@ -429,15 +447,38 @@ mod tests {
     }
 
     #[test]
+    fn a_guest_can_tell_what_became_of_a_callee_that_returned_an_error() {
+        let told = |committed, is_write, detail: &str| {
+            let failure = CallFailure {
+                committed,
+                ..CallFailure::before(Code::GuestError, detail)
+            };
+            failure.for_guest(is_write).to_string()
+        };
+        for detail in ["no", "the callee was rolled back: no"] {
+            assert_eq!(told(Committed::Yes, true, detail), "guest_error: no");
+            assert_eq!(told(Committed::No, false, detail), "guest_error: no");
+            assert_eq!(
+                told(Committed::No, true, detail),
+                "guest_error: the callee was rolled back: no"
+            );
+            assert_eq!(
+                told(Committed::Unknown, true, detail),
+                "deadline: the outcome is unknown after guest_error: no"
+            );
+        }
+    }
+
+    #[test]
     fn only_a_committed_failure_reaches_guests_as_propagated() {
         let of_a_read = CallFailure::before(Code::Trap, format!("{PROPAGATED}it fell"));
         let of_a_write = CallFailure {
             committed: Committed::Yes,
             ..of_a_read.clone()
         };
-        assert_eq!(of_a_read.for_guest().detail, "it fell");
+        assert_eq!(of_a_read.for_guest(false).detail, "it fell");
         assert_eq!(
-            of_a_write.for_guest().detail,
+            of_a_write.for_guest(true).detail,
             "a call made by the method failed: it fell"
         );
     }

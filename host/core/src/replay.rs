@@ -156,7 +156,12 @@ impl Replay {
             CallState::Failed(failed) => return Step::Answer(Err(replayed(failed, Committed::Yes))),
         };
         if let Some(handled) = &entry.call.handled {
-            return Step::Answer(Err(replayed(handled, committed)));
+            // The guest must see what it saw before, even if an attempt before that one has left a doubt.
+            let mut failure = replayed(handled, Committed::No);
+            if !failure.code.means_no_effect_to_guests() {
+                failure.committed = committed;
+            }
+            return Step::Answer(Err(failure));
         }
         // If the turn is cut off while it waits, the call stays in doubt.
         entry.before = Some(std::mem::replace(&mut entry.call.state, CallState::InDoubt(since_ms)));
@@ -187,7 +192,7 @@ impl Replay {
             }
         };
         let is_unknown = failure.committed == Committed::Unknown;
-        entry.failure = Some(recorded(failure));
+        entry.failure = Some(recorded(&failure.clone().with_evident_doubt()));
         match failure.aftermath.as_deref() {
             Some(Aftermath::Undone(verdict, nested)) => {
                 entry.nested.clone_from(nested);

@@ -75,7 +75,8 @@ export class TestHost {
       const names = () => signature?.params.map((param) => param.name);
       const args = writeArguments(values, method, revision.description.edition ?? 1, names);
       const call = { type: name, key, method, args };
-      const result = this.#authorize(call, caller) ?? this.#call(call, caller, idempotencyKey);
+      const result =
+        this.#authorize(call, caller) ?? this.#world.forCaller(call, this.#call(call, caller, idempotencyKey));
       this.advance(0);
       if (typeof result === 'string') return decode(signature?.result, result);
       const error = new CallError(result.code, result.message, result.error && parseExactly(result.error));

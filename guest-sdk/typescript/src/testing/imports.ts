@@ -90,7 +90,7 @@ function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] 
   const { type, key } = turn.grain;
   const run = (call: Call, record?: CallRecord) => {
     if (turn.callsBeforeCrash-- <= 0) throw new Crash();
-    return world.run(call, { kind: 'grain', type, key }, record);
+    return world.forCaller(call, world.run(call, { kind: 'grain', type, key }, record));
   };
   const isWrite = (call: Call) => world.method(call)?.kind === 'write';
   return turn.attempt?.invoke(calls, isWrite, run) ?? calls.map((call) => run(call));

@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Caller } from '../context.ts';
+import { ROLLED_BACK } from '../errors.ts';
 import type { Signatures } from '../schema.ts';
 import { Attempt, type CallRecord, PROPAGATED, type Verdict } from './attempt.ts';
 import { Deliveries, type Delivery } from './deliveries.ts';
@@ -151,6 +152,15 @@ export class World {
     const fault = grain?.fault;
     if (grain) grain.fault = undefined;
     return fault;
+  }
+
+  /** A reply as a calling grain or a test gets it. */
+  forCaller(call: Call, reply: string | Failure): string | Failure {
+    if (typeof reply === 'string' || reply.code !== 'guest_error') return reply;
+    let { message } = reply;
+    while (message.startsWith(ROLLED_BACK)) message = message.slice(ROLLED_BACK.length);
+    const isRolledBack = !reply.isCommitted && this.method(call)?.kind === 'write';
+    return { ...reply, message: isRolledBack ? ROLLED_BACK + message : message };
   }
 
   /** `record` is shared by the attempts of a delivery or of a call with an idempotency key, or of a call below those. */

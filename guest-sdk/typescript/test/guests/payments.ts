@@ -1,6 +1,6 @@
 // Deliveries that fail. A gate traps while it is closed, which is a transient failure for its callers.
 
-import { callback, ctx, type FetchResult, GrainError, grain, read } from 'granary-sdk';
+import { type CallError, callback, ctx, type FetchResult, GrainError, grain, read } from 'granary-sdk';
 
 @grain
 export class Gate {
@@ -99,6 +99,11 @@ export class Till {
     if (step === 'effect') ctx.schedule(Till, 'fast', { every: 1 }).run('note');
     if (step === 'own') throw new GrainError('own');
     if (step === 'trap') throw new Error('boom');
+    if (step.startsWith('watch ')) {
+      await inner
+        .run(step.slice(6))
+        .catch((error: CallError) => this.done.push(`${error.committed}: ${error.message}`));
+    }
     if (step === 'wrapped') {
       await gate.pass().catch((cause) => {
         throw new GrainError('not paid', { cause: new Error('wrapped', { cause }) });

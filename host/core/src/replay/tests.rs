@@ -238,3 +238,39 @@ fn small_replies_are_kept_when_a_grain_has_no_room_for_others() {
     assert_eq!(calls[0].state, sized(SMALL_REPLY));
     assert_eq!(calls[1].state, CallState::Returned(None));
 }
+
+#[test]
+fn a_handled_failure_looks_the_same_in_every_retry_of_a_call_in_doubt() {
+    let codes = [Code::GuestError, Code::Trap, Code::Deadline];
+    for (code, committed) in codes
+        .into_iter()
+        .flat_map(|it| [(it, Committed::No), (it, Committed::Unknown)])
+    {
+        let first = recorded_call(1, 0, CallState::InDoubt(0));
+        let calls = [first.clone(), recorded_call(2, 0, CallState::Open)];
+        let mut record = CallRecord {
+            calls: vec![first],
+            is_forced: false,
+        };
+        let mut attempt = |failure: CallFailure| {
+            let mut replay = Replay::new(&record);
+            let [seen, _] = [(&calls[0], Err(failure)), (&calls[1], Ok(Vec::new()))].map(|(call, sent)| {
+                replay.announce([call.id]);
+                let result = match replay.begin(call.id, (&call.callee, &call.method), Window::HOUR, 0) {
+                    Step::Answer(result) => result,
+                    Step::Send(..) => sent,
+                };
+                replay.end(call.id, &result);
+                replay.observe(result.as_ref().err());
+                result.map_err(|failure| failure.for_guest(true).to_string())
+            });
+            record.calls = replay.calls(None);
+            seen
+        };
+        let live = attempt(CallFailure {
+            committed,
+            ..CallFailure::before(code, "handled")
+        });
+        assert_eq!(attempt(CallFailure::before(Code::Internal, "sent again")), live);
+    }
+}

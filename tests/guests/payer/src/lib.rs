@@ -82,6 +82,13 @@ impl Payer {
         self.journal.push(format!("paid: {is_paid}"));
     }
 
+    /// Runs `relay` of another grain, and notes its error and whether it has committed.
+    pub fn watch(&mut self, ctx: &Context, key: String) {
+        if let Err(error) = ctx.call_raw(Self::NAME, &key, "relay", b"[]") {
+            self.journal.push(format!("{:?}: {error}", error.committed()));
+        }
+    }
+
     /// Notes a charge, unless the mode says otherwise.
     pub fn charge(&mut self, what: String) -> Result<(), String> {
         assert!(self.mode != Mode::Traps, "asked to trap");

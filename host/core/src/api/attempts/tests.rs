@@ -98,7 +98,7 @@ fn no_failure_after_a_lost_reply_says_that_nothing_was_committed() {
                 let failure = reply.result.unwrap_err();
                 assert_eq!(failure.committed, Committed::Unknown, "{last:?}");
                 assert!(!failure.detail.contains("nothing was changed"), "{last:?}");
-                assert!(!failure.for_guest().code.means_no_effect_to_guests(), "{last:?}");
+                assert!(!failure.for_guest(true).code.means_no_effect_to_guests(), "{last:?}");
             }
         }
     }

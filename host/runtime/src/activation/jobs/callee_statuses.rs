@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use granary_core::activation::TurnEnd;
-use granary_core::api::{CallFailure, Code, PROPAGATED};
+use granary_core::api::{CallFailure, Code, PROPAGATED, ROLLED_BACK};
 use granary_core::reply_table::Outcome;
 
 /// How the Rust SDK serializes a callee's error inside a `#[from]` variant. Quotes in JSON strings are escaped, so no
@@ -20,8 +20,8 @@ const WRAPPED: &[u8] = br#""Guest":{"value":"#;
 pub(super) struct CalleeStatuses(Mutex<BTreeMap<[u8; 32], u16>>);
 
 impl CalleeStatuses {
-    pub(super) fn note(&self, results: &[Result<Vec<u8>, CallFailure>]) {
-        for failure in results.iter().filter_map(|result| result.as_ref().err()) {
+    pub(super) fn note<'a>(&self, failures: impl Iterator<Item = &'a CallFailure>) {
+        for failure in failures {
             if failure.code == Code::GuestError {
                 match failure.status {
                     Some(status) => self.lock().insert(key(&failure.detail), status),
@@ -58,5 +58,7 @@ impl CalleeStatuses {
 }
 
 fn key(message: &str) -> [u8; 32] {
-    blake3::hash(message.trim_start_matches(PROPAGATED).as_bytes()).into()
+    // Some SDKs remove the second prefix.
+    let message = message.trim_start_matches(PROPAGATED).trim_start_matches(ROLLED_BACK);
+    blake3::hash(message.as_bytes()).into()
 }

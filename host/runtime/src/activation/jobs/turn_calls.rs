@@ -135,18 +135,21 @@ impl TurnCalls {
         Lsn(self.seen.load(Ordering::Acquire))
     }
 
-    /// Makes calls that the guest wants to make at once.
-    async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<Result<Vec<u8>, CallFailure>> {
+    /// Makes calls that the guest wants to make at once. Each result comes with whether its call is known to be a write.
+    async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<(Result<Vec<u8>, CallFailure>, bool)> {
         let count = calls.len();
         // Other grains must not see a state that this activation may yet lose.
         if let Err(failure) = self.grain.commits.settled(self.seq, self.time_left()).await {
-            return vec![Err(self.unsent(failure)); count];
+            return vec![(Err(self.unsent(failure)), false); count];
         }
-        let mut results: Vec<Option<Result<Vec<u8>, CallFailure>>> = vec![None; count];
+        let mut results = vec![(None, false); count];
         let mut prepared = Vec::with_capacity(count);
-        for (result, call) in results.iter_mut().zip(calls) {
+        for ((result, is_write), call) in results.iter_mut().zip(calls) {
             match self.envelope(call).await {
-                Ok((envelope, window)) => prepared.push((result, envelope, window)),
+                Ok((envelope, window)) => {
+                    *is_write = matches!(envelope.work, Work::Call { read: false, .. });
+                    prepared.push((result, envelope, window));
+                }
                 Err(failure) => *result = Some(Err(self.unsent(failure))),
             }
         }
@@ -175,7 +178,7 @@ impl TurnCalls {
         let stopped = || Err(CallFailure::stopped());
         results
             .into_iter()
-            .map(|result| result.unwrap_or_else(stopped))
+            .map(|(result, is_write)| (result.unwrap_or_else(stopped), is_write))
             .collect()
     }
 
@@ -321,12 +324,14 @@ impl TurnCalls {
 impl TurnHost for TurnCalls {
     fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
         Box::pin(async move {
-            let results = self.call_all(calls).await;
-            self.callee_statuses.note(&results);
-            let for_guest = |failure| self.callee_traps.withhold(failure).for_guest();
-            let results: Vec<_> = results.into_iter().map(|result| result.map_err(for_guest)).collect();
+            let for_guest = |(result, is_write): (Result<_, _>, _)| {
+                result.map_err(|failure| self.callee_traps.withhold(failure).for_guest(is_write))
+            };
+            let results: Vec<_> = self.call_all(calls).await.into_iter().map(for_guest).collect();
+            let failures = results.iter().filter_map(|result| result.as_ref().err());
+            self.callee_statuses.note(failures.clone());
             if let Some(mut replay) = self.replay() {
-                replay.observe(results.iter().filter_map(|result| result.as_ref().err()));
+                replay.observe(failures);
             }
             results.into_iter().map(|result| result.map_err(call_error)).collect()
         })

@@ -1,0 +1,96 @@
+//! What the SDK knows about the running turn in functions that have no [`Context`](crate::Context).
+
+use std::cell::Cell;
+
+use crate::Committed;
+
+thread_local! {
+    /// Outside a turn, this belongs to the test that makes the calls.
+    static FACTS: Cell<Facts> = const { Cell::new(Facts::new(1)) };
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Facts {
+    edition: u32,
+    /// The outcome that all application errors of the turn's callees have, or `Unknown` if they differ.
+    guest_errors: Option<Committed>,
+    /// Whether the next application error replaces those before it.
+    is_outdated: bool,
+}
+
+impl Facts {
+    const fn new(edition: u32) -> Self {
+        Self {
+            edition,
+            guest_errors: None,
+            is_outdated: false,
+        }
+    }
+}
+
+/// Ends the turn's facts when it is dropped.
+pub(crate) struct Scope(Facts);
+
+/// Begins a turn.
+pub(crate) fn enter(edition: u32) -> Scope {
+    // A test host runs a callee on its caller's thread. A module has one type, so its edition can stay.
+    let outer = match cfg!(target_arch = "wasm32") {
+        true => Facts::new(edition),
+        false => FACTS.get(),
+    };
+    set(Facts::new(edition));
+    Scope(outer)
+}
+
+impl Drop for Scope {
+    fn drop(&mut self) {
+        set(self.0);
+    }
+}
+
+/// The edition of the running type, or 1 if there is none.
+pub(crate) fn edition() -> u32 {
+    FACTS.get().edition
+}
+
+/// Each call of a test is a request of its own.
+pub(crate) fn begin_outside_call() {
+    set(Facts {
+        is_outdated: true,
+        ..FACTS.get()
+    });
+}
+
+/// Notes whether a callee that has returned an application error has committed.
+pub(crate) fn note_guest_error(committed: Committed) {
+    let facts = FACTS.get();
+    let is_like_the_others = facts.is_outdated || facts.guest_errors.is_none_or(|others| others == committed);
+    let guest_errors = Some(if is_like_the_others {
+        committed
+    } else {
+        Committed::Unknown
+    });
+    set(Facts {
+        guest_errors,
+        is_outdated: false,
+        ..facts
+    });
+}
+
+/// The outcome of any [`CallError::Guest`](crate::CallError::Guest), which has no room for its own.
+pub(crate) fn guest_error_outcome() -> Committed {
+    let facts = FACTS.get();
+    // If this turn has received none, the error comes from the state.
+    facts.guest_errors.unwrap_or(if facts.edition < 2 {
+        Committed::Yes
+    } else {
+        Committed::Unknown
+    })
+}
+
+fn set(facts: Facts) {
+    // A write, even of the same value, would make the host compare the page after every turn.
+    if FACTS.get() != facts {
+        FACTS.set(facts);
+    }
+}
