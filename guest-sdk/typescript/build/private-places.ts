@@ -37,7 +37,8 @@ export class Places {
       const shown = objects.flatMap((type) => fieldsOf(type, true));
       const foreign = objects.filter((type) => !this.#isOwn(type));
       const hidden = foreign.flatMap((type) => fieldsOf(type, false)).filter((name) => !shown.includes(name));
-      if (hidden.length > 0) places.push([path, [...new Set(hidden)]]);
+      const revealed = objects.length === 1 ? foreign.flatMap((type) => revealedBy(this.#checker, type)) : [];
+      if (hidden.length + revealed.length > 0) places.push([path, [...new Set(hidden)], revealed]);
       if (path.length === DEPTH) continue;
       const members = new Map<string | null, Type[]>();
       for (const [step, type] of objects.flatMap((object) => this.#membersOf(object))) {
@@ -77,6 +78,17 @@ function objectsAmong(types: Type[]): Type[] {
   const options = types.flatMap((type) => (type.isUnionType() ? type.getTypes() : [type]));
   if (options.some(({ flags }) => flags & (TypeFlags.Any | TypeFlags.Unknown))) return [];
   return options.filter((type) => type.isObjectType() || type.isIntersectionType());
+}
+
+/** The protected fields of its bases that a class makes public. */
+export function revealedBy(checker: Checker, type: Type): string[] {
+  const inherited = (heir: Type): string[] => {
+    const symbol = heir.getSymbol();
+    const bases = symbol && symbol.flags & SymbolFlags.Class && checker.getDeclaredTypeOfSymbol(symbol).getBaseTypes();
+    return (bases || []).flatMap((base) => [...fieldsOf(base, false), ...inherited(base)]);
+  };
+  const hidden = inherited(type);
+  return fieldsOf(type, true).filter((name) => hidden.includes(name));
 }
 
 /** The names of a type's public fields, or of its `private` and `protected` ones. */

@@ -16,7 +16,7 @@ import {
   SyntaxKind,
 } from 'typescript/ast';
 import { type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/sync';
-import { fieldsOf, Places } from './private-places.ts';
+import { fieldsOf, Places, revealedBy } from './private-places.ts';
 import { STANDARD_LIBRARY } from './schemas.ts';
 
 const FUNCTIONS = [
@@ -82,9 +82,7 @@ export class HiddenFields {
     this.#classes.add(symbol);
     const type = this.#checker.getDeclaredTypeOfSymbol(symbol);
     const hidden = fieldsOf(type, false);
-    const inherited = (type.getBaseTypes() ?? []).flatMap((base) => fieldsOf(base, false));
-    // A subclass may make a protected field public.
-    const revealed = fieldsOf(type, true).filter((name) => inherited.includes(name));
+    const revealed = revealedBy(this.#checker, type);
     if (hidden.length + revealed.length === 0) return [];
     return [
       [node.end - 1, `;static{__granary.hideFields(this,${JSON.stringify(hidden)},${JSON.stringify(revealed)})}`],
@@ -96,9 +94,10 @@ export class HiddenFields {
     if (!isNewExpression(node)) return [];
     const type = this.#checker.getTypeAtLocation(node);
     const symbol = type.getSymbol();
-    const hidden =
-      symbol && symbol.flags & SymbolFlags.Class && !this.#classes.has(symbol) ? fieldsOf(type, false) : [];
-    return hidden.length > 0 ? [[node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},[]))`]] : [];
+    if (!symbol || !(symbol.flags & SymbolFlags.Class) || this.#classes.has(symbol)) return [];
+    const [hidden, revealed] = [fieldsOf(type, false), revealedBy(this.#checker, type)];
+    if (hidden.length + revealed.length === 0) return [];
+    return [[node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},${JSON.stringify(revealed)}))`]];
   }
 
   /** It is also registered where one of the package's functions or an `await` yields an instance. */
@@ -108,13 +107,14 @@ export class HiddenFields {
     const awaited = this.#checker.getAwaitedType(type) ?? type;
     const places = this.#places.in(awaited);
     if (places.length === 0) return [];
-    if (awaited === type) return [[node, ' __granary.hideFieldsIn(', `,${JSON.stringify(places)})`]];
+    const literal = JSON.stringify(JSON.stringify(places));
+    if (awaited === type) return [[node, ' __granary.hideFieldsIn(', `,${literal})`]];
     // Observing a promise would hide an unhandled rejection, and replacing it would show. So its `await` does the work,
     // unless a function returns it and may hide its type.
     const returner = functionReturning(node);
     const isAsync = returner?.modifiers?.some(({ kind }) => kind === SyntaxKind.AsyncKeyword) ?? false;
     if (!isAsync && !returner?.type) return [];
-    return [[node, ' __granary.hideFieldsLater(', `,${JSON.stringify(places)},${isAsync})`]];
+    return [[node, ' __granary.hideFieldsLater(', `,${literal},${isAsync})`]];
   }
 
   /** The script's own functions and those of collections only return instances that came from somewhere else. */

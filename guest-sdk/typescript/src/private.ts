@@ -19,9 +19,10 @@ export function hideFields(type: Class, names: string[], revealed: string[]): Cl
 }
 
 /** Likewise for a prototype, which may have been given some of the names before. */
-export function hideFieldsOf(prototype: object, names: string[], revealed: string[] = []): void {
+export function hideFieldsOf(prototype: object, names: string[], revealed: string[]): void {
   const own = fieldsByPrototype.get(prototype);
-  if (own && names.every((name) => own.hidden.includes(name) || own.revealed.includes(name))) return;
+  const isKnown = (name: string) => own?.hidden.includes(name) || own?.revealed.includes(name);
+  if (names.every(isKnown) && revealed.every((name) => own?.revealed.includes(name))) return;
   // The build does not know the base of a mixin, nor which subclass a package returns.
   const known = own ?? fieldsOf(prototype);
   const allRevealed = [...(known?.revealed ?? []), ...revealed];

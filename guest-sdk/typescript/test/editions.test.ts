@@ -170,6 +170,12 @@ test("registering a package's classes changes neither its promises nor public fi
     'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
       export class Base { token = 1; }
       export class Open { secret = 2; }
+      export class Made extends Base {}
+      class Returned extends Base {}
+      export const base = () => new Base(), returned = () => new Returned();
+      let visits = 0;
+      const watched = new Proxy([make()], { get: (list, key) => { visits += key === '0'; return list[key]; } });
+      export const again = () => watched, visited = () => visits;
       const cached = Promise.resolve(make());
       export const ready = () => cached, use = (base) => base, mixed = () => [make(), new Open()];
       export const abortable = () => Object.assign(Promise.resolve(make()), { abort: () => 'aborted' });
@@ -181,6 +187,9 @@ test("registering a package's classes changes neither its promises nor public fi
     'vault.d.ts': `declare class Vault { name: string; private secret; }
       export class Base { protected token: number; }
       export class Open { secret: number; }
+      export class Made extends Base { token: number; }
+      declare class Returned extends Made {}
+      export const base: () => Base, returned: () => Returned, again: () => [Vault, ...Vault[]], visited: () => number;
       export const ready: () => Promise<Vault>, failing: () => Promise<Vault>, thenable: () => PromiseLike<Vault>;
       export const abortable: () => Promise<Vault> & { abort(): string }, use: (base: Base) => Base;
       export const mixed: () => [Vault, unknown], frozen: () => Vault, list: () => Vault[], grow: () => void;
@@ -196,6 +205,11 @@ test("registering a package's classes changes neither its promises nor public fi
         const promises = [vault.ready() === vault.ready(), vault.abortable().abort(), abortable().abort()];
         return [...promises, vault.frozen().name, vault.use(new Mine()), vault.use(new Heir()), vault.mixed()[1]];
       }
+      revealed(): unknown[] { return [vault.base(), new vault.Made(), vault.returned()]; }
+      loop(): number {
+        for (let round = 0; round < 5000; round++) vault.again();
+        return vault.visited();
+      }
       async returned(): Promise<unknown> { return vault.thenable(); }
       async hidden(): Promise<unknown[]> {
         vault.list();
@@ -204,8 +218,10 @@ test("registering a package's classes changes neither its promises nor public fi
       }
     }`;
   const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
-  const grain = host.grain<Record<'same' | 'returned' | 'hidden', () => unknown>>('a', 'a');
+  const grain = host.grain<Record<'same' | 'revealed' | 'loop' | 'returned' | 'hidden', () => unknown>>('a', 'a');
   assert.deepEqual(await grain.same(), [true, 'aborted', 'aborted', 'a', { token: 3 }, { token: 3 }, { secret: 2 }]);
+  assert.deepEqual(await grain.revealed(), [{}, { token: 1 }, { token: 1 }]);
+  assert.equal(await grain.loop(), 1001);
   assert.deepEqual([await grain.returned(), await grain.hidden()], [{ name: 'a' }, Array(3).fill({ name: 'a' })]);
 });
 

@@ -7,7 +7,7 @@ import { CallError, causeCode, EffectError, errorValue, GrainError } from '../er
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import { hideFields, shown } from '../private.ts';
-import { hideFieldsIn, hideFieldsLater } from '../private-places.ts';
+import { hideFieldsIn, hideFieldsLater, resetSearches } from '../private-places.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
@@ -90,6 +90,7 @@ export function abort(error: unknown, prefix = 'Uncaught'): never {
 
 function call(name: string, json: string): string | Fault {
   resetLocaleWarning();
+  resetSearches();
   const method = methods.get(name);
   const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
