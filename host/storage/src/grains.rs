@@ -27,6 +27,9 @@ use super::{Before, StorageError, Stored, StoredHead};
 const TRIES: usize = 100;
 /// The bytes of records after which no other grain's are gathered: bounds a checkpoint's memory.
 const GATHER_BYTES: u64 = 16 << 20;
+/// A longer record is not gathered. It needs a read of its own anyway, and would stay in memory beside its decoded copy
+/// until all gathered grains are written.
+const GATHER_RECORD_BYTES: u32 = 256 << 10;
 
 /// The places where parts of a grain's state are.
 #[derive(Clone, Copy)]
@@ -91,7 +94,8 @@ impl Sources<'_> {
             }
             let entries = self.entries(grain, upto);
             let needed = entries[last_deletion(&entries).unwrap_or(0)..].iter();
-            positions.extend(needed.map(|entry| {
+            let short = needed.filter(|entry| entry.position.len <= GATHER_RECORD_BYTES);
+            positions.extend(short.map(|entry| {
                 bytes += u64::from(entry.position.len);
                 entry.position
             }));
@@ -402,9 +406,14 @@ pub(crate) fn apply(stored: &mut Option<Stored>, commit: Commit, hash: [u8; 16])
 }
 
 /// All deltas as one.
-pub(crate) fn merged(parts: &[Delta]) -> Delta {
+pub(crate) fn merged(parts: &[Delta]) -> Cow<'_, Delta> {
     match parts {
-        [only] => only.clone(),
-        parts => Delta::merge(parts).unwrap_or_default(),
+        [only] => Cow::Borrowed(only),
+        parts => Cow::Owned(Delta::merge(parts).unwrap_or_default()),
     }
+}
+
+/// Room for a delta's encoding and the short fields around it. A buffer that grows after a large delta copies all of it.
+pub(crate) fn encoded_len_hint(delta: &Delta) -> usize {
+    delta.patches.as_bytes().len() + (4 << 10)
 }

@@ -89,7 +89,7 @@ impl Stored {
 
     /// The whole state as one commit, which replaces whatever a storage has of the grain.
     pub fn to_commit(&self, grain: &GrainName) -> Commit {
-        let state = (!self.deleted).then(|| grains::merged(&self.parts));
+        let state = (!self.deleted).then(|| grains::merged(&self.parts).into_owned());
         Commit {
             grain: grain.clone(),
             ballot: self.head.ballot,

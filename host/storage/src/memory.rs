@@ -137,7 +137,7 @@ impl Storage for MemoryStorage {
         if let Some(mut stored) = stored.filter(|stored| !stored.head.is_nothing()) {
             stored.lsn = lsn;
             if stored.parts.len() > PARTS_LIMIT {
-                stored.parts = vec![merged(&stored.parts)];
+                stored.parts = vec![merged(&stored.parts).into_owned()];
             }
             state.grains.insert(commit.grain.clone(), stored);
         }

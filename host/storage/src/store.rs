@@ -42,7 +42,7 @@ use super::folder::modules::{ModuleFiles, read_module};
 use super::folder::revisions::Revisions;
 use super::folder::space::Room;
 use super::formats::check_formats;
-use super::grains::Sources;
+use super::grains::{Sources, encoded_len_hint};
 use super::heads::value::HeadValue;
 use super::heads::{HeadChange, Heads, Table, grain_in_key, grain_key, type_key};
 use super::images::ImageFiles;
@@ -279,6 +279,9 @@ impl Storage for SledStorage {
     fn append(&self, commit: &Commit) -> Appended {
         ENCODED.with_borrow_mut(|buffer| {
             buffer.clear();
+            if let CommitChange::Delta(delta) = &commit.change {
+                buffer.reserve(encoded_len_hint(delta));
+            }
             commit.encode(buffer);
             let appended = self.append_encoded(commit, buffer, Commit::hash(buffer));
             if buffer.capacity() > BUFFER_LIMIT {

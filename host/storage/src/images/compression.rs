@@ -6,6 +6,8 @@ use granary_core::codec::{DecodeError, Reader};
 use granary_core::commit::Delta;
 use granary_core::system::SystemState;
 
+use crate::grains::encoded_len_hint;
+
 /// A grain's memory and system state, compressed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PackedImage {
@@ -21,9 +23,11 @@ const BEST_RATIO: u64 = 256;
 impl PackedImage {
     /// Compresses a memory and its system state.
     pub(crate) fn pack(image: &Delta, system: &SystemState) -> PackedImage {
-        let mut raw = Vec::new();
+        let mut trailer = Vec::new();
+        system.encode(&mut trailer);
+        let mut raw = Vec::with_capacity(encoded_len_hint(image) + trailer.len());
         image.encode(&mut raw);
-        system.encode(&mut raw);
+        raw.extend_from_slice(&trailer);
         PackedImage {
             raw_len: raw.len() as u64,
             bytes: lz4_flex::block::compress(&raw),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use granary_core::id::Lsn;
 
 use super::company::Size;
-use super::format::{GROUP_HEADER_LEN, GroupHeader, RECORD_HEADER_LEN};
+use super::format::{GROUP_HEADER_LEN, GroupHeader, RECORD_HEADER_LEN, record_len};
 use super::segment::Segment;
 
 /// Records that share the next sync.
@@ -48,6 +48,8 @@ impl Group {
     pub(super) fn push(&mut self, header: &[u8; RECORD_HEADER_LEN], body: &[u8]) -> u32 {
         let at = self.offset + self.bytes.len() as u64;
         self.hasher.update(header);
+        // Including the padding, which would otherwise make the buffer grow again and copy a large record.
+        self.bytes.reserve(record_len(body.len()));
         self.bytes.extend_from_slice(header);
         self.bytes.extend_from_slice(body);
         self.bytes.resize(self.bytes.len().next_multiple_of(8), 0);
