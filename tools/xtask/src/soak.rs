@@ -15,8 +15,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use self::outcome::Outcome;
 use self::runner::Runner;
+use crate::test;
 use crate::workspace::Workspace;
-use crate::{host, test};
 
 const USAGE: &str = "\
 usage: cargo xtask soak [--only PART,...] [--minutes N] [--seed S] [--list]
@@ -73,12 +73,7 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 
 /// `cargo xtask test-shipped`: the tests whose outcome may depend on how the binary was optimized.
 pub(crate) fn test_shipped() -> Result<(), String> {
-    let workspace = Workspace::find()?;
-    host::build_shipped(&workspace)?;
-    let mut options = test::parse(&["--test", "faults", "--test", "cluster"])?;
-    let binary = workspace.shipped().display().to_string();
-    options.variables.push(("GRANARY_BIN", binary));
-    test::run_with(&workspace, &options)
+    test::run(&["--shipped", "--test", "faults", "--test", "cluster"])
 }
 
 impl Options {

@@ -13,11 +13,11 @@ use self::report::Report;
 use self::run::{Mode, Run};
 use self::selection::Build;
 pub(crate) use self::selection::{ANCHOR, Selection, TOGETHER};
-use crate::guests;
 use crate::work::{Failed, run_for_output, run_quietly};
 use crate::workspace::Workspace;
+use crate::{guests, host};
 
-const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [NAME]...";
+const USAGE: &str = "usage: cargo xtask test [-p PACKAGE]... [--test BINARY]... [--jobs N] [--shipped] [NAME]...";
 
 /// The variable that makes the tests' hosts use PostgreSQL.
 pub(crate) const STORAGE: &str = "GRANARY_TEST_STORAGE";
@@ -28,8 +28,8 @@ pub(crate) struct Options {
     pub(crate) selection: Selection,
     /// The number of concurrent tests. By default two more than there are CPUs.
     pub(crate) jobs: Option<usize>,
-    /// Additional environment variables.
-    pub(crate) variables: Vec<(&'static str, String)>,
+    /// Whether the tests start the `dist` binary instead of the `dev` one.
+    pub(crate) is_shipped: bool,
 }
 
 /// Runs the tests that the command line selects.
@@ -38,13 +38,13 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
 }
 
 /// Builds and runs the selected tests.
-pub(crate) fn run_with(workspace: &Workspace, options: &Options) -> Result<(), String> {
+fn run_with(workspace: &Workspace, options: &Options) -> Result<(), String> {
     let mut report = Report::default();
     let mut runs = Vec::new();
     for build in options.selection.builds(workspace)? {
-        let mode = if options.is_set(STORAGE) {
+        let mode = if std::env::var_os(STORAGE).is_some() {
             Mode::Postgres
-        } else if options.is_set("GRANARY_SOAK") {
+        } else if std::env::var_os("GRANARY_SOAK").is_some() {
             Mode::Soak
         } else if build.is_simulator && !runs.is_empty() {
             // It runs in virtual time, so it can use the CPU while the other tests wait.
@@ -96,11 +96,14 @@ fn prepare(workspace: &Workspace, build: &Build, options: &Options, mode: Mode) 
     let mut run = Run::new(workspace, build, mode)?;
     if build.starts_hosts {
         provide_binaries(workspace, &mut run.nextest)?;
+        if options.is_shipped {
+            host::build_shipped(workspace)?;
+            run.nextest.env("GRANARY_BIN", workspace.shipped());
+        }
     }
     run.nextest
         .arg(format!("--test-threads={}", options.jobs()))
-        .args(&options.selection.names)
-        .envs(options.variables.iter().cloned());
+        .args(&options.selection.names);
     Ok(run)
 }
 
@@ -115,7 +118,7 @@ fn provide_binaries(workspace: &Workspace, nextest: &mut Command) -> Result<(), 
 }
 
 /// Parses the arguments of `cargo xtask test`.
-pub(crate) fn parse(args: &[&str]) -> Result<Options, String> {
+fn parse(args: &[&str]) -> Result<Options, String> {
     let mut options = Options::default();
     let mut args = args.iter().copied();
     while let Some(arg) = args.next() {
@@ -127,6 +130,7 @@ pub(crate) fn parse(args: &[&str]) -> Result<Options, String> {
                 let jobs = value()?.parse().ok().filter(|jobs| *jobs > 0);
                 options.jobs = Some(jobs.ok_or("--jobs needs a number above 0")?);
             }
+            "--shipped" => options.is_shipped = true,
             flag if flag.starts_with('-') => return Err(format!("unknown flag `{flag}`\n{USAGE}")),
             name => options.selection.names.push(name.to_owned()),
         }
@@ -140,10 +144,6 @@ impl Options {
         let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
         self.jobs.unwrap_or_else(|| cpus() + 2)
     }
-
-    fn is_set(&self, variable: &str) -> bool {
-        std::env::var_os(variable).is_some() || self.variables.iter().any(|(name, _)| *name == variable)
-    }
 }
 
 #[cfg(test)]
@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn flags_and_names_come_in_any_order() {
-        let options = parse(&["deaths", "--jobs", "3", "log::"]).unwrap();
+        let options = parse(&["deaths", "--jobs", "3", "--shipped", "log::"]).unwrap();
+        assert!(options.is_shipped);
         assert_eq!(options.jobs(), 3);
         assert_eq!(options.selection.names, ["deaths", "log::"]);
         assert!(parse(&[]).unwrap().selection.is_everything());

@@ -40,7 +40,8 @@ pub(super) fn run(session: &mut Session<'_>, filter: &str, durations: &[Variable
             "{} tests of {binary} ran alone at their soak size",
             tests.len()
         ));
-        let args = format!("test --jobs 1 {} {}", selection(&binary), tests.join(" "));
+        // The limits on latency and memory are those of the product, and `dev` hardly optimizes our crates.
+        let args = format!("test --shipped --jobs 1 {} {}", selection(&binary), tests.join(" "));
         session.xtask(&[&[soak_size()], durations].concat(), &args);
     }
     Ok(())
