@@ -412,8 +412,3 @@ pub(crate) fn merged(parts: &[Delta]) -> Cow<'_, Delta> {
         parts => Cow::Owned(Delta::merge(parts).unwrap_or_default()),
     }
 }
-
-/// Room for a delta's encoding and the short fields around it. A buffer that grows after a large delta copies all of it.
-pub(crate) fn encoded_len_hint(delta: &Delta) -> usize {
-    delta.patches.as_bytes().len() + (4 << 10)
-}

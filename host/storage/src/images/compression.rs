@@ -6,8 +6,6 @@ use granary_core::codec::{DecodeError, Reader};
 use granary_core::commit::Delta;
 use granary_core::system::SystemState;
 
-use crate::grains::encoded_len_hint;
-
 /// A grain's memory and system state, compressed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PackedImage {
@@ -19,6 +17,11 @@ pub(crate) struct PackedImage {
 
 /// The best ratio that LZ4 can reach. A longer claim is damage and must not reserve memory.
 const BEST_RATIO: u64 = 256;
+
+/// Room for a delta's encoding and the short fields around it. A buffer that grows after a large delta copies all of it.
+pub(crate) fn encoded_len_hint(delta: &Delta) -> usize {
+    delta.patches.as_bytes().len() + (4 << 10)
+}
 
 impl PackedImage {
     /// Compresses a memory and its system state.
