@@ -265,11 +265,12 @@ impl Quic {
             tunnelled.close(code, b"the host is shutting down");
         }
         wait_until(LAST_WORDS_RELAYED, || !self.relay.has_tunnels());
+        let mut open = self.traffic.connections();
+        open.retain(|connection| connection.close_reason().is_none());
         self.endpoint.close(code, b"the host is shutting down");
         // The next program may take this one's place as soon as this returns. A peer that hasn't heard of the end would
-        // wait for answers until the connection's time is up. So the connections drain first, for a few round trips,
-        // and repeat a close that was lost. quinn's statistics cannot shorten this: they omit the close frames it sends.
-        wait_until(LAST_WORDS, || self.endpoint.open_connections() == 0);
+        // wait for answers until the connection's time is up.
+        wait_until(LAST_WORDS, || open.iter().all(is_close_confirmed));
         self.stop.notify_one();
     }
 
@@ -531,6 +532,12 @@ fn wait_until(timeout: Duration, holds: impl Fn() -> bool) {
     while Instant::now() < limit && !holds() {
         std::thread::sleep(LAST_WORDS_LOOK);
     }
+}
+
+/// Returns whether the peer has responded to the close with its own. A close can be lost, or held back by congestion
+/// control. Such a peer learns of it from a stateless reset, which only this endpoint has the key for.
+fn is_close_confirmed(connection: &Connection) -> bool {
+    connection.stats().frame_rx.connection_close > 0
 }
 
 async fn renew(quic: Arc<Quic>) {

@@ -60,6 +60,12 @@ impl Traffic {
         counts.tunnelled.values().cloned().collect()
     }
 
+    /// Returns the open connections over UDP.
+    pub(super) fn connections(&self) -> Vec<Connection> {
+        let counts = self.0.lock().expect("no panic under this lock");
+        counts.open.values().cloned().collect()
+    }
+
     /// Closes the open connections for which `is_one` is true.
     pub(super) fn close(&self, is_one: impl Fn(&Connection) -> bool, why: &[u8]) {
         let counts = self.0.lock().expect("no panic under this lock");
