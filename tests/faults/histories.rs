@@ -2,6 +2,8 @@
 //! asked for and never written, grown, evicted, or upgraded. Afterwards, and after a crash, the host
 //! serves, and the rest takes little memory.
 
+use std::time::{Duration, Instant};
+
 use granary_tests::{Client, Host, Reply, Request, built, soak, wait};
 
 const MIB: u64 = 1 << 20;
@@ -10,6 +12,8 @@ const CLIENTS: u64 = 4;
 /// The most memory that former grains leave, compared with a host that has served one: the log's index, the store's
 /// cache, the allocator's own.
 const LEFT: u64 = 64 * MIB;
+/// A host keeps free heap for ten seconds, and looks at it once a second.
+const KEPT: Duration = Duration::from_secs(12);
 
 /// Grains of a history.
 fn grains() -> u64 {
@@ -85,14 +89,18 @@ fn check(host: &Host, name: &str, (before, most): (u64, u64)) {
     assert_eq!(call(client, "probe/new/get", "").status, 200, "{name}");
     let first = call(client, "probe/first/get", "").integer();
     assert_eq!(first, 1, "{name}");
-    let after = taken(host);
+    let (limit, began) = ((before + most).min(BUDGET), Instant::now());
+    let after = wait::until("the host gives free heap back", || {
+        let after = taken(host);
+        (after <= limit || !soak::is_on() || began.elapsed() > KEPT).then_some(after)
+    });
     let figure = format!(
         "{name}: {} MiB after {} grains, {} before",
         after / MIB,
         grains(),
         before / MIB
     );
-    soak::measured(&figure, after <= (before + most).min(BUDGET));
+    soak::measured(&figure, after <= limit);
 }
 
 #[test]

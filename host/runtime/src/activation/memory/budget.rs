@@ -214,6 +214,11 @@ impl Budget {
         }
     }
 
+    /// Measured bytes that [`Budget::trim`] would give back.
+    pub(crate) fn trimmable() -> u64 {
+        heap::trimmable()
+    }
+
     /// Gives free pages of the heap back to the system, and measures again.
     pub(crate) fn trim(&self) -> u64 {
         heap::trim();

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use granary_base::threads;
 
+use super::budget::Budget;
 use crate::activation::Catalog;
 
 /// Between two looks while less than half of the high-water mark is taken.
@@ -24,11 +25,14 @@ const ALERT: Duration = Duration::from_millis(4);
 /// The least time between two looks, however often the thread is woken: each costs a few microseconds.
 const LEAST: Duration = Duration::from_micros(500);
 
-/// The least time between two attempts to give free heap back: each takes some milliseconds of all who allocate.
+/// The least time between two attempts to give free heap back, unless grains would have to leave instead: each takes
+/// some milliseconds of all who allocate.
 const TRIM: Duration = Duration::from_secs(1);
 /// Bytes by which taken memory has to fall before free heap is given back, too. Freed blocks stay with the allocator
 /// otherwise, in each thread's own part of the heap.
 const EBB: u64 = 4 << 20;
+/// How long free heap is kept at most. The allocator has the same limit, but only applies it while threads allocate.
+const KEPT: Duration = Duration::from_secs(10);
 
 /// The running thread; dropping this ends it.
 #[derive(Debug)]
@@ -67,12 +71,25 @@ struct Tide {
     aged: Option<Instant>,
 }
 
+impl Tide {
+    /// Returns what is taken afterwards.
+    fn trim(&mut self, budget: &Budget) -> u64 {
+        self.high = budget.trim();
+        self.trimmed = Some(Instant::now());
+        self.high
+    }
+}
+
 /// Takes one look and returns how long to rest, or `None` when there's nothing left to watch.
 fn look(catalog: &Weak<Catalog>, tide: &mut Tide) -> Option<Duration> {
     let catalog = catalog.upgrade()?;
     let budget = &catalog.parts.budget;
     let mut used = budget.measure();
     let (high, low) = budget.marks();
+    // Evicted grains stay in the measurement as free heap. Unless that goes first, each look evicts more, until none is left.
+    if used > high && Budget::trimmable() >= EBB {
+        used = tide.trim(budget);
+    }
     if used > high {
         let reusable = budget.reusable();
         if used > high + reusable {
@@ -82,12 +99,14 @@ fn look(catalog: &Weak<Catalog>, tide: &mut Tide) -> Option<Duration> {
     if tide.aged.is_none_or(|aged| aged.elapsed() >= Duration::from_secs(1)) {
         catalog.parts.pool.age();
         tide.aged = Some(Instant::now());
+        if tide.trimmed.is_none_or(|trimmed| trimmed.elapsed() > KEPT) && Budget::trimmable() >= EBB {
+            used = tide.trim(budget);
+        }
     }
     tide.high = tide.high.max(used);
     let wants_trim = used > high || used + EBB <= tide.high;
     if wants_trim && tide.trimmed.is_none_or(|trimmed| trimmed.elapsed() > TRIM) {
-        used = budget.trim();
-        (tide.trimmed, tide.high) = (Some(Instant::now()), used);
+        used = tide.trim(budget);
     }
     budget.note_exhaustion();
     budget.ring();

@@ -69,6 +69,13 @@ pub(super) fn holes() -> u64 {
     active.saturating_sub(used)
 }
 
+/// The bytes that [`trim`] would give back.
+pub(super) fn trimmable() -> u64 {
+    count();
+    let [pages, page] = [c"stats.arenas.4096.pdirty", c"arenas.page"].map(|name| read(name).unwrap_or(0));
+    pages * page
+}
+
 /// Reads one of the allocator's figures that is a `size_t`; `None` if there is no such figure.
 fn read(name: &CStr) -> Option<u64> {
     let (mut figure, mut len) = (0_usize, size_of::<usize>());
@@ -104,6 +111,8 @@ mod tests {
         assert!(heap.used > 0 && heap.kept > 0, "{heap:?}");
         assert!(trim());
         assert!(holes() > 0);
+        drop(std::hint::black_box(vec![vec![1_u8; 64 << 10]; 64]));
+        assert!(trimmable() > 0);
         let block = std::hint::black_box(vec![0_u8; 1 << 30]);
         assert!(Heap::now().used > 1 << 30, "a new epoch has new figures");
         assert!(Heap::by_arena().iter().any(|(_, arena)| arena.used >= 1 << 30));
