@@ -18,11 +18,11 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const { text, positions, sources, grains, classFields } = await read(script, sdk, edition);
+  const { text, positions, sources, grains, classFields, hidden } = await read(script, sdk, edition);
   const code = await compiling;
   const bytecode = compile(code, text);
   const built = grains.map((signatures, selected) => {
-    const setup: Setup = { edition, grains, selected, sources, classFields };
+    const setup: Setup = { edition, grains, selected, sources, classFields, packageClasses: hidden?.packageClasses };
     return { signatures, ...snapshot(engine, code, bytecode, JSON.stringify(setup), positions) };
   });
   const names = built.map(({ name }) => name);

@@ -3,21 +3,17 @@
 
 import fs from 'node:fs';
 import {
-  isAwaitExpression,
   isBlock,
-  isCallExpression,
   isClassDeclaration,
   isClassExpression,
   isNewExpression,
-  isOptionalChain,
   isReturnStatement,
   type Node,
   type SourceFile,
   SyntaxKind,
 } from 'typescript/ast';
 import { type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/sync';
-import { fieldsOf, Places, revealedBy } from './private-places.ts';
-import { STANDARD_LIBRARY } from './schemas.ts';
+import { fieldsOf, partsOf, readPackageClasses, symbolOfClass } from './private-packages.ts';
 
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -32,30 +28,26 @@ const FUNCTIONS = [
 /** It has no line break, so that stack traces keep their lines. */
 type Insertion = [at: number, code: string];
 type Wrapping = [node: Node, before: string, after: string];
-type Parts = Node & { type?: Node; name?: { text?: string }; body?: Node; modifiers?: Node[] };
+type Parts = Node & { name?: { text?: string }; body?: Node; modifiers?: Node[] };
 
 export class HiddenFields {
   #checker: Checker;
-  #places: Places;
   /** The classes that register themselves. */
   #classes = new Set<TsSymbol | undefined>();
   /** By real path, the text to bundle in place of a file's own. */
   readonly sources = new Map<string, string>();
+  /** The other classes, for src/private-packages.ts. */
+  readonly packageClasses: string;
 
-  /** `files` are all that the script imports, apart from packages and the SDK. */
-  constructor(checker: Checker, files: SourceFile[]) {
+  /** `files` are all that the script imports, apart from those of `packages`. */
+  constructor(checker: Checker, files: SourceFile[], packages: SourceFile[]) {
     this.#checker = checker;
-    this.#places = new Places(checker, (type) => this.#classes.has(type.getSymbol()));
     const implementations = files.filter(({ isDeclarationFile }) => !isDeclarationFile);
     const nodes = implementations.map((file) => ({ file, all: descendants(file, (node) => !isAmbient(node)) }));
     // All classes come first, because a file may construct those of a later one.
     const ofClasses = nodes.map(({ all }) => all.flatMap((node) => this.#registerClass(node)));
     for (const [index, { file, all }] of nodes.entries()) {
-      const wrappings = all.flatMap((node) => [
-        ...this.#registerConstructed(node),
-        ...this.#registerReturned(node),
-        ...wrapToJsonResults(node),
-      ]);
+      const wrappings = all.flatMap((node) => [...this.#registerConstructed(node), ...wrapToJsonResults(node)]);
       // An expression may end where another one or its class's body does, and the sort keeps this order.
       const insertions = [
         ...wrappings.toReversed().map(([node, , after]): Insertion => [node.end, after]),
@@ -64,6 +56,7 @@ export class HiddenFields {
       ];
       if (insertions.length > 0) this.sources.set(fs.realpathSync(file.fileName), insert(file.text, insertions));
     }
+    this.packageClasses = readPackageClasses(checker, [...files, ...packages], (symbol) => this.#classes.has(symbol));
   }
 
   /** The fields that outputs of a type omit, or `undefined` if it has some that may not be omitted. */
@@ -76,62 +69,26 @@ export class HiddenFields {
   /** A static block also reaches the classes that have no name outside a function. */
   #registerClass(node: Node): Insertion[] {
     if (!isClassDeclaration(node) && !isClassExpression(node)) return [];
-    // The type of a mixin is an intersection with that of its base.
-    const symbol = partsOf(this.#checker.getTypeAtLocation(node))[0]?.getSymbol();
+    const symbol = symbolOfClass(this.#checker, node);
     if (!symbol) return [];
     this.#classes.add(symbol);
     const type = this.#checker.getDeclaredTypeOfSymbol(symbol);
-    const hidden = fieldsOf(type, false);
-    const revealed = revealedBy(this.#checker, type);
-    if (hidden.length + revealed.length === 0) return [];
-    return [
-      [node.end - 1, `;static{__granary.hideFields(this,${JSON.stringify(hidden)},${JSON.stringify(revealed)})}`],
-    ];
+    return [[node.end - 1, `;static{__granary.hideFields(this,${fieldLists(type)},true)}`]];
   }
 
-  /** A package's class is registered where the script constructs it. */
+  /** Where the script constructs a package's class, there is no need to recognize it. */
   #registerConstructed(node: Node): Wrapping[] {
     if (!isNewExpression(node)) return [];
     const type = this.#checker.getTypeAtLocation(node);
     const symbol = type.getSymbol();
     if (!symbol || !(symbol.flags & SymbolFlags.Class) || this.#classes.has(symbol)) return [];
-    const [hidden, revealed] = [fieldsOf(type, false), revealedBy(this.#checker, type)];
-    if (hidden.length + revealed.length === 0) return [];
-    return [[node.expression, '(__granary.hideFields(', `,${JSON.stringify(hidden)},${JSON.stringify(revealed)}))`]];
-  }
-
-  /** It is also registered where one of the package's functions or an `await` yields an instance. */
-  #registerReturned(node: Node): Wrapping[] {
-    if (!isAwaitExpression(node) && !this.#isPackageCall(node)) return [];
-    const type = this.#checker.getTypeAtLocation(node);
-    const awaited = this.#checker.getAwaitedType(type) ?? type;
-    const places = this.#places.in(awaited);
-    if (places.length === 0) return [];
-    const literal = JSON.stringify(JSON.stringify(places));
-    if (awaited === type) return [[node, ' __granary.hideFieldsIn(', `,${literal})`]];
-    // Observing a promise would hide an unhandled rejection, and replacing it would show. So its `await` does the work,
-    // unless a function returns it and may hide its type.
-    const returner = functionReturning(node);
-    const isAsync = returner?.modifiers?.some(({ kind }) => kind === SyntaxKind.AsyncKeyword) ?? false;
-    if (!isAsync && !returner?.type) return [];
-    return [[node, ' __granary.hideFieldsLater(', `,${literal},${isAsync})`]];
-  }
-
-  /** The script's own functions and those of collections only return instances that came from somewhere else. */
-  #isPackageCall(node: Node): boolean {
-    if (!isCallExpression(node)) return false;
-    // Wrapping a part of `a?.b().c` would make the rest run when `a` is absent.
-    if (isOptionalChain(node) && isOptionalChain(node.parent) && node.parent.expression === node) return false;
-    const file = this.#checker.getResolvedSignature(node)?.declaration?.path ?? '';
-    return /\/node_modules\/|\.d\.[cm]?ts$/.test(file) && !STANDARD_LIBRARY.test(file);
+    if (fieldsOf(type, false).length === 0) return [];
+    return [[node.expression, '(__granary.hideFields(', `,${fieldLists(type)},false))`]];
   }
 }
 
-function functionReturning(node: Node): Parts | undefined {
-  let around: Parts = node.parent;
-  if (!isReturnStatement(around)) return (around as Parts).body === node ? around : undefined;
-  while (!FUNCTIONS.includes(around.kind)) around = around.parent;
-  return around;
+function fieldLists(type: Type): string {
+  return `${JSON.stringify(fieldsOf(type, false))},${JSON.stringify(fieldsOf(type, true))}`;
 }
 
 /** `JSON.stringify` does not call the `toJSON` of what a `toJSON` has returned, which is what omits the fields. */
@@ -141,10 +98,6 @@ function wrapToJsonResults(node: Node): Wrapping[] {
   const returned = (statement: Node) => (isReturnStatement(statement) ? (statement.expression ?? []) : []);
   const results = isBlock(body) ? descendants(body, ({ kind }) => !FUNCTIONS.includes(kind)).flatMap(returned) : [body];
   return results.map((result) => [result, ' __granary.shown((', '))']);
-}
-
-function partsOf(type: Type): readonly Type[] {
-  return type.isIntersectionType() ? type.getTypes() : [type];
 }
 
 function isAmbient(node: Node): boolean {

@@ -7,6 +7,7 @@ import {
   type Checker,
   DiagnosticCategory,
   formatDiagnostics,
+  type Program,
   SymbolFlags,
   type Symbol as TsSymbol,
   type Type,
@@ -16,7 +17,7 @@ import type { Schema, Signatures } from '../src/schema.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
-import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
+import { declarationOf, hasModifier, isPublic, Schemas, STANDARD_LIBRARY } from './schemas.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
@@ -52,12 +53,7 @@ export function readSignatures(api: API, script: string, edition: number): Decla
   const files = own.flatMap((file) => program.getSourceFile(file) ?? []);
   reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
-  const bundled = () =>
-    program
-      .getSourceFileNames()
-      .filter(isScriptFile)
-      .flatMap((file) => program.getSourceFile(file) ?? []);
-  const hidden = edition > 1 ? new HiddenFields(checker, bundled()) : undefined;
+  const hidden = edition > 1 ? readHiddenFields(program, checker) : undefined;
   const types = { checker, thrown: new ThrownErrors(checker, files), hidden };
   const module = checker.getSymbolOfSourceFile(path.resolve(script));
   const found = new Map<TsSymbol, string>();
@@ -85,6 +81,14 @@ function reportAbsentGlobals(uses: string[], types: readonly string[] = []): voi
 }
 
 /** Unlike the project's own files, this includes those that it imports from other directories. */
+function readHiddenFields(program: Program, checker: Checker): HiddenFields {
+  const names = program.getSourceFileNames();
+  const read = (isWanted: (file: string) => boolean) =>
+    names.filter(isWanted).flatMap((file) => program.getSourceFile(file) ?? []);
+  const isPackage = (file: string) => file.includes('/node_modules/') && !STANDARD_LIBRARY.test(file);
+  return new HiddenFields(checker, read(isScriptFile), read(isPackage));
+}
+
 function isScriptFile(file: string): boolean {
   return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file);
 }

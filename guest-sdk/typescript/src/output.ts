@@ -2,7 +2,7 @@
 
 import { project } from './edition.ts';
 import { stringify, stringifyArguments } from './json.ts';
-import { setHiding } from './private.ts';
+import { hiding } from './private.ts';
 
 type Write = (value: unknown) => string | undefined;
 
@@ -13,12 +13,7 @@ type Write = (value: unknown) => string | undefined;
 export function writeOutput(value: unknown, write: Write, what: string, name: string): string {
   if (project.edition < 2 || value === undefined) return write(value) ?? 'null';
   if (typeof value !== 'object') return writeFinite(value, write, what, name);
-  const wasHiding = setHiding(true);
-  try {
-    return writeFinite(value, write, what, name);
-  } finally {
-    setHiding(wasHiding);
-  }
+  return hiding(() => writeFinite(value, write, what, name));
 }
 
 function writeFinite(value: unknown, write: Write, what: string, name: string): string {

@@ -165,7 +165,7 @@ test('the private fields of an instance that a package constructs are omitted', 
   ]);
 });
 
-test("registering a package's classes changes neither its promises nor public fields", async () => {
+test("hiding a package's fields changes neither its promises nor public fields", async () => {
   const vault = {
     'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
       export class Base { token = 1; }
@@ -173,9 +173,6 @@ test("registering a package's classes changes neither its promises nor public fi
       export class Made extends Base {}
       class Returned extends Base {}
       export const base = () => new Base(), returned = () => new Returned();
-      let visits = 0;
-      const watched = new Proxy([make()], { get: (list, key) => { visits += key === '0'; return list[key]; } });
-      export const again = () => watched, visited = () => visits;
       const cached = Promise.resolve(make());
       export const ready = () => cached, use = (base) => base, mixed = () => [make(), new Open()];
       export const abortable = () => Object.assign(Promise.resolve(make()), { abort: () => 'aborted' });
@@ -189,7 +186,7 @@ test("registering a package's classes changes neither its promises nor public fi
       export class Open { secret: number; }
       export class Made extends Base { token: number; }
       declare class Returned extends Made {}
-      export const base: () => Base, returned: () => Returned, again: () => [Vault, ...Vault[]], visited: () => number;
+      export const base: () => Base, returned: () => Returned;
       export const ready: () => Promise<Vault>, failing: () => Promise<Vault>, thenable: () => PromiseLike<Vault>;
       export const abortable: () => Promise<Vault> & { abort(): string }, use: (base: Base) => Base;
       export const mixed: () => [Vault, unknown], frozen: () => Vault, list: () => Vault[], grow: () => void;
@@ -206,10 +203,6 @@ test("registering a package's classes changes neither its promises nor public fi
         return [...promises, vault.frozen().name, vault.use(new Mine()), vault.use(new Heir()), vault.mixed()[1]];
       }
       revealed(): unknown[] { return [vault.base(), new vault.Made(), vault.returned()]; }
-      loop(): number {
-        for (let round = 0; round < 5000; round++) vault.again();
-        return vault.visited();
-      }
       async returned(): Promise<unknown> { return vault.thenable(); }
       async hidden(): Promise<unknown[]> {
         vault.list();
@@ -218,11 +211,73 @@ test("registering a package's classes changes neither its promises nor public fi
       }
     }`;
   const host = new TestHost(build({ 'a.ts': script, ...vault }, '2'));
-  const grain = host.grain<Record<'same' | 'revealed' | 'loop' | 'returned' | 'hidden', () => unknown>>('a', 'a');
+  const grain = host.grain<Record<'same' | 'revealed' | 'returned' | 'hidden', () => unknown>>('a', 'a');
   assert.deepEqual(await grain.same(), [true, 'aborted', 'aborted', 'a', { token: 3 }, { token: 3 }, { secret: 2 }]);
   assert.deepEqual(await grain.revealed(), [{}, { token: 1 }, { token: 1 }]);
-  assert.equal(await grain.loop(), 1001);
   assert.deepEqual([await grain.returned(), await grain.hidden()], [{ name: 'a' }, Array(3).fill({ name: 'a' })]);
+});
+
+test("a package's private fields never show, however its instances reach the output", async () => {
+  // Each use has a class of its own, so that none benefits from another.
+  const vault = {
+    'vault.js': `const named = () => class Vault { name = 'a'; secret = 1; open() {} };
+      const minified = () => class e { name = 'a'; secret = 1; open() {} };
+      const all = (type) => ({
+        each: (visit) => visit(new (type())()),
+        either: () => new (type())(),
+        frozen() { const Frozen = type(); Object.freeze(Frozen.prototype); return new Frozen(); },
+        long: () => [...Array(2000).fill(null), new (type())()],
+        deep: () => ({ a: { b: { c: { d: [new (type())()] } } } }),
+        Base: type(),
+      });
+      export const kinds = [all(named), all(minified)];
+      export const internal = () => [Object.assign(new (named())(), { extra: 1 })];
+      export const doubtful = () => [Object.assign(new (minified())(), { extra: 1 })];
+      export const unrelated = () => new (class { secret = 2; })();
+      export const twin = () => new (class e { code = 1; })();`,
+    'vault.d.ts': `declare class Vault { name: string; private secret; open(): void }
+      declare class Closed { private code; }
+      declare class Open { code: number; }
+      export const kinds: {
+        each(visit: (vault: Vault) => void): void; either(): Vault | { secret: number }; frozen(): Vault;
+        long(): (Vault | null)[]; deep(): unknown; Base: new () => object;
+      }[];
+      export const internal: () => unknown, doubtful: () => unknown, unrelated: () => unknown, twin: () => unknown;`,
+  };
+  const script = `import * as vault from './vault.js';
+    class Mine { code = 3; }
+    export default class A {
+      all(): unknown {
+        return vault.kinds.map((kind) => {
+          const found: unknown[] = [kind.either(), kind.frozen(), new (class extends kind.Base {})()];
+          kind.each((instance) => found.push(instance));
+          return [found, kind.long(), kind.deep()];
+        });
+      }
+      typed(): { name: string }[] { return vault.kinds.map((kind) => kind.frozen()); }
+      others(): unknown { return [vault.internal(), vault.unrelated(), new Mine(), 'toJSON' in {}]; }
+      doubtful(): unknown { return vault.doubtful(); }
+      twin(): unknown { return vault.twin(); }
+      hardened(): unknown { Object.freeze(Object.prototype); return vault.internal(); }
+    }`;
+  const built = buildWithOutput({ 'a.ts': script, ...vault }, '2');
+  const grain = new TestHost(built.modules).grain<
+    Record<'all' | 'others' | 'doubtful' | 'twin' | 'hardened', () => unknown>
+  >('a', 'a');
+  const shown = { name: 'a' };
+  const all = [Array(4).fill(shown), [...Array(2000).fill(null), shown], { a: { b: { c: { d: [shown] } } } }];
+  assert.deepEqual(await grain.all(), [all, all]);
+  assert.deepEqual(JSON.parse(instantiate(built, 'a').handle('call', 'a', '', 'typed', '[]') as string), [
+    shown,
+    shown,
+  ]);
+  assert.deepEqual(await grain.others(), [[{ name: 'a', extra: 1 }], { secret: 2 }, { code: 3 }, false]);
+  await assert.rejects(
+    async () => grain.doubtful(),
+    /whether an instance is a `Vault`, whose field `secret` is private/,
+  );
+  await assert.rejects(async () => grain.twin(), /whether an instance is a `Closed`, whose field `code` is private/);
+  await assert.rejects(async () => grain.hardened(), /`Object.prototype` is frozen/);
 });
 
 test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {

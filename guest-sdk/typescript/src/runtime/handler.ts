@@ -7,7 +7,7 @@ import { CallError, causeCode, EffectError, errorValue, GrainError } from '../er
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import { hideFields, shown } from '../private.ts';
-import { hideFieldsIn, hideFieldsLater, resetSearches } from '../private-places.ts';
+import { declarePackageClasses } from '../private-packages.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
@@ -27,6 +27,7 @@ export interface Setup {
   sources: string[];
   /** The declared fields of the project's classes, by `FILE:NAME`. */
   classFields: Record<string, string[]>;
+  packageClasses?: string;
 }
 
 type Grain = Record<string, (...args: unknown[]) => unknown>;
@@ -51,11 +52,10 @@ let unhandled: Map<unknown, unknown> | undefined;
 export function prepare(): void {
   host.classes = [];
   host.hideFields = hideFields;
-  host.hideFieldsIn = hideFieldsIn;
-  host.hideFieldsLater = hideFieldsLater;
   host.shown = shown;
-  const { edition, sources }: Setup = JSON.parse(host.setup);
+  const { edition, sources, packageClasses = '' }: Setup = JSON.parse(host.setup);
   project.edition = edition;
+  declarePackageClasses(packageClasses);
   translateStacks(sources);
 }
 
@@ -90,7 +90,6 @@ export function abort(error: unknown, prefix = 'Uncaught'): never {
 
 function call(name: string, json: string): string | Fault {
   resetLocaleWarning();
-  resetSearches();
   const method = methods.get(name);
   const args = method ? decodeArguments(method, json) : [];
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];

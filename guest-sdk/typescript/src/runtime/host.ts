@@ -2,7 +2,6 @@
 
 import type { Class } from '../classes.ts';
 import type { hideFields, shown } from '../private.ts';
-import type { hideFieldsIn, hideFieldsLater } from '../private-places.ts';
 import type { Decoder } from '../schema.ts';
 
 export type Failure = [code: string, message: string, error?: string];
@@ -85,8 +84,6 @@ interface Host {
   classes: [file: string, name: string, type: Class | false][];
   /** For the code that build/private.ts adds. */
   hideFields: typeof hideFields;
-  hideFieldsIn: typeof hideFieldsIn;
-  hideFieldsLater: typeof hideFieldsLater;
   shown: typeof shown;
   /** For engine/exports.c. Unset while top-level code runs. */
   handler?: unknown[];
