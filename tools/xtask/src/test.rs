@@ -32,13 +32,9 @@ pub(crate) struct Options {
     pub(crate) is_shipped: bool,
 }
 
-/// Runs the tests that the command line selects.
+/// Builds and runs the tests that the command line selects.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {
-    run_with(&Workspace::find()?, &parse(args)?)
-}
-
-/// Builds and runs the selected tests.
-fn run_with(workspace: &Workspace, options: &Options) -> Result<(), String> {
+    let (workspace, options) = (&Workspace::find()?, &parse(args)?);
     let mut report = Report::default();
     let mut runs = Vec::new();
     for build in options.selection.builds(workspace)? {
