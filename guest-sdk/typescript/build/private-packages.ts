@@ -43,7 +43,9 @@ function describe(name: string, type: Type): Declared {
     members
       .filter(({ flags }) => flags & kind && Boolean(flags & SymbolFlags.Optional) === isOptional)
       .map((member) => member.name);
-  const [methods, field] = [names(SymbolFlags.Method, false), SymbolFlags.Property];
+  // Every object has a `toString`, and a minifier may rename what starts with an underscore.
+  const methods = names(SymbolFlags.Method, false).filter((method) => !(method in {}) && !method.startsWith('_'));
+  const field = SymbolFlags.Property;
   return [name, methods, names(field, false), names(field | SymbolFlags.Method, true), fieldsOf(type, false)];
 }
 

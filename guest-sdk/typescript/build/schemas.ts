@@ -189,10 +189,6 @@ export class Schemas {
     if (isClass && this.#use === 'input') this.#refuse(type, 'a class, which JSON cannot construct: use an interface');
     const [toJson] = this.#use === 'output' ? this.#signaturesOf(type.getProperty('toJSON')) : [];
     if (toJson && omitted.length === 0) {
-      // `JSON.stringify` does not call the `toJSON` of such a result, which is what omits the fields.
-      if (this.#hidden?.of(toJson.getReturnType())?.length) {
-        this.#refuse(type, 'whose `toJSON` returns an instance with private fields: return a plain object');
-      }
       return this.#derive(toJson.getReturnType());
     }
 

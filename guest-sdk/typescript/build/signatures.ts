@@ -85,7 +85,7 @@ function readHiddenFields(program: Program, checker: Checker): HiddenFields {
   const names = program.getSourceFileNames();
   const read = (isWanted: (file: string) => boolean) =>
     names.filter(isWanted).flatMap((file) => program.getSourceFile(file) ?? []);
-  const isPackage = (file: string) => file.includes('/node_modules/') && !STANDARD_LIBRARY.test(file);
+  const isPackage = (file: string) => !isScriptFile(file) && !STANDARD_LIBRARY.test(file) && !file.endsWith('.json');
   return new HiddenFields(checker, read(isScriptFile), read(isPackage));
 }
 

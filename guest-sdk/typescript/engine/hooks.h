@@ -14,6 +14,9 @@ extern bool granary_may_collect;
         granary_block;                                                                                                 \
     })
 
+// The replacer, if any, that `JSON.stringify` does not call for primitives, plain objects and arrays.
+extern void *granary_instance_replacer;
+
 // The value of a JSON number, whose syntax QuickJS has checked.
 JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t *end);
 

@@ -283,6 +283,8 @@ NATIVE(decode_utf8) {
 
 NATIVE(parse_exactly) { return granary_parse_exactly(ctx, argv[0]); }
 
+NATIVE(stringify_instances) { return granary_stringify_instances(ctx, argv[0], argv[1]); }
+
 NATIVE(plan) { return JS_NewUint32(ctx, (uintptr_t)granary_plan(ctx, argv[0], argv[1], argv[2], argv[3])); }
 
 NATIVE(decode) { return granary_decode(ctx, (Plan *)(uintptr_t)integer(ctx, argv[0]), argv[1], argv[2]); }
@@ -342,6 +344,7 @@ static const struct {
     {"encodeUtf8", 1, encode_utf8},
     {"decodeUtf8", 2, decode_utf8},
     {"parseExactly", 1, parse_exactly},
+    {"stringifyInstances", 2, stringify_instances},
     {"plan", 4, plan},
     {"decode", 3, decode},
     {"runJobs", 0, run_jobs},

@@ -68,6 +68,16 @@ JSValue granary_parse_exactly(JSContext *ctx, JSValueConst text) {
     return value;
 }
 
+void *granary_instance_replacer;
+
+JSValue granary_stringify_instances(JSContext *ctx, JSValueConst value, JSValueConst replacer) {
+    void *outer = granary_instance_replacer;
+    granary_instance_replacer = JS_IsObject(replacer) ? JS_VALUE_GET_PTR(replacer) : NULL;
+    JSValue json = JS_JSONStringify(ctx, value, replacer, JS_UNDEFINED);
+    granary_instance_replacer = outer;
+    return json;
+}
+
 // Replaces libc's `strtod`, which computes with 128-bit floats in software.
 JSValue granary_json_number(JSContext *ctx, const uint8_t *start, const uint8_t *end) {
     bool is_negative = *start == '-', has_fraction = false;

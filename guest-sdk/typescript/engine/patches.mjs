@@ -91,6 +91,13 @@ export const PATCHES = [
     'JS_DefinePropertyValue(ctx, val, prop_name,\n                                                 prop_val, JS_PROP_C_W_E);',
     'granary_define(ctx, val, prop_name, prop_val);',
   ],
+  [
+    'if (!JS_IsUndefined(jsc->replacer_func)) {',
+    `if (!JS_IsUndefined(jsc->replacer_func) &&
+        (JS_VALUE_GET_PTR(jsc->replacer_func) != granary_instance_replacer ||
+         (JS_IsObject(val) && JS_VALUE_GET_OBJ(val)->class_id != JS_CLASS_ARRAY &&
+          JS_VALUE_GET_OBJ(val)->shape->proto != JS_VALUE_GET_OBJ(ctx->class_proto[JS_CLASS_OBJECT])))) {`,
+  ],
   // Half of all tokens are punctuation, which needs no call. With no space before it, its line and column stay.
   [
     'static JSValue json_parse_value(JSParseState *s, JSONParseRecord *pr)\n{',

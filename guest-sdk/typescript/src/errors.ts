@@ -2,7 +2,7 @@
 // failed call or effect causes the error of a message, schedule or callback, or of a turn below one.
 
 import { type Class, className } from './classes.ts';
-import { publicEntries } from './private.ts';
+import { withoutPrivate } from './private.ts';
 
 /** The codes of calls whose turn did not run or was rolled back. */
 const WITHOUT_EFFECT =
@@ -36,7 +36,7 @@ export class GrainError extends Error {
 /** The value of an application error, in the form that Rust gives the variants of an enum. */
 export function errorValue(error: GrainError): unknown {
   if (error.constructor === GrainError) return error.message;
-  const fields = publicEntries(error).filter(([name]) => !(name in RESERVED));
+  const fields = Object.entries(withoutPrivate(error)).filter(([name]) => !(name in RESERVED));
   const name = className(error.constructor as Class);
   return fields.length > 0 ? { [name]: Object.fromEntries(fields) } : name;
 }

@@ -1,25 +1,24 @@
 // Writes what a grain gives to others: results, errors, events, arguments and the bodies of requests.
 
 import { project } from './edition.ts';
-import { stringify, stringifyArguments } from './json.ts';
-import { hiding } from './private.ts';
+import { stringifier, stringify, stringifyArguments } from './json.ts';
+import { withoutPrivate } from './private.ts';
+import { host } from './runtime/host.ts';
 
-type Write = (value: unknown) => string | undefined;
+type Shown = (value: unknown) => unknown;
+
+const stringifyPublic = stringifier(withoutPrivate);
+const replaceInstance = (_: string, instance: object) => withoutPrivate(instance);
 
 /**
  * In edition 2, omits private fields, and throws for a number that JSON cannot represent. `what` and `name` describe
- * the value in that error.
+ * the value in that error. A value that `isPlain` needs nothing but `JSON.stringify`, which is much faster.
  */
-export function writeOutput(value: unknown, write: Write, what: string, name: string): string {
-  if (project.edition < 2 || value === undefined) return write(value) ?? 'null';
-  if (typeof value !== 'object') return writeFinite(value, write, what, name);
-  return hiding(() => writeFinite(value, write, what, name));
-}
-
-function writeFinite(value: unknown, write: Write, what: string, name: string): string {
-  const json = write(value) ?? 'null';
+export function writeOutput(value: unknown, isPlain: boolean, what: string, name: string): string {
+  if (project.edition < 2 || value === undefined) return (isPlain ? JSON.stringify(value) : stringify(value)) ?? 'null';
+  const json = (isPlain ? host.stringifyInstances(value, replaceInstance) : stringifyPublic(value)) ?? 'null';
   // Such a number has become `null`, so most values need no search.
-  if (json.includes('null')) requireFinite(value, `${what} of \`${name}\``);
+  if (json.includes('null')) requireFinite(value, `${what} of \`${name}\``, withoutPrivate);
   return json;
 }
 
@@ -41,21 +40,24 @@ export function writeArguments(
 
 /** Likewise, for the option `json` of `ctx.fetch`. */
 export function writeBody(value: unknown): string {
-  return project.edition < 2 ? stringify(value) : writeFinite(value, stringify, 'the option `json`', 'ctx.fetch');
+  const json = stringify(value);
+  if (project.edition > 1 && json.includes('null')) requireFinite(value, 'the option `json` of `ctx.fetch`');
+  return json;
 }
 
-function requireFinite(value: unknown, what: string): void {
-  const found = findNonFinite(value);
+function requireFinite(value: unknown, what: string, shown?: Shown): void {
+  const found = findNonFinite(value, shown);
   if (!found) return;
   const place = found.path ? ` at \`${found.path}\`` : '';
   throw new TypeError(`${what} has ${found.value}${place}, which JSON cannot represent`);
 }
 
-function findNonFinite(given: unknown): { value: number | Date; path: string } | undefined {
+function findNonFinite(given: unknown, shown?: Shown): { value: number | Date; path: string } | undefined {
   // Its `toJSON` gives `null`.
   if (given instanceof Date && Number.isNaN(given.getTime())) return { value: given, path: '' };
   const { toJSON } = (given ?? {}) as { toJSON?: unknown };
-  const value: unknown = typeof toJSON === 'function' ? toJSON.call(given) : given;
+  const converted: unknown = typeof toJSON === 'function' ? toJSON.call(given) : given;
+  const value = shown ? shown(converted) : converted;
   if (typeof value === 'number') return Number.isFinite(value) ? undefined : { value, path: '' };
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return undefined;
   const isList = Array.isArray(value) || value instanceof Set;
@@ -64,7 +66,7 @@ function findNonFinite(given: unknown): { value: number | Date; path: string } |
     const member = members[index];
     // Calls are slow in an interpreter.
     if (typeof member === 'number' ? member - member === 0 : typeof member !== 'object' || member === null) continue;
-    const found = findNonFinite(member);
+    const found = findNonFinite(member, shown);
     if (!found) continue;
     const keys = value instanceof Map ? [...value.keys()] : Object.keys(value);
     return { ...found, path: (isList ? `[${index}]` : `.${keys[index]}`) + found.path };

@@ -6,7 +6,7 @@ export type Declared = [name: string, methods: string[], required: string[], opt
 
 /** The declared classes that a class may be. */
 interface Candidates {
-  /** Those whose methods it has. */
+  /** Those of whose methods it has at least half. A minifier may have renamed the others. */
   alike: Declared[];
   /** Those of them whose name it has. */
   named: Declared[];
@@ -16,14 +16,13 @@ interface Candidates {
 
 /** The JSON of the classes that have a field which some class hides. Most grains never need to parse it. */
 let declarations = '';
+/** The globals, such as `Error`, before any package has added its own. */
+const builtins = new Set<unknown>();
 const candidatesByPrototype = new WeakMap<object, Candidates>();
 
 export function declarePackageClasses(json: string): void {
   declarations = json;
-}
-
-export function hasPackageClasses(): boolean {
-  return declarations !== '';
+  if (json) for (const { value } of Object.values(Object.getOwnPropertyDescriptors(globalThis))) builtins.add(value);
 }
 
 /**
@@ -37,30 +36,32 @@ export function isPrivateInPackage(
   field: string,
   fields: () => string[],
 ): boolean | string | undefined {
+  if (!declarations) return undefined;
   const { alike, named, suspects } = candidatesByPrototype.get(prototype) ?? findCandidates(object, prototype);
   if (!suspects.has(field)) return undefined;
-  // A minified class has lost its name, and two packages may use the same one. Then every field has to match.
-  const exact = named.length === 1 ? [] : withFields(named.length > 0 ? named : alike, object, fields());
-  const matches = exact.length > 0 ? exact : named;
+  // A match needs two of the name, the methods and the fields. All three decide between classes of the same name.
+  const withMethods = (types: Declared[]) => types.filter(([, methods]) => methods.length > 0);
+  const exact = withFields(named.length > 0 ? named : withMethods(alike), object, fields());
+  const matches = exact.length > 0 ? exact : withMethods(named);
   const hiding = matches.filter(([, , , , hidden]) => hidden.includes(field)).length;
   const isCertain = matches.length > 0 && (hiding === 0 || hiding === matches.length);
   return isCertain ? hiding > 0 : suspects.get(field);
 }
 
 function findCandidates(object: object, prototype: object): Candidates {
-  const name = stem(`${Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value?.name ?? ''}`);
   const found: Candidates = { alike: [], named: [], suspects: new Map() };
-  for (const type of JSON.parse(declarations) as Declared[]) {
-    const [declaredName, methods, , , hidden] = type;
-    const [isAlike, isNamed] = [
-      methods.every((method) => method in object),
-      name !== '' && stem(declaredName) === name,
-    ];
-    if (isAlike) found.alike.push(type);
-    if (isAlike && isNamed) found.named.push(type);
+  candidatesByPrototype.set(prototype, found);
+  const type: unknown = prototype.constructor;
+  const name = typeof type === 'function' ? `${type.name}` : '';
+  if (builtins.has(type)) return found;
+  for (const declared of JSON.parse(declarations) as Declared[]) {
+    const [declaredName, methods, , , hidden] = declared;
+    const isAlike = methods.filter((method) => method in object).length * 2 >= methods.length;
+    const isNamed = name !== '' && stem(declaredName) === stem(name);
+    if (isAlike) found.alike.push(declared);
+    if (isAlike && isNamed) found.named.push(declared);
     if (isAlike || isNamed) for (const field of hidden) found.suspects.set(field, declaredName);
   }
-  candidatesByPrototype.set(prototype, found);
   return found;
 }
 

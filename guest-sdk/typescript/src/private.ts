@@ -2,106 +2,60 @@
 // build lists them.
 
 import type { Class } from './classes.ts';
-import { hasPackageClasses, isPrivateInPackage } from './private-packages.ts';
+import { isPrivateInPackage } from './private-packages.ts';
 
 interface Fields {
   isHidden: Map<string, boolean>;
-  /** The build does not know the base of a mixin, so a class of the script may have more fields than it lists. */
-  isOwn: boolean;
+  /** Whether neither the class nor a base can hide anything. */
+  isOpen: boolean;
 }
 
-/** Weak, because a function may declare a class each time that it runs. */
+/** Of the script's classes. Weak, because a function may declare a class each time that it runs. */
 const fieldsByPrototype = new WeakMap<object, Fields>();
 const { getPrototypeOf, prototype: OBJECT } = Object;
-let isHiding = false;
 
-/**
- * Fields are hidden through `toJSON`, so that the native `JSON.stringify` finds instances at any depth. The script's
- * own uses of `JSON.stringify` see no such method.
- */
-const INTERCEPTOR: PropertyDescriptor = {
-  configurable: true,
-  get(this: object) {
-    return isHiding && getPrototypeOf(this) !== OBJECT && hasHiddenFields(this) ? toJSON : undefined;
-  },
-  set(value) {
-    Object.defineProperty(this, 'toJSON', { value, enumerable: true, writable: true, configurable: true });
-  },
-};
-
-export function hideFields(type: Class, hidden: string[], shown: string[], isOwn: boolean): Class {
-  const { prototype } = type;
-  if (!prototype || prototype === OBJECT || fieldsByPrototype.has(prototype)) return type;
+export function hideFields({ prototype }: Class, hidden: string[], shown: string[]): void {
   const isHidden = new Map([...hidden, ...shown].map((name, index) => [name, index < hidden.length]));
-  fieldsByPrototype.set(prototype, { isHidden, isOwn });
-  if (hidden.length > 0 && !('toJSON' in prototype)) Reflect.defineProperty(prototype, 'toJSON', INTERCEPTOR);
-  return type;
+  const base = getPrototypeOf(prototype);
+  const isOpen = hidden.length === 0 && (base === OBJECT || fieldsByPrototype.get(base)?.isOpen === true);
+  fieldsByPrototype.set(prototype, { isHidden, isOpen });
 }
 
-/** Runs `write` while instances hide their fields. */
-export function hiding<T>(write: () => T): T {
-  if (isHiding) return write();
-  // Only `Object.prototype` reaches the classes of packages. That costs a call for each object, and other code must
-  // not find a `toJSON` everywhere, so it is intercepted as briefly as possible.
-  const interceptsAll = hasPackageClasses();
-  if (interceptsAll && ('toJSON' in OBJECT || !Reflect.defineProperty(OBJECT, 'toJSON', INTERCEPTOR))) {
-    throw new TypeError("cannot omit packages' private fields: `Object.prototype` is frozen or has a `toJSON`");
-  }
-  isHiding = true;
-  try {
-    return write();
-  } finally {
-    isHiding = false;
-    if (interceptsAll) Reflect.deleteProperty(OBJECT, 'toJSON');
-  }
-}
-
-/** What a `toJSON` method returns in place of `value`, whose own `toJSON` is not called by `JSON.stringify` either. */
-export function shown(value: unknown): unknown {
-  return isHiding && hasHiddenFields(value) ? toJSON.call(value) : value;
-}
-
-function hasHiddenFields(value: unknown): value is object {
-  if (typeof value !== 'object' || value === null) return false;
+/** The value itself, or a plain copy if it is an instance with fields to omit. */
+export function withoutPrivate<T>(value: T): T | object {
+  if (typeof value !== 'object' || value === null) return value;
+  const prototype = getPrototypeOf(value);
+  if (prototype === OBJECT) return value;
+  const fields = fieldsByPrototype.get(prototype);
+  if (fields?.isOpen) return value;
   // The JSON of a collection has only its items.
-  if (Array.isArray(value) || value instanceof Map || value instanceof Set || ArrayBuffer.isView(value)) return false;
-  const known = fieldsByPrototype.get(getPrototypeOf(value))?.isHidden;
-  for (const name of Object.keys(value)) if (known?.get(name) ?? isHidden(value, name)) return true;
-  return false;
-}
-
-function toJSON(this: object): object {
-  return Object.fromEntries(publicEntries(this));
-}
-
-export function publicEntries(object: object): [string, unknown][] {
-  const known = fieldsByPrototype.get(getPrototypeOf(object))?.isHidden;
-  return Object.entries(object).filter(([name]) => !(known?.get(name) ?? isHidden(object, name)));
+  if (Array.isArray(value) || value instanceof Map || value instanceof Set || ArrayBuffer.isView(value)) return value;
+  const names = Object.keys(value);
+  const shown = names.filter((name) => !(fields?.isHidden.get(name) ?? isHidden(value, name)));
+  return shown.length === names.length
+    ? value
+    : Object.fromEntries(shown.map((name) => [name, value[name as keyof T]]));
 }
 
 /** The nearest class that declares a field decides. Throws if that may be a package's class which hides it. */
 function isHidden(object: object, name: string): boolean {
   const subclasses: Fields[] = [];
-  let [mayBeForeign, suspect] = [hasPackageClasses(), ''];
-  for (
-    let prototype = getPrototypeOf(object);
-    prototype && prototype !== OBJECT;
-    prototype = getPrototypeOf(prototype)
-  ) {
-    const fields = fieldsByPrototype.get(prototype);
+  let suspect: string | undefined;
+  let hasAsked = false;
+  for (let base = getPrototypeOf(object); base && base !== OBJECT; base = getPrototypeOf(base)) {
+    const fields = fieldsByPrototype.get(base);
     const declared = fields?.isHidden.get(name);
     if (declared !== undefined) return declared;
     if (fields) subclasses.push(fields);
-    else if (mayBeForeign) {
+    // The declaration of a package's class includes its bases, so the first one is enough.
+    else if (!hasAsked && Object.hasOwn(base, 'constructor')) {
       const others = () => Object.keys(object).filter((key) => !subclasses.some(({ isHidden }) => isHidden.has(key)));
-      const found = isPrivateInPackage(object, prototype, name, others);
+      const found = isPrivateInPackage(object, base, name, others);
       if (typeof found === 'boolean') return found;
-      suspect = found ?? '';
+      [suspect, hasAsked] = [found, true];
     }
-    // The declaration of a package's class includes its bases.
-    mayBeForeign &&= fields?.isOwn ?? false;
   }
-  if (!suspect) return false;
+  if (suspect === undefined) return false;
   throw new TypeError(
     `cannot tell whether an instance is a \`${suspect}\`, whose field \`${name}\` is private: return a plain object`,
   );

@@ -2,7 +2,6 @@
 
 import type { UserRule } from './decorators.ts';
 import { accepted } from './errors.ts';
-import { stringify } from './json.ts';
 import { writeOutput } from './output.ts';
 import { host } from './runtime/host.ts';
 
@@ -14,12 +13,12 @@ export class Topic<Event> {
 
   /** Appends an event to the topic's history as part of this turn's commit. */
   publish(event: Event): void {
-    accepted(host.publish(this.name, writeOutput(event, stringify, 'an event', this.name), false));
+    accepted(host.publish(this.name, writeOutput(event, false, 'an event', this.name), false));
   }
 
   /** Sends an event to the current subscribers, without history or commit. Reads may do this too. */
   publishEphemeral(event: Event): void {
-    accepted(host.publish(this.name, writeOutput(event, stringify, 'an event', this.name), true));
+    accepted(host.publish(this.name, writeOutput(event, false, 'an event', this.name), true));
   }
 
   /** The position after the last event. Subscribe from it to get exactly the events that the state lacks. */

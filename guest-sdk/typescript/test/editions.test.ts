@@ -121,13 +121,13 @@ test("the private fields of a package's class and of one outside the project are
   const wrapped = `class B { private b = 1; }
     class C { toJSON() { return new B(); } }
     export default class A { a() { return new C(); } }`;
-  assert.throws(() => build({ 'a.ts': wrapped }, '2'), /`C`, whose `toJSON` returns an instance with private fields/);
+  assert.equal(instantiate(buildWithOutput({ 'a.ts': wrapped }, '2'), 'a').handle('call', 'a', '', 'a', '[]'), '{}');
 });
 
 test('the private fields of an instance that a package constructs are omitted', async () => {
   // Each function returns a class of its own, so that no call registers that of another.
   const vault = {
-    'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
+    'vault.js': `const make = () => new (class Vault { name = 'a'; secret = 1; })();
       export const one = make, maybe = make, wrapped = make;
       export const later = async () => make(), awaited = later;
       export const thenable = () => ({ then: (resolve) => resolve(make()) });
@@ -167,7 +167,7 @@ test('the private fields of an instance that a package constructs are omitted', 
 
 test("hiding a package's fields changes neither its promises nor public fields", async () => {
   const vault = {
-    'vault.js': `const make = () => new (class { name = 'a'; secret = 1; })();
+    'vault.js': `const make = () => new (class Vault { name = 'a'; secret = 1; })();
       export class Base { token = 1; }
       export class Open { secret = 2; }
       export class Made extends Base {}
@@ -234,18 +234,33 @@ test("a package's private fields never show, however its instances reach the out
       export const internal = () => [Object.assign(new (named())(), { extra: 1 })];
       export const doubtful = () => [Object.assign(new (minified())(), { extra: 1 })];
       export const unrelated = () => new (class { secret = 2; })();
-      export const twin = () => new (class e { code = 1; })();`,
+      export const nameless = () => new (class e { code = 1; })();
+      export const namesake = () => new (class Closed2 { code = 1; kind = 'x'; })();
+      export const mangled = () => new (class e { pin = 1; lock() {} a() {} })();
+      export class Base { id = 1; }
+      export class Sub extends Base { key = 2; }`,
     'vault.d.ts': `declare class Vault { name: string; private secret; open(): void }
       declare class Closed { private code; }
-      declare class Open { code: number; }
+      declare class Safe { private pin; lock(): void; renamed(): void }
+      export class Base { private id; }
+      export class Sub extends Base { private key; }
       export const kinds: {
         each(visit: (vault: Vault) => void): void; either(): Vault | { secret: number }; frozen(): Vault;
         long(): (Vault | null)[]; deep(): unknown; Base: new () => object;
       }[];
-      export const internal: () => unknown, doubtful: () => unknown, unrelated: () => unknown, twin: () => unknown;`,
+      type Make = () => unknown;
+      export const internal: Make, doubtful: Make, unrelated: Make, nameless: Make, namesake: Make, mangled: Make;`,
   };
   const script = `import * as vault from './vault.js';
     class Mine { code = 3; }
+    class Failure extends Error {}
+    class Wrapper {
+      constructor(private inner: any) {}
+      toJSON() { return 'toJSON' in this.inner ? this.inner.toJSON() : this.inner; }
+    }
+    class Secretive { private a = Infinity; b = null; }
+    const Disguised: typeof vault.Base = vault.Sub;
+    Object.freeze(Object.prototype);
     export default class A {
       all(): unknown {
         return vault.kinds.map((kind) => {
@@ -255,29 +270,30 @@ test("a package's private fields never show, however its instances reach the out
         });
       }
       typed(): { name: string }[] { return vault.kinds.map((kind) => kind.frozen()); }
-      others(): unknown { return [vault.internal(), vault.unrelated(), new Mine(), 'toJSON' in {}]; }
+      others(): unknown { return [vault.internal(), vault.unrelated(), vault.mangled(), new Disguised()]; }
+      own(): { code?: number; b?: null }[] {
+        const coded = [new Error(), new Failure(), Object.create({})].map((base) => Object.assign(base, { code: 3 }));
+        return [new Mine(), ...coded, new Wrapper({ code: 3 }) as any, new Wrapper(new Secretive())];
+      }
       doubtful(): unknown { return vault.doubtful(); }
-      twin(): unknown { return vault.twin(); }
-      hardened(): unknown { Object.freeze(Object.prototype); return vault.internal(); }
+      nameless(): unknown { return vault.nameless(); }
+      namesake(): unknown { return vault.namesake(); }
     }`;
   const built = buildWithOutput({ 'a.ts': script, ...vault }, '2');
-  const grain = new TestHost(built.modules).grain<
-    Record<'all' | 'others' | 'doubtful' | 'twin' | 'hardened', () => unknown>
-  >('a', 'a');
+  const call = (method: string) => JSON.parse(instantiate(built, 'a').handle('call', 'a', '', method, '[]') as string);
   const shown = { name: 'a' };
   const all = [Array(4).fill(shown), [...Array(2000).fill(null), shown], { a: { b: { c: { d: [shown] } } } }];
-  assert.deepEqual(await grain.all(), [all, all]);
-  assert.deepEqual(JSON.parse(instantiate(built, 'a').handle('call', 'a', '', 'typed', '[]') as string), [
-    shown,
-    shown,
-  ]);
-  assert.deepEqual(await grain.others(), [[{ name: 'a', extra: 1 }], { secret: 2 }, { code: 3 }, false]);
-  await assert.rejects(
-    async () => grain.doubtful(),
-    /whether an instance is a `Vault`, whose field `secret` is private/,
+  assert.deepEqual(call('all'), [all, all]);
+  assert.deepEqual(call('typed'), [shown, shown]);
+  assert.deepEqual(call('others'), [[{ name: 'a', extra: 1 }], { secret: 2 }, {}, {}]);
+  assert.deepEqual(call('own'), [...Array(5).fill({ code: 3 }), { b: null }]);
+  const grain = new TestHost(built.modules).grain<Record<'doubtful' | 'nameless' | 'namesake', () => unknown>>(
+    'a',
+    'a',
   );
-  await assert.rejects(async () => grain.twin(), /whether an instance is a `Closed`, whose field `code` is private/);
-  await assert.rejects(async () => grain.hardened(), /`Object.prototype` is frozen/);
+  await assert.rejects(async () => grain.doubtful(), /an instance is a `Vault`, whose field `secret` is private/);
+  await assert.rejects(async () => grain.nameless(), /an instance is a `Closed`, whose field `code` is private/);
+  await assert.rejects(async () => grain.namesake(), /an instance is a `Closed`, whose field `code` is private/);
 });
 
 test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {

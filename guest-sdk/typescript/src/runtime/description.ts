@@ -4,7 +4,6 @@ import type { Class } from '../classes.ts';
 import { grainOptions, methodOptions, typeName } from '../decorators.ts';
 import { project } from '../edition.ts';
 import { FetchResult } from '../fetch.ts';
-import { stringify } from '../json.ts';
 import { type Decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
 import { Topic } from '../topic.ts';
 import { nativeDecoder } from './decoders.ts';
@@ -16,7 +15,7 @@ export interface Method {
   params: string[];
   decoders: Decoder[];
   parse(args: string): unknown;
-  stringify(result: unknown): string | undefined;
+  hasPlainResult: boolean;
 }
 
 export function prepareMethods(type: Class, { methods }: Signatures): Map<string, Method> {
@@ -32,7 +31,7 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
     }
     const parse = params.some(({ schema }) => hasBigint(schema)) ? host.parseExactly : JSON.parse;
     const names = params.map((param) => param.name);
-    return [name, { name, params: names, decoders, parse, stringify: isPlain(result) ? JSON.stringify : stringify }];
+    return [name, { name, params: names, decoders, parse, hasPlainResult: isPlain(result) }];
   });
   return new Map(prepared);
 }

@@ -6,7 +6,7 @@ import { project } from '../edition.ts';
 import { CallError, causeCode, EffectError, errorValue, GrainError } from '../errors.ts';
 import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
-import { hideFields, shown } from '../private.ts';
+import { hideFields } from '../private.ts';
 import { declarePackageClasses } from '../private-packages.ts';
 import { Mismatch, type Signatures } from '../schema.ts';
 import { inspect } from '../web/console.ts';
@@ -52,7 +52,6 @@ let unhandled: Map<unknown, unknown> | undefined;
 export function prepare(): void {
   host.classes = [];
   host.hideFields = hideFields;
-  host.shown = shown;
   const { edition, sources, packageClasses = '' }: Setup = JSON.parse(host.setup);
   project.edition = edition;
   declarePackageClasses(packageClasses);
@@ -97,7 +96,7 @@ function call(name: string, json: string): string | Fault {
     instance ??= activate();
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
-    return writeOutput(settle(instance[name]?.(...args)), method.stringify, 'the result', name);
+    return writeOutput(settle(instance[name]?.(...args)), method.hasPlainResult, 'the result', name);
   } catch (error) {
     const ended = fault(error, name);
     if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
@@ -181,7 +180,7 @@ function fault(error: unknown, method: string): Fault {
     finish();
     if (error instanceof GrainError) {
       const code = project.edition > 1 ? causeCode(error) : undefined;
-      const value = writeOutput(errorValue(error), stringify, 'the error', method);
+      const value = writeOutput(errorValue(error), false, 'the error', method);
       return [GUEST_ERROR, `${error.message}`, value, error.status | 0, code];
     }
     const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;

@@ -1,7 +1,7 @@
 // The engine's native functions, from engine/imports.c. Text must be passed as strings, and bytes as `Uint8Array`.
 
 import type { Class } from '../classes.ts';
-import type { hideFields, shown } from '../private.ts';
+import type { hideFields } from '../private.ts';
 import type { Decoder } from '../schema.ts';
 
 export type Failure = [code: string, message: string, error?: string];
@@ -63,6 +63,8 @@ interface Host {
   decodeUtf8(bytes: Uint8Array, fatal: boolean): string | undefined;
   /** Like `JSON.parse`, but an integer that a number cannot hold exactly becomes a bigint. */
   parseExactly(text: string): unknown;
+  /** Like `JSON.stringify`, but calls `replacer` only for objects that are neither plain nor arrays. */
+  stringifyInstances(value: unknown, replacer: (key: string, instance: object) => unknown): string | undefined;
   /** A step of decoding, which leaves the values that it does not recognize to `fallback`. */
   plan(kind: PlanKind, fallback: Decoder, parts: Plan[], values: unknown[]): Plan;
   decode(plan: Plan, json: unknown, within: (error: unknown, key: string | number) => unknown): unknown;
@@ -84,7 +86,6 @@ interface Host {
   classes: [file: string, name: string, type: Class | false][];
   /** For the code that build/private.ts adds. */
   hideFields: typeof hideFields;
-  shown: typeof shown;
   /** For engine/exports.c. Unset while top-level code runs. */
   handler?: unknown[];
 }
