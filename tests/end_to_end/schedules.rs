@@ -152,6 +152,8 @@ fn a_deleted_receiver_leaves_storage_once_its_senders_are_done() {
     wait::until_equal("the sender has removed the message", Some(1.0), || {
         host.metric("granary_messages_delivered_total")
     });
+    // The metric counts the removal just before its commit is appended. A request to the sender waits for that.
+    courier::until_drained(&host, "courier/a");
     courier::delete(&host, "b");
     assert_eq!(host.metric("granary_due_grains"), Some(1.0), "the mark is still stored");
     set_clock(&host, 120);
