@@ -25,6 +25,31 @@ fn a_grain_migrates_from_host_to_host_under_load_without_a_failed_call() {
 }
 
 #[test]
+fn a_grain_can_be_inspected_although_two_hosts_each_believe_it_is_on_the_other() {
+    let cluster = Cluster::start_with(3, &["--idle-timeout", "2s"]);
+    cluster.deploy("counter");
+    // What the hosts cache depends on where a grain begins.
+    let grains: Vec<String> = (0..16).map(|key| format!("counter/{key}")).collect();
+    for grain in &grains {
+        let add = || cluster.hosts[0].client().call(&format!("{grain}/add"), "[1]").integer();
+        add();
+        cluster.migrate(0, grain, 1);
+        assert_eq!(add(), 2);
+        // The first host has cached the second, which now remembers handing the grain to the first.
+        cluster.migrate(0, grain, 0);
+    }
+    wait::until_equal("the grains are evicted", Some(0.0), || {
+        cluster.hosts[0].metric("granary_activations")
+    });
+    for host in &cluster.hosts {
+        for grain in &grains {
+            let status = host.client().fetch(&format!("/v1/grains/{grain}")).value();
+            assert_eq!((&status["exists"], &status["resident"]), (&true.into(), &false.into()));
+        }
+    }
+}
+
+#[test]
 fn a_drained_host_is_left_by_all_grains_without_a_failed_call_and_can_be_stopped() {
     let mut random = Random::new(seed::of_this_run());
     let mut cluster = Cluster::start(4);

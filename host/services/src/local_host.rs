@@ -10,7 +10,7 @@ use granary_cluster::{ClusterMember, Handle, Handler, Route, Rpc, RpcError, RpcR
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, HostId};
 use granary_core::time::Time;
-use granary_protocol::routing::ForwardState;
+use granary_protocol::routing::{ForwardState, HOPS_MOST};
 use granary_runtime::activation::{Catalog, Parts, unavailable};
 use granary_runtime::calls::Calls;
 use granary_storage::StorageError;
@@ -68,22 +68,31 @@ impl LocalHost {
             .partition(|host| alive.contains(host))
     }
 
-    /// The host that owns a grain, unless it is this one.
+    /// The host that owns a grain, unless it is this one. It may be a cached guess, which that host redirects.
     pub(crate) async fn owner(&self, grain: &GrainName) -> Option<HostId> {
-        let cluster = self.cluster().filter(|_| self.catalog.find(grain.id()).is_none())?;
-        let policy = self.calls.placement(&grain.kind);
-        let route = cluster.route(grain.id(), policy, None, ForwardState::default());
-        match tokio::time::timeout(RPC_TIMEOUT, route).await {
-            Ok(Route::There(host, _)) => Some(host),
-            _ => None,
-        }
+        self.route(grain, ForwardState::default()).await
     }
 
     /// Redirects a request about a grain to its owner, unless that is this host.
     pub(crate) async fn redirect(&self, grain: &GrainName) -> Result<(), RpcError> {
-        self.owner(grain)
-            .await
-            .map_or(Ok(()), |host| Err(RpcError::Redirect(host)))
+        // Like the last hop of a call, this asks the directory. Hosts' caches can point at each other, and only calls
+        // correct them.
+        let last_hop = ForwardState {
+            hops: HOPS_MOST - 1,
+            ..ForwardState::default()
+        };
+        let owner = self.route(grain, last_hop).await;
+        owner.map_or(Ok(()), |host| Err(RpcError::Redirect(host)))
+    }
+
+    async fn route(&self, grain: &GrainName, forward_state: ForwardState) -> Option<HostId> {
+        let cluster = self.cluster().filter(|_| self.catalog.find(grain.id()).is_none())?;
+        let policy = self.calls.placement(&grain.kind);
+        let route = cluster.route(grain.id(), policy, None, forward_state);
+        match tokio::time::timeout(RPC_TIMEOUT, route).await {
+            Ok(Route::There(host, _)) => Some(host),
+            _ => None,
+        }
     }
 
     /// Sends an idempotent request to a host. If that is this one, `service` handles it directly.
