@@ -38,7 +38,7 @@ function classesIn(file: SourceFile): Node[] {
 }
 
 function describe(name: string, type: Type): Declared {
-  const members = type.getProperties().filter((member) => !UNNAMED.test(member.name) && isPublic(member));
+  const members = type.getProperties().filter(isPublic);
   const names = (kind: SymbolFlags, isOptional: boolean) =>
     members
       .filter(({ flags }) => flags & kind && Boolean(flags & SymbolFlags.Optional) === isOptional)

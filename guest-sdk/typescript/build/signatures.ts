@@ -80,7 +80,6 @@ function reportAbsentGlobals(uses: string[], types: readonly string[] = []): voi
   );
 }
 
-/** Unlike the project's own files, this includes those that it imports from other directories. */
 function readHiddenFields(program: Program, checker: Checker): HiddenFields {
   const names = program.getSourceFileNames();
   const read = (isWanted: (file: string) => boolean) =>
@@ -89,6 +88,7 @@ function readHiddenFields(program: Program, checker: Checker): HiddenFields {
   return new HiddenFields(checker, read(isScriptFile), read(isPackage));
 }
 
+/** Unlike the project's own files, this includes those that it imports from other directories. */
 function isScriptFile(file: string): boolean {
   return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file);
 }

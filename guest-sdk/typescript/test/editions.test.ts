@@ -125,7 +125,7 @@ test("the private fields of a package's class and of one outside the project are
 });
 
 test('the private fields of an instance that a package constructs are omitted', async () => {
-  // Each function returns a class of its own, so that no call registers that of another.
+  // Each function returns a class of its own, so that none is recognized because of another.
   const vault = {
     'vault.js': `const make = () => new (class Vault { name = 'a'; secret = 1; })();
       export const one = make, maybe = make, wrapped = make;
