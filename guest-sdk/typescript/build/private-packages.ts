@@ -3,11 +3,10 @@
 import { isClassDeclaration, isClassExpression, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
 import { type Checker, SymbolFlags, type Symbol as TsSymbol, type Type } from 'typescript/sync';
 import type { Declared } from '../src/private-packages.ts';
-import { isPublic } from './schemas.ts';
+import { isNamed, isPublic } from './schemas.ts';
 
 /** What can lie between a declaration file and a class in it. */
 const CONTAINERS = [SyntaxKind.ModuleDeclaration, SyntaxKind.ModuleBlock];
-const UNNAMED = /^(#|__[#@])/;
 
 /** The JSON of the classes that have a field which one of them hides, or nothing if there are none. */
 export function readPackageClasses(
@@ -60,6 +59,6 @@ export function partsOf(type: Type): readonly Type[] {
 
 /** The names of a type's public fields, or of its `private` and `protected` ones. */
 export function fieldsOf(type: Type, arePublic: boolean): string[] {
-  const fields = type.getProperties().filter(({ flags, name }) => flags & SymbolFlags.Property && !UNNAMED.test(name));
+  const fields = type.getProperties().filter((member) => member.flags & SymbolFlags.Property && isNamed(member));
   return fields.filter((field) => isPublic(field) === arePublic).map(({ name }) => name);
 }

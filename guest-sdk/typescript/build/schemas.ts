@@ -39,9 +39,13 @@ export function hasModifier(symbol: TsSymbol, ...kinds: SyntaxKind[]): boolean {
   return modifiers.some(({ kind }) => kinds.includes(kind));
 }
 
+/** Whether a string names the member, unlike one with a `#name` or a symbol. */
+export function isNamed(member: TsSymbol): boolean {
+  return !/^(#|__[#@])/.test(member.name);
+}
+
 export function isPublic(member: TsSymbol): boolean {
-  const isNamed = !/^(#|__[#@])/.test(member.name);
-  return isNamed && !hasModifier(member, SyntaxKind.PrivateKeyword, SyntaxKind.ProtectedKeyword);
+  return isNamed(member) && !hasModifier(member, SyntaxKind.PrivateKeyword, SyntaxKind.ProtectedKeyword);
 }
 
 /** Derives one self-contained schema. An input must be built from JSON, whereas an output only has to become JSON. */
@@ -201,7 +205,7 @@ export class Schemas {
     const required: string[] = [];
     for (const member of type.getProperties()) {
       const isInherited = isClass && member.flags & (SymbolFlags.Method | SymbolFlags.Accessor);
-      if (isInherited || omitted.includes(member.name) || /^(#|__[#@])/.test(member.name)) continue;
+      if (isInherited || omitted.includes(member.name) || !isNamed(member)) continue;
       if (hidden.includes(member.name)) continue;
       const declared = this.#checker.getTypeOfSymbol(member);
       const mayBeAbsent = (declared.isUnionType() ? declared.getTypes() : [declared]).some(
@@ -227,8 +231,8 @@ export class Schemas {
 function titleOf(type: Type): string | undefined {
   const alias = type.getAliasSymbol();
   if (alias) return type.getAliasTypeArguments().length === 0 ? alias.name : undefined;
-  const isNamed = type.isClassOrInterface() || type.flags & TypeFlags.EnumLike;
-  const name = isNamed ? type.getSymbol()?.name : undefined;
+  const hasName = type.isClassOrInterface() || type.flags & TypeFlags.EnumLike;
+  const name = hasName ? type.getSymbol()?.name : undefined;
   return name && /^\w+$/.test(name) ? name : undefined;
 }
 

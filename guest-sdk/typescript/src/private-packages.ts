@@ -8,14 +8,13 @@ export type Declared = [name: string, methods: string[], required: string[], opt
 interface Candidates {
   /** Those of whose methods it has at least half. A minifier may have renamed the others. */
   alike: Declared[];
-  /** Those of them whose name it has. */
+  /** Those whose name it has. */
   named: Declared[];
-  /** By a field's name, a class that hides it and has the methods or the name. */
-  suspects: Map<string, string>;
 }
 
 /** The JSON of the classes that have a field which some class hides. Most grains never need to parse it. */
 let declarations = '';
+let parsed: { classes: Declared[]; hiddenBy: Map<string, Declared[]> } | undefined;
 /** The globals, such as `Error`, before any package has added its own. */
 const builtins = new Set<unknown>();
 const candidatesByPrototype = new WeakMap<object, Candidates>();
@@ -36,32 +35,43 @@ export function isPrivateInPackage(
   field: string,
   fields: () => string[],
 ): boolean | string | undefined {
-  if (!declarations) return undefined;
-  const { alike, named, suspects } = candidatesByPrototype.get(prototype) ?? findCandidates(object, prototype);
-  if (!suspects.has(field)) return undefined;
-  // A match needs two of the name, the methods and the fields. All three decide between classes of the same name.
+  if (!declarations || builtins.has(prototype.constructor)) return undefined;
+  parsed ??= parseDeclarations();
+  const hiders = parsed.hiddenBy.get(field);
+  if (!hiders) return undefined;
+  const { alike, named } = candidatesByPrototype.get(prototype) ?? findCandidates(parsed.classes, object, prototype);
+  // One of the name, the methods and the fields raises a doubt.
+  const present = fields();
+  const suspect = hiders.find((type) => alike.includes(type) || named.includes(type) || fits(type, object, present));
+  if (!suspect) return undefined;
+  // A match needs two of them. All three decide between classes of the same name.
   const withMethods = (types: Declared[]) => types.filter(([, methods]) => methods.length > 0);
-  const exact = withFields(named.length > 0 ? named : withMethods(alike), object, fields());
-  const matches = exact.length > 0 ? exact : withMethods(named);
-  const hiding = matches.filter(([, , , , hidden]) => hidden.includes(field)).length;
+  const both = named.filter((type) => alike.includes(type));
+  const exact = (both.length > 0 ? both : withMethods(alike)).filter((type) => hasExactFields(type, object, present));
+  const matches = exact.length > 0 ? exact : withMethods(both);
+  const hiding = matches.filter((type) => hiders.includes(type)).length;
   const isCertain = matches.length > 0 && (hiding === 0 || hiding === matches.length);
-  return isCertain ? hiding > 0 : suspects.get(field);
+  return isCertain ? hiding > 0 : suspect[0];
 }
 
-function findCandidates(object: object, prototype: object): Candidates {
-  const found: Candidates = { alike: [], named: [], suspects: new Map() };
-  candidatesByPrototype.set(prototype, found);
+function parseDeclarations(): NonNullable<typeof parsed> {
+  const classes = JSON.parse(declarations) as Declared[];
+  const hiddenBy = new Map<string, Declared[]>();
+  for (const type of classes) {
+    const [, , , , hidden] = type;
+    for (const field of hidden) hiddenBy.set(field, [...(hiddenBy.get(field) ?? []), type]);
+  }
+  return { classes, hiddenBy };
+}
+
+function findCandidates(classes: Declared[], object: object, prototype: object): Candidates {
   const type: unknown = prototype.constructor;
   const name = typeof type === 'function' ? `${type.name}` : '';
-  if (builtins.has(type)) return found;
-  for (const declared of JSON.parse(declarations) as Declared[]) {
-    const [declaredName, methods, , , hidden] = declared;
-    const isAlike = methods.filter((method) => method in object).length * 2 >= methods.length;
-    const isNamed = name !== '' && stem(declaredName) === stem(name);
-    if (isAlike) found.alike.push(declared);
-    if (isAlike && isNamed) found.named.push(declared);
-    if (isAlike || isNamed) for (const field of hidden) found.suspects.set(field, declaredName);
-  }
+  const found = {
+    alike: classes.filter(([, methods]) => hasHalf(object, methods)),
+    named: classes.filter(([declared]) => name !== '' && stem(declared) === stem(name)),
+  };
+  candidatesByPrototype.set(prototype, found);
   return found;
 }
 
@@ -70,10 +80,19 @@ function stem(name: string): string {
   return name.replace(/^_+|[_$]?\d+$/g, '');
 }
 
-function withFields(types: Declared[], object: object, fields: string[]): Declared[] {
-  return types.filter(
-    ([, methods, required, optional, hidden]) =>
-      required.every((name) => name in object) &&
-      fields.every((name) => [required, optional, hidden, methods].some((names) => names.includes(name))),
+function hasHalf(object: object, members: string[]): boolean {
+  return members.filter((member) => member in object).length * 2 >= members.length;
+}
+
+/** Whether the fields alone suggest the class. Declarations list private methods as fields, and often omit some. */
+function fits(type: Declared, object: object, fields: string[]): boolean {
+  const [, , required, , hidden] = type;
+  return hasExactFields(type, object, fields) || (required.every((name) => name in object) && hasHalf(object, hidden));
+}
+
+function hasExactFields([, methods, required, optional, hidden]: Declared, object: object, fields: string[]): boolean {
+  return (
+    required.every((name) => name in object) &&
+    fields.every((name) => [required, optional, hidden, methods].some((names) => names.includes(name)))
   );
 }

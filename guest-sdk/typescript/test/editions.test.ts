@@ -237,11 +237,15 @@ test("a package's private fields never show, however its instances reach the out
       export const nameless = () => new (class e { code = 1; })();
       export const namesake = () => new (class Closed2 { code = 1; kind = 'x'; })();
       export const mangled = () => new (class e { pin = 1; lock() {} a() {} })();
+      export const stripped = (fields) => Object.assign(new Stripped(), fields);
+      const Stripped = class e { a() {} b() {} };
       export class Base { id = 1; }
       export class Sub extends Base { key = 2; }`,
     'vault.d.ts': `declare class Vault { name: string; private secret; open(): void }
       declare class Closed { private code; }
       declare class Safe { private pin; lock(): void; renamed(): void }
+      declare class Card { private cvc; private check; private pad; pay(): void; block(): void }
+      export function stripped(fields: object): unknown;
       export class Base { private id; }
       export class Sub extends Base { private key; }
       export const kinds: {
@@ -278,6 +282,7 @@ test("a package's private fields never show, however its instances reach the out
       doubtful(): unknown { return vault.doubtful(); }
       nameless(): unknown { return vault.nameless(); }
       namesake(): unknown { return vault.namesake(); }
+      stripped(fields: Record<string, number>): unknown { return vault.stripped(fields); }
     }`;
   const built = buildWithOutput({ 'a.ts': script, ...vault }, '2');
   const call = (method: string) => JSON.parse(instantiate(built, 'a').handle('call', 'a', '', method, '[]') as string);
@@ -287,13 +292,16 @@ test("a package's private fields never show, however its instances reach the out
   assert.deepEqual(call('typed'), [shown, shown]);
   assert.deepEqual(call('others'), [[{ name: 'a', extra: 1 }], { secret: 2 }, {}, {}]);
   assert.deepEqual(call('own'), [...Array(5).fill({ code: 3 }), { b: null }]);
-  const grain = new TestHost(built.modules).grain<Record<'doubtful' | 'nameless' | 'namesake', () => unknown>>(
-    'a',
-    'a',
-  );
+  type Doubts = Record<'doubtful' | 'nameless' | 'namesake' | 'stripped', (fields?: object) => unknown>;
+  const grain = new TestHost(built.modules).grain<Doubts>('a', 'a');
   await assert.rejects(async () => grain.doubtful(), /an instance is a `Vault`, whose field `secret` is private/);
   await assert.rejects(async () => grain.nameless(), /an instance is a `Closed`, whose field `code` is private/);
   await assert.rejects(async () => grain.namesake(), /an instance is a `Closed`, whose field `code` is private/);
+  // Neither the name nor a method is left, so each instance is judged by its fields.
+  assert.deepEqual(await grain.stripped({ other: 1 }), { other: 1 });
+  for (const fields of [{ cvc: 1 }, { cvc: 1, pad: 2, other: 3 }]) {
+    await assert.rejects(async () => grain.stripped(fields), /an instance is a `Card`, whose field `cvc` is private/);
+  }
 });
 
 test('a locale is honoured or refused in edition 2, and logged once a turn in edition 1', async () => {
