@@ -80,6 +80,8 @@ test('the busiest grains are compared by what one likes', async () => {
   await go('Busiest');
   await row('counter/c11').first().waitFor();
   await page.getByLabel('Sort by').selectOption('Failed turns');
+  // The grain that has failed may be among the busiest too, so its row does not show that the list has changed.
+  await row('counter/c11').first().waitFor({ state: 'detached' });
   await row('probe/a/b').waitFor();
   assert.equal(await page.getByRole('row').count(), 2);
   await sound(page, 'busiest');
