@@ -5,11 +5,10 @@ import { createRequire, isBuiltin } from 'node:module';
 import path from 'node:path';
 import esbuild, { type Plugin } from 'esbuild';
 import { type API, ModuleKind, ScriptTarget } from 'typescript/sync';
-import { positionTable, type SourceMap } from './positions.ts';
+import { topLevelClasses } from './classes.ts';
+import { type Anchors, type Positions, positionTable, type SourceMap } from './positions.ts';
 import { TSCONFIG } from './tsconfig.ts';
 
-const CLASS =
-  /^\s*(?:@\S+\s+)*(?:export\s+)?(?:default\s+)?(?:abstract\s+)?class\s+(?!extends\b)([\p{ID_Start}$_][\p{ID_Continue}$]*)/gmu;
 const URL_PACKAGE = 'core-js-pure';
 const ALTERNATIVES: Record<string, string> = {
   buffer: 'use `Uint8Array`, or install the npm package `buffer`',
@@ -27,22 +26,27 @@ const ALTERNATIVES: Record<string, string> = {
 
 export interface Bundle {
   text: string;
-  positions: Uint32Array;
-  sources: string[];
+  positions: Positions;
 }
 
-/** `replaced` has texts to use in place of files, by their real paths. */
-export async function bundle(
-  typescript: API,
-  script: string,
-  sdk: string,
-  replaced?: Map<string, string>,
-): Promise<Bundle> {
+/** The part of a script that one module has. */
+export interface Selection {
+  /** The exports that the runtime gets. */
+  exports: string[];
+  /** Texts to use in place of files, by their real paths. */
+  replaced?: Map<string, string>;
+  anchors?: Anchors;
+}
+
+export function bundler(typescript: API, script: string, sdk: string): (selection: Selection) => Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
-  const { text, map } = await run(typescript, script, runtime, ['web/globals.ts', ...urlPrelude(runtime)], replaced);
-  const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
-  return { text, sources, positions: positionTable(map.mappings, sources) };
+  const preludes = ['web/globals.ts', ...urlPrelude(runtime)];
+  return async (selection) => {
+    const { text, map } = await run(typescript, script, runtime, preludes, selection);
+    const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
+    return { text, positions: positionTable({ ...map, sources }, selection.anchors) };
+  };
 }
 
 /** A project that has removed the package still builds, without the two classes. */
@@ -58,13 +62,14 @@ async function run(
   script: string,
   runtime: string,
   preludes: string[],
-  replaced?: Map<string, string>,
+  { exports, replaced }: Selection,
 ): Promise<{ text: string; map: SourceMap }> {
   const quoted = (file: string) => JSON.stringify(path.resolve(runtime, file));
+  const selected = exports.map((name) => JSON.stringify(name)).map((name) => `${name}: exported[${name}]`);
   const contents = `${preludes.map((file) => `import ${quoted(file)};`).join('')}
     import { start } from ${quoted('runtime/handler.ts')};
     import * as exported from ${quoted(path.resolve(script))};
-    start(exported);`;
+    start({ ${selected} });`;
   const { outputFiles = [] } = await esbuild
     .build({
       stdin: { contents, resolveDir: process.cwd() },
@@ -99,9 +104,7 @@ function ownFiles(typescript: API, runtime: string, replaced?: Map<string, strin
         const original = readText(file);
         const text = replaced?.get(file) ?? original;
         const relative = JSON.stringify(path.relative('.', file));
-        const names = new Set([...text.matchAll(CLASS)].map((match) => match[1]));
-        // The pattern also matches in comments and functions, hence `typeof`.
-        const entries = [...names].map((name) => `[${relative}, "${name}", typeof ${name} == "function" && ${name}]`);
+        const entries = classNames(typescript, text).map((name) => `[${relative}, "${name}", ${name}]`);
         const contents = `${text}\n;__granary.classes.push(${entries.join(', ')});`;
         return {
           contents: text.includes('@') ? withoutDecorators(typescript, file, contents) : contents,
@@ -110,6 +113,16 @@ function ownFiles(typescript: API, runtime: string, replaced?: Map<string, strin
       });
     },
   };
+}
+
+/** Parses the text again, since the bundle may have files that type-checking knows only by their declarations. */
+function classNames(typescript: API, text: string): string[] {
+  const parsed = typescript.createSourceFile(path.resolve('module.ts'), text);
+  try {
+    return topLevelClasses(parsed.sourceFile).map(([name]) => name);
+  } finally {
+    parsed.dispose();
+  }
 }
 
 /** esbuild would turn the private fields of a decorated class into weak maps, and an upgrade would silently lose them. */

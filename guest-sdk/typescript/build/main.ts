@@ -3,10 +3,12 @@
 import fs from 'node:fs';
 import path from 'node:path';
 import { API } from 'typescript/sync';
-import type { Setup } from '../src/runtime/handler.ts';
-import { type Bundle, bundle } from './bundle.ts';
+import type { Signatures } from '../src/schema.ts';
+import { withAbsoluteLines } from '../src/testing/lines.ts';
+import { type Bundle, bundler } from './bundle.ts';
 import { readEdition } from './edition.ts';
-import { type Declarations, readSignatures } from './signatures.ts';
+import { type ModulePlan, planModules } from './plans.ts';
+import { readSignatures } from './signatures.ts';
 import { compile, snapshot } from './snapshot.ts';
 import { writeTsconfig } from './tsconfig.ts';
 
@@ -18,12 +20,18 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   writeTsconfig(script, sdk);
   const engine = fs.readFileSync(enginePath);
   const compiling = WebAssembly.compile(engine);
-  const { text, positions, sources, grains, classFields, hidden } = await read(script, sdk, edition);
+  const bundles = await read(script, sdk, edition);
   const code = await compiling;
-  const bytecode = compile(code, text);
-  const built = grains.map((signatures, selected) => {
-    const setup: Setup = { edition, grains, selected, sources, classFields, packageClasses: hidden?.packageClasses };
-    return { signatures, ...snapshot(engine, code, bytecode, JSON.stringify(setup), positions) };
+  const built = bundles.map(({ setup, text, positions: { table, sources, firstLines } }) => {
+    const signatures: Signatures = { ...setup.grain, firstLines };
+    try {
+      return {
+        signatures,
+        ...snapshot(engine, code, compile(code, text), JSON.stringify({ ...setup, sources }), table),
+      };
+    } catch (error) {
+      throw error instanceof Error ? new Error(withAbsoluteLines(error.message, firstLines)) : error;
+    }
   });
   const names = built.map(({ name }) => name);
   const repeated = names.find((name, index) => names.indexOf(name) !== index);
@@ -38,18 +46,22 @@ export async function build(script: string, sdk: string, enginePath: string): Pr
   return names.map((name) => path.join(MODULES, `${name}.wasm`));
 }
 
-async function read(script: string, sdk: string, edition: number): Promise<Bundle & Declarations> {
+async function read(script: string, sdk: string, edition: number): Promise<(Bundle & ModulePlan)[]> {
   const typescript = new API({ cwd: process.cwd() });
   try {
-    let declarations: Declarations;
+    const bundle = bundler(typescript, script, sdk);
+    let plans: ModulePlan[];
     try {
-      declarations = readSignatures(typescript, script, edition);
+      plans = planModules(readSignatures(typescript, script, sdk, edition), edition);
     } catch (error) {
       // If the bundler fails too, its message is the better one: it names the alternative to a Node.js module.
-      await bundle(typescript, script, sdk);
+      await bundle({ exports: [] });
       throw error;
     }
-    return { ...(await bundle(typescript, script, sdk, declarations.hidden?.sources)), ...declarations };
+    for (const warning of new Set(plans.flatMap(({ warnings }) => warnings))) console.error(`warning: ${warning}`);
+    const bundles: (Bundle & ModulePlan)[] = [];
+    for (const plan of plans) bundles.push({ ...plan, ...(await bundle(plan.selection)) });
+    return bundles;
   } finally {
     typescript.close();
   }

@@ -1,5 +1,7 @@
 // Turns a source map into the table of src/runtime/stack.ts.
 
+import type { FirstLines } from '../src/testing/lines.ts';
+
 export interface SourceMap {
   sources: string[];
   mappings: string;
@@ -7,9 +9,21 @@ export interface SourceMap {
 
 const DIGITS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
 
+/** By file, the first line and the name of each statement from which positions count. Those without a name have none. */
+export type Anchors = Map<string, [line: number, name: string | undefined][]>;
+
+export interface Positions {
+  table: Uint32Array;
+  /** The files, and prefixes such as `src/index.ts:Account+` for the lines that count from an anchor. */
+  sources: string[];
+  firstLines: FirstLines;
+}
+
 /** A source without a name gets no rows, and a package only one for each line, since the table is in the base image. */
-export function positionTable(mappings: string, sources: string[]): Uint32Array {
+export function positionTable({ mappings, sources }: SourceMap, anchors?: Anchors): Positions {
   const table: number[] = [];
+  const indexes = new Map<string, number>();
+  const firstLines: FirstLines = {};
   const isPackage = sources.map((file) => file.includes('node_modules/'));
   let [source, sourceLine, sourceColumn] = [0, 0, 0];
   mappings.split(';').forEach((segments, line) => {
@@ -22,10 +36,22 @@ export function positionTable(mappings: string, sources: string[]): Uint32Array 
       sourceLine += lineStep;
       sourceColumn += sourceColumnStep;
       if (!sources[source] || (isPackage[source] && table.at(-4) === line)) continue;
-      table.push(line, column, source, (sourceLine << 10) | Math.min(sourceColumn, 1023));
+      const file = sources[source] as string;
+      const statements = anchors?.get(file);
+      const [first = 0, anchor] = statements?.findLast(([start]) => start <= sourceLine) ?? [];
+      if (statements && !anchor) continue;
+      const name = anchor ? `${file}:${anchor}+` : file;
+      if (anchor) firstLines[name] = first + 1;
+      if (!indexes.has(name)) indexes.set(name, indexes.size);
+      table.push(
+        line,
+        column,
+        indexes.get(name) as number,
+        ((sourceLine - first) << 10) | Math.min(sourceColumn, 1023),
+      );
     }
   });
-  return new Uint32Array(table);
+  return { table: new Uint32Array(table), sources: [...indexes.keys()], firstLines };
 }
 
 /** Reads base64 VLQ: five bits to a digit, with the sign in the lowest bit. */

@@ -1,20 +1,16 @@
 // Finds the `private` and `protected` fields that src/private.ts omits from outputs in edition 2, and adds the code
 // that registers them to the sources. An instance is then recognized at run time, whatever its declared type.
 
-import fs from 'node:fs';
-import { isClassDeclaration, isClassExpression, type Node, type SourceFile, SyntaxKind } from 'typescript/ast';
+import { isClassDeclaration, isClassExpression, type Node, type SourceFile } from 'typescript/ast';
 import type { Checker, Symbol as TsSymbol, Type } from 'typescript/sync';
 import { fieldsOf, partsOf, readPackageClasses, symbolOfClass } from './private-packages.ts';
-
-/** It has no line break, so that stack traces keep their lines. */
-type Insertion = [at: number, code: string];
+import { descendants, type Edit, isAmbient } from './sources.ts';
 
 export class HiddenFields {
   #checker: Checker;
   /** The classes that register themselves. */
   #classes = new Set<TsSymbol | undefined>();
-  /** By real path, the text to bundle in place of a file's own. */
-  readonly sources = new Map<string, string>();
+  readonly edits = new Map<SourceFile, Edit[]>();
   /** The other classes, for src/private-packages.ts. */
   readonly packageClasses: string;
 
@@ -23,7 +19,7 @@ export class HiddenFields {
     this.#checker = checker;
     for (const file of files.filter(({ isDeclarationFile }) => !isDeclarationFile)) {
       const insertions = descendants(file, (node) => !isAmbient(node)).flatMap((node) => this.#registerClass(node));
-      if (insertions.length > 0) this.sources.set(fs.realpathSync(file.fileName), insert(file.text, insertions));
+      if (insertions.length > 0) this.edits.set(file, insertions);
     }
     this.packageClasses = readPackageClasses(checker, [...files, ...packages], (symbol) => this.#classes.has(symbol));
   }
@@ -36,35 +32,13 @@ export class HiddenFields {
   }
 
   /** A static block also reaches the classes that have no name outside a function. */
-  #registerClass(node: Node): Insertion[] {
+  #registerClass(node: Node): Edit[] {
     if (!isClassDeclaration(node) && !isClassExpression(node)) return [];
     const symbol = symbolOfClass(this.#checker, node);
     if (!symbol) return [];
     this.#classes.add(symbol);
     const type = this.#checker.getDeclaredTypeOfSymbol(symbol);
     const lists = [false, true].map((arePublic) => JSON.stringify(fieldsOf(type, arePublic)));
-    return [[node.end - 1, `;static{__granary.hideFields(this,${lists})}`]];
+    return [[node.end - 1, node.end - 1, `;static{__granary.hideFields(this,${lists})}`]];
   }
-}
-
-function isAmbient(node: Node): boolean {
-  return (node as { modifiers?: Node[] }).modifiers?.some(({ kind }) => kind === SyntaxKind.DeclareKeyword) ?? false;
-}
-
-/** Skips the nodes that are not wanted, with everything in them. */
-function descendants(root: Node, isWanted: (node: Node) => boolean): Node[] {
-  const found: Node[] = [];
-  const visit = (node: Node): void => {
-    if (!isWanted(node)) return;
-    found.push(node);
-    node.forEachChild(visit);
-  };
-  root.forEachChild(visit);
-  return found;
-}
-
-function insert(text: string, insertions: Insertion[]): string {
-  const sorted = insertions.toSorted(([a], [b]) => a - b);
-  const parts = sorted.map(([at, code], index) => text.slice(sorted[index - 1]?.[0] ?? 0, at) + code);
-  return parts.join('') + text.slice(sorted.at(-1)?.[0]);
 }

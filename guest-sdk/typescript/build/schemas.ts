@@ -11,8 +11,7 @@ import {
 } from 'typescript/sync';
 import type { Schema } from '../src/schema.ts';
 import type { HiddenFields } from './private.ts';
-
-export const STANDARD_LIBRARY = /\/lib\.[\w.]+\.d\.ts$/;
+import { STANDARD_LIBRARY } from './sources.ts';
 
 /** A generic type can expand forever. The host accepts 64 levels of JSON, about two for each type. */
 const DEPTH_LIMIT = 30;

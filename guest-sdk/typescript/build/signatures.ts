@@ -1,7 +1,7 @@
 // Type-checks a script, and reads the methods, fields and topics of the grain types that it exports.
 
 import path from 'node:path';
-import { type Node, SyntaxKind } from 'typescript/ast';
+import { type SourceFile, SyntaxKind } from 'typescript/ast';
 import {
   type API,
   type Checker,
@@ -14,15 +14,23 @@ import {
 } from 'typescript/sync';
 import type { Setup } from '../src/runtime/handler.ts';
 import type { Schema, Signatures } from '../src/schema.ts';
+import { findGrainClasses, type GrainClass } from './classes.ts';
 import { fieldsOf, readClassFields } from './fields.ts';
 import { findAbsentGlobals, hintsFor } from './globals.ts';
 import { HiddenFields } from './private.ts';
-import { declarationOf, hasModifier, isPublic, Schemas, STANDARD_LIBRARY } from './schemas.ts';
+import { declarationOf, hasModifier, isPublic, Schemas } from './schemas.ts';
+import { isScriptFile, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
 
-export interface Declarations extends Pick<Setup, 'grains' | 'classFields'> {
+export interface Declarations {
+  program: Program;
+  origins: Origins;
+  /** The files with the script's code, also those that it imports from other directories. */
+  files: SourceFile[];
+  grains: Map<GrainClass, Signatures>;
+  classFields: Setup['classFields'];
   hidden?: HiddenFields;
 }
 
@@ -33,7 +41,7 @@ interface Types {
   hidden?: HiddenFields;
 }
 
-export function readSignatures(api: API, script: string, edition: number): Declarations {
+export function readSignatures(api: API, script: string, sdk: string, edition: number): Declarations {
   const config = path.resolve(TSCONFIG);
   const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
   if (!project) throw new Error('cannot read tsconfig.json');
@@ -55,19 +63,17 @@ export function readSignatures(api: API, script: string, edition: number): Decla
   for (const file of files) checkStatements(checker, file);
   const hidden = edition > 1 ? readHiddenFields(program, checker) : undefined;
   const types = { checker, thrown: new ThrownErrors(checker, files), hidden };
-  const module = checker.getSymbolOfSourceFile(path.resolve(script));
-  const found = new Map<TsSymbol, string>();
-  for (const exported of module ? checker.getExportsOfModule(module) : []) {
-    const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
-    if (symbol.flags & SymbolFlags.Class && (exported.name === 'default' || isDecorated(symbol, 'grain'))) {
-      found.set(symbol, exported.name);
-    }
-  }
-  if (found.size === 0) {
+  const origins = new Origins(checker, sdk);
+  const found = findGrainClasses(origins, script);
+  if (found.length === 0) {
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
   }
-  const grains = [...found].map(([symbol, exported]) => ({ exported, ...readClass(types, symbol) }));
-  return { grains, classFields: readClassFields(checker, files), hidden };
+  const grains = new Map(
+    found.map((grain) => [grain, { exported: grain.exported, ...readClass(types, grain.symbol) }]),
+  );
+  const scripts = program.getSourceFileNames().filter((file) => origins.ofFile(file) === 'script');
+  const code = scripts.flatMap((file) => program.getSourceFile(file) ?? []).filter((file) => !file.isDeclarationFile);
+  return { program, origins, files: code, grains, classFields: readClassFields(checker, files), hidden };
 }
 
 /** A project that has not selected the grain's types may use such a global in code that never runs, and still builds. */
@@ -88,19 +94,8 @@ function readHiddenFields(program: Program, checker: Checker): HiddenFields {
   return new HiddenFields(checker, read(isScriptFile), read(isPackage));
 }
 
-/** Unlike the project's own files, this includes those that it imports from other directories. */
-function isScriptFile(file: string): boolean {
-  return !/\/node_modules\/|\/\.granary\/|^bundled:|\.json$/.test(file);
-}
-
 function isOwnFile(file: string): boolean {
   return isScriptFile(file) && file.startsWith(process.cwd());
-}
-
-function isDecorated(symbol: TsSymbol, name: string): boolean {
-  const { modifiers = [] } = (declarationOf(symbol) ?? {}) as { modifiers?: Node[] };
-  const pattern = new RegExp(`^@(\\w+\\.)?${name}\\b`);
-  return modifiers.some((modifier) => modifier.kind === SyntaxKind.Decorator && pattern.test(modifier.getText()));
 }
 
 function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'> {

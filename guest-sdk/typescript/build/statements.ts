@@ -29,7 +29,11 @@ export function checkStatements(checker: Checker, file: SourceFile): void {
 }
 
 function unfinishedCall(checker: Checker, node: Node): string | undefined {
-  if (isAwaitExpression(node)) return unfinishedCall(checker, node.expression);
+  return isAwaitExpression(node) ? unfinishedCall(checker, node.expression) : addressingFunction(checker, node);
+}
+
+/** The name of the function, if this calls one of those of `ctx` that take a grain's class. */
+export function addressingFunction(checker: Checker, node: Node): string | undefined {
   if (!isCallExpression(node) || !isPropertyAccessExpression(node.expression)) return undefined;
   const { expression: receiver, name } = node.expression;
   if (!NEED_A_METHOD.includes(name.text)) return undefined;

@@ -11,6 +11,8 @@ typedef struct {
 // All zeros between turns, so that nothing of it is committed.
 extern struct Turn {
     Bytes key, request_id;
+    // The JSON that `load` has received, or that `save` has written into a block of its own.
+    Bytes state;
     uint32_t ids;
     uint64_t random;
     // The buffers that the host has filled, newest first.

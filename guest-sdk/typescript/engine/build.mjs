@@ -27,7 +27,16 @@ const OWN_SOURCES = [
   'collector.c',
   'utf8.c',
   'json.c',
+  'dates.c',
   'decoder.c',
+  'scratch.c',
+  'syntax.c',
+  'save.c',
+  'load.c',
+  'assign.c',
+  'paths.c',
+  'types.c',
+  'check.c',
   'exports.c',
   'imports.c',
 ];
@@ -84,7 +93,8 @@ function build(engine) {
     const objects = [...QUICKJS_SOURCES, ...OWN_SOURCES].map((source) => {
       const isOwn = OWN_SOURCES.includes(source);
       const file = path.join(isOwn ? here : quickjs, source);
-      const inputs = isOwn ? [source, ...headers.sort()] : [];
+      const included = source === 'internals.c' ? ['objects.c'] : [];
+      const inputs = isOwn ? [source, ...included, ...headers.sort()] : [];
       const hash = digest(inputs, source === 'internals.c' ? PATCHES : source);
       const object = path.join(cache, `${path.parse(source).name}-${hash}.o`);
       if (!fs.existsSync(object)) {

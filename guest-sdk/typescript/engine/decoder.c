@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "dates.h"
 #include "decoder.h"
 #include "hooks.h"
 #include "internals.h"
@@ -82,26 +83,9 @@ static uint32_t find_value(JSContext *ctx, const Plan *plan, uint32_t from, JSVa
 
 STEP(literal) { return keep_if(ctx, json, find_value(ctx, plan, 0, json) < plan->value_count); }
 
-// Only what `toISOString` writes, with or without milliseconds.
 STEP(date) {
-    if (JS_VALUE_GET_TAG(json) != JS_TAG_STRING) return UNRECOGNIZED;
-    Units text = granary_units(json);
-    const char *format = text.length == 20 ? "0000-00-00T00:00:00Z" : "0000-00-00T00:00:00.000Z";
-    if (text.is_wide || text.length != strlen(format)) return UNRECOGNIZED;
-    int fields[7] = {0}, *field = fields;
-    for (const char *at = text.at; *format; at++, format++) {
-        if (*format == '0' && *at >= '0' && *at <= '9') *field = *field * 10 + *at - '0';
-        else if (*at == *format) field++;
-        else return UNRECOGNIZED;
-    }
-    static const int DAYS_BEFORE[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334, 365};
-    int year = fields[0], month = fields[1], day = fields[2];
-    if (year < 1 || month < 1 || month > 12 || fields[3] > 23 || fields[4] > 59 || fields[5] > 59) return UNRECOGNIZED;
-    if (day < 1 || day > DAYS_BEFORE[month] - DAYS_BEFORE[month - 1]) return UNRECOGNIZED;
-    // The last year whose February is over. 0001-01-01 is 719,162 days before the epoch.
-    int last = year - (month <= 2);
-    double days = (year - 1) * 365 + last / 4 - last / 100 + last / 400 + DAYS_BEFORE[month - 1] + day - 1 - 719162;
-    return JS_NewDate(ctx, (((days * 24 + fields[3]) * 60 + fields[4]) * 60 + fields[5]) * 1000 + fields[6]);
+    double time = JS_VALUE_GET_TAG(json) == JS_TAG_STRING ? granary_parse_date(granary_units(json)) : NAN;
+    return isnan(time) ? UNRECOGNIZED : JS_NewDate(ctx, time);
 }
 
 // Adds a member's place, which it consumes, to the pending exception.

@@ -83,7 +83,7 @@ static Bytes to_bytes(JSValue value) {
     return bytes;
 }
 
-// Consumes `json`, in which lone surrogates are escaped. Unlike `to_bytes` this does not copy ASCII, so a large state
+// Consumes `json`, in which lone surrogates are escaped. Unlike `to_bytes` this does not copy ASCII, so a large result
 // is in memory only once.
 static Bytes to_json(JSValue json) {
     Bytes bytes = {0};
@@ -132,7 +132,8 @@ static struct Result *run(int function, int count, JSValue *args) {
 }
 
 static void end_turn(void) {
-    if (!result.is_fault) JS_FreeCString(ctx, result.value.at);
+    if (!result.is_fault && result.value.at == granary_turn.state.at) free((void *)result.value.at);
+    else if (!result.is_fault) JS_FreeCString(ctx, result.value.at);
     result = (struct Result){0};
     granary_release(NULL);
     granary_turn = (struct Turn){0};
@@ -156,11 +157,22 @@ HANDLER(call, char *key, size_t key_length, char *id, size_t id_length, char *me
     return run(CALL, 2, values);
 }
 
-HANDLER(save, void) { return run(SAVE, 0, NULL); }
+HANDLER(save, void) {
+    run(SAVE, 0, NULL);
+    if (granary_turn.state.at) result.value = granary_turn.state;
+    return &result;
+}
 
 HANDLER(load, char *key, size_t key_length, char *id, size_t id_length, uint32_t version, char *state, size_t length) {
     begin_turn((Bytes){key, key_length}, (Bytes){id, id_length});
-    return run(LOAD, 2, (JSValue[]){JS_NewUint32(ctx, version), from_json(state, length)});
+    // The state of a grain that has never run.
+    if (length == 4 && !memcmp(state, "null", 4)) return &result;
+    granary_turn.state = (Bytes){state, length};
+    granary_expect_json(length);
+    run(LOAD, 1, (JSValue[]){JS_NewUint32(ctx, version)});
+    // Cycles that `migrate` has left out would otherwise stay in a small grain.
+    granary_collect();
+    return &result;
 }
 
 HANDLER(check, char *key, size_t key_length, char *id, size_t id_length) {

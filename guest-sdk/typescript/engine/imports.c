@@ -9,6 +9,8 @@
 #include "hooks.h"
 #include "internals.h"
 #include "json.h"
+#include "state.h"
+#include "types.h"
 #include "utf8.h"
 
 #define IMPORT(module, name) __attribute__((import_module("granary:grain/" module "@0.1.0"), import_name(name)))
@@ -307,14 +309,21 @@ NATIVE(kind_of) {
 
 NATIVE(field_initializer) { return granary_field_initializer(argv[0]); }
 
-NATIVE(private_fields) { return granary_private_fields(ctx, argv[0]); }
+NATIVE(save_state) { return granary_save_state(ctx, argv[0], argv[1]); }
 
-NATIVE(named_keys) { return granary_named_keys(ctx, argv[0]); }
+NATIVE(save_value) { return granary_save_value(ctx, argv[0], argv[1]); }
 
-NATIVE(set_private_field) {
-    granary_set_private_field(ctx, argv[0], integer(ctx, argv[1]), argv[2]);
-    return JS_UNDEFINED;
-}
+NATIVE(load_state) { return granary_load_state(ctx, argv[0], argv[1], argv[2]); }
+
+NATIVE(assign) { return granary_assign(ctx, argv[0], argv[1], argv[2], JS_UNDEFINED); }
+
+NATIVE(hide) { return granary_hide(ctx, argv[0], argv[1]) ? JS_UNDEFINED : JS_EXCEPTION; }
+
+NATIVE(find_instance) { return granary_find_instance(ctx, argv[0], argv[1], argv[2]); }
+
+NATIVE(define_types) { return granary_define_types(ctx, argv[0], argv[1], argv[2]), JS_UNDEFINED; }
+
+NATIVE(check_state) { return granary_check_state(ctx, argv[0], argv[1]); }
 
 // QuickJS pads the arguments to `length`.
 static const struct {
@@ -350,9 +359,14 @@ static const struct {
     {"runJobs", 0, run_jobs},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
-    {"privateFields", 1, private_fields},
-    {"namedKeys", 1, named_keys},
-    {"setPrivateField", 3, set_private_field},
+    {"saveState", 2, save_state},
+    {"saveValue", 2, save_value},
+    {"loadState", 3, load_state},
+    {"assign", 3, assign},
+    {"hide", 2, hide},
+    {"findInstance", 3, find_instance},
+    {"defineTypes", 3, define_types},
+    {"checkState", 2, check_state},
 };
 
 // Frees the buffers of each call, so that a turn with many calls does not accumulate them.

@@ -1,4 +1,5 @@
-// QuickJS with the changes of patches.mjs, and the functions of internals.h. Compiling this file takes about a minute.
+// QuickJS with the changes of patches.mjs, and the functions of internals.h and objects.h.
+// Compiling this file takes about a minute.
 
 // Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
 // grain's allocations together. The macro has no other effect.
@@ -170,38 +171,4 @@ static bool is_private_field(JSRuntime *rt, JSAtom atom) {
     return is_private && name->len > 0 && string_get(name, 0) == '#';
 }
 
-JSValue granary_private_fields(JSContext *ctx, JSValueConst value) {
-    JSValue fields = JS_NewArray(ctx);
-    if (!JS_IsObject(value)) return fields;
-    JSObject *object = JS_VALUE_GET_OBJ(value);
-    for (uint32_t i = 0, length = 0; i < object->shape->prop_count; i++) {
-        JSAtom atom = get_shape_prop(object->shape)[i].atom;
-        if (!is_private_field(ctx->rt, atom)) continue;
-        JS_DefinePropertyValueUint32(ctx, fields, length++, JS_AtomToString(ctx, atom), JS_PROP_C_W_E);
-        JS_DefinePropertyValueUint32(ctx, fields, length++, js_dup(object->prop[i].u.value), JS_PROP_C_W_E);
-    }
-    return fields;
-}
-
-JSValue granary_named_keys(JSContext *ctx, JSValueConst value) {
-    JSValue keys = JS_NewArray(ctx);
-    if (!JS_IsObject(value)) return keys;
-    JSShape *shape = JS_VALUE_GET_OBJ(value)->shape;
-    for (uint32_t i = 0, length = 0; i < shape->prop_count; i++) {
-        JSAtom atom = get_shape_prop(shape)[i].atom;
-        if (atom == JS_ATOM_NULL || __JS_AtomIsTaggedInt(atom)) continue;
-        if (JS_AtomGetKind(ctx, atom) == JS_ATOM_KIND_PRIVATE) continue;
-        JS_DefinePropertyValueUint32(ctx, keys, length++, JS_AtomToValue(ctx, atom), JS_PROP_C_W_E);
-    }
-    return keys;
-}
-
-void granary_set_private_field(JSContext *ctx, JSValueConst target, uint32_t position, JSValueConst value) {
-    if (!JS_IsObject(target)) return;
-    JSObject *object = JS_VALUE_GET_OBJ(target);
-    for (uint32_t i = 0; i < object->shape->prop_count; i++) {
-        if (is_private_field(ctx->rt, get_shape_prop(object->shape)[i].atom) && position-- == 0) {
-            return set_value(ctx, &object->prop[i].u.value, js_dup(value));
-        }
-    }
-}
+#include "objects.c"

@@ -46,12 +46,3 @@ JSValue granary_parse_bigint(JSContext *ctx, const char *digits);
 
 // The function that initializes the fields which a class declares, or `undefined`.
 JSValue granary_field_initializer(JSValueConst constructor);
-
-// An object's `#private` fields, as an array of alternating names and values.
-JSValue granary_private_fields(JSContext *ctx, JSValueConst object);
-
-// An object's own keys without the indexes of an array or a typed array, of which there may be millions.
-JSValue granary_named_keys(JSContext *ctx, JSValueConst object);
-
-// Sets the private field at this position among those of `granary_private_fields`.
-void granary_set_private_field(JSContext *ctx, JSValueConst object, uint32_t position, JSValueConst value);

@@ -68,6 +68,13 @@ JSValue granary_parse_exactly(JSContext *ctx, JSValueConst text) {
     return value;
 }
 
+JSValue granary_exact_number(JSContext *ctx, const uint8_t *start, const uint8_t *end) {
+    is_exact = true;
+    JSValue value = granary_json_number(ctx, start, end);
+    is_exact = false;
+    return value;
+}
+
 void *granary_instance_replacer;
 
 JSValue granary_stringify_instances(JSContext *ctx, JSValueConst value, JSValueConst replacer) {

@@ -40,12 +40,11 @@ export function serializable<T extends object, Saved>(type: Class<T>, name: stri
 
 /** Names the classes of the project's files. Those that share a name are told apart by their files. */
 export function nameClasses(
-  declared: [file: string, name: string, type: Class | false][],
+  declared: [file: string, name: string, type: Class][],
   fields: Record<string, string[]>,
 ): void {
   for (const [file, name, type] of declared) {
-    if (!type) continue;
-    const isUnique = !classByName.has(name) && declared.filter((other) => other[1] === name && other[2]).length === 1;
+    const isUnique = !classByName.has(name) && declared.filter((other) => other[1] === name).length === 1;
     const names = isUnique ? [`${file}:${name}`, name] : [`${file}:${name}`];
     const named = { name: isUnique ? name : `${file}:${name}`, type };
     for (const alias of names) classByName.set(alias, named);
@@ -57,5 +56,15 @@ export function nameClasses(
 
 /** A class's name in its source. */
 export function className(type: Class): string {
-  return classByPrototype.get(type.prototype)?.name.replace(/^.*:/, '') ?? type.name;
+  return classByPrototype.get(type.prototype)?.name.replace(/^.*:/, '') ?? stubOf(type)?.[1] ?? type.name;
+}
+
+/** What build/isolation.ts leaves of a grain type in the modules of the script's other types. */
+export function stubOf(type: Class): [typeName: string, className: string] | undefined {
+  return Reflect.get(type, '__granaryStub');
+}
+
+/** Bundlers rename a class `A` to `_A`, `A2` or `A$1`. */
+export function stem(name: string): string {
+  return name.replace(/^_+|[_$]?\d+$/g, '');
 }

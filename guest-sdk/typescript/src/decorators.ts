@@ -1,6 +1,6 @@
 // Decorators record a type's options. They change neither classes nor methods.
 
-import { type Class, className } from './classes.ts';
+import { type Class, className, stubOf } from './classes.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: the fields of an older revision have no declared types
 export type SavedFields = Record<string, any>;
@@ -46,6 +46,7 @@ export interface MethodOptions {
   visibility?: 'internal';
   users?: UserRule;
   presence?: 'join' | 'leave';
+  formerly?: string[];
   isCallback?: boolean;
 }
 
@@ -69,15 +70,20 @@ export function grain(given: GrainOptions<object> | Class): unknown {
 /** The name of a grain type. */
 export function typeName(type: Class | string): string {
   if (typeof type === 'string') return type;
-  const words = () => className(type).replace(/([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])/g, '$1$3-$2$4');
-  return grainOptions.get(type)?.name ?? words().toLowerCase();
+  return stubOf(type)?.[0] ?? grainOptions.get(type)?.name ?? defaultTypeName(className(type));
+}
+
+export function defaultTypeName(name: string): string {
+  return name.replace(/([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])/g, '$1$3-$2$4').toLowerCase();
 }
 
 function setting(options: MethodOptions): Decorator {
   return (target, name, descriptor) => {
     const method: unknown = typeof name === 'string' ? descriptor?.value : target;
     if (typeof method !== 'function') throw new TypeError(`cannot decorate \`${String(name)}\`: it is not a method`);
-    methodOptions.set(method, { ...methodOptions.get(method), ...options });
+    const earlier = methodOptions.get(method);
+    const names = [...(options.formerly ?? []), ...(earlier?.formerly ?? [])];
+    methodOptions.set(method, { ...earlier, ...options, ...(names.length > 0 ? { formerly: names } : {}) });
   };
 }
 
@@ -93,6 +99,11 @@ export const read = optional<{ staleMs: number }>(({ staleMs }) => ({ kind: 'rea
 
 /** Opens the method to end users: to all, or to those who meet a rule. */
 export const users = optional<UserRule>((rule) => ({ users: rule }));
+
+/** The names that the method had before. Calls, messages, schedules and callbacks that use one still reach it. */
+export function formerly(name: string, ...others: string[]): Decorator {
+  return setting({ formerly: [name, ...others] });
+}
 
 /** Only grains and schedules may call the method. */
 export const internal = setting({ visibility: 'internal' });

@@ -5,6 +5,7 @@ export { type Caller, type Client, ctx, type Schedule, type Timing, type User } 
 export {
   type Action,
   callback,
+  formerly,
   type GrainOptions,
   grain,
   internal,

@@ -1,6 +1,8 @@
 // Recognizes the instances that a package constructs. No code of the script sees their classes, so they are compared
 // with the packages' type declarations.
 
+import { stem } from './classes.ts';
+
 /** A declared class, with its inherited members. `required` and `optional` are its public fields. */
 export type Declared = [name: string, methods: string[], required: string[], optional: string[], hidden: string[]];
 
@@ -73,11 +75,6 @@ function findCandidates(classes: Declared[], object: object, prototype: object):
   };
   candidatesByPrototype.set(prototype, found);
   return found;
-}
-
-/** Bundlers rename a class `A` to `_A`, `A2` or `A$1`. */
-function stem(name: string): string {
-  return name.replace(/^_+|[_$]?\d+$/g, '');
 }
 
 function hasHalf(object: object, members: string[]): boolean {

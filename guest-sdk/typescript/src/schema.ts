@@ -39,6 +39,8 @@ export interface Signatures {
     error: Schema | null;
   }[];
   topics: { name: string; event: Schema }[];
+  /** For the test host only: see src/testing/lines.ts. */
+  firstLines?: Record<string, number>;
 }
 
 /** Thrown for a value that does not fit. Not an `Error`, whose stack trace a union would pay for at every attempt. */
@@ -142,7 +144,7 @@ function scalar(schema: Schema): Decoder {
 }
 
 /** `Date` itself would read a time without an offset as local, and February 30 as a day in March. */
-function isDateTime(text: string): boolean {
+export function isDateTime(text: string): boolean {
   if (!DATE_TIME.test(text) || Number.isNaN(Date.parse(text.toUpperCase()))) return false;
   return new Date(text.slice(0, 10)).getUTCDate() === Number(text.slice(8, 10));
 }

@@ -9,6 +9,16 @@ import { fileURLToPath } from 'node:url';
 /** For a Lehmer generator, whose state is below 2^31 - 1 and not zero. */
 export const SEED = Number(BigInt(process.env.GRANARY_SEED ?? 1) % 2147483646n) + 1;
 
+/** Random choices that depend only on the seed. */
+export function seeded(): { below(limit: number): number; pick<T>(choices: readonly T[]): T } {
+  let state = SEED;
+  const below = (limit: number) => {
+    state = (state * 48271) % 2147483647;
+    return state % limit;
+  };
+  return { below, pick: <T>(choices: readonly T[]) => choices[below(choices.length)] as T };
+}
+
 const SDK = fileURLToPath(new URL('..', import.meta.url));
 const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), 'granary-sdk-')));
 process.on('exit', () => fs.rmSync(root, { recursive: true }));
@@ -26,7 +36,10 @@ export function buildWithOutput(
   fs.symlinkSync(path.join(SDK, 'node_modules'), path.join(cwd, 'node_modules'));
   fs.mkdirSync(path.join(cwd, '.granary'));
   fs.symlinkSync(SDK, path.join(cwd, '.granary/sdk'));
-  for (const [name, content] of Object.entries(files)) fs.writeFileSync(path.join(cwd, name), content);
+  for (const [name, content] of Object.entries(files)) {
+    fs.mkdirSync(path.dirname(path.join(cwd, name)), { recursive: true });
+    fs.writeFileSync(path.join(cwd, name), content);
+  }
   const args = [path.join(SDK, 'build.mjs'), ...Object.keys(files).slice(0, 1)];
   const env = { ...process.env, GRANARY_EDITION: edition };
   const { status, stderr } = spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' });

@@ -1,6 +1,6 @@
 // Combines what the build derived from a class's types with what its decorators recorded.
 
-import type { Class } from '../classes.ts';
+import { type Class, className } from '../classes.ts';
 import { grainOptions, methodOptions, typeName } from '../decorators.ts';
 import { project } from '../edition.ts';
 import { FetchResult } from '../fetch.ts';
@@ -8,6 +8,8 @@ import { type Decoder, hasBigint, isPlain, type Signatures } from '../schema.ts'
 import { Topic } from '../topic.ts';
 import { nativeDecoder } from './decoders.ts';
 import { host } from './host.ts';
+
+const METHOD_NAME = /^[\w.-]+$/;
 
 /** A method with everything that a call needs, prepared once. */
 export interface Method {
@@ -48,6 +50,7 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
     topic.name = name;
     return [{ name, event, users: topic.users }];
   });
+  checkFormerNames(type, methods);
   const description = {
     name: typeName(type),
     doc,
@@ -65,4 +68,19 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
     retry_for: options.retryFor,
   };
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
+}
+
+function checkFormerNames(type: Class, methods: Signatures['methods']): void {
+  const owners = new Map<string, string>();
+  for (const { name } of methods) {
+    for (const former of methodOptions.get(type.prototype[name])?.formerly ?? []) {
+      const refuse = (why: string) => {
+        throw new TypeError(`\`${className(type)}.${name}\` cannot have the former name \`${former}\`: ${why}`);
+      };
+      if (typeof former !== 'string' || !METHOD_NAME.test(former)) refuse('use letters, digits, `_`, `-` and `.`');
+      if (methods.some((method) => method.name === former)) refuse('a method still has that name');
+      if (owners.has(former)) refuse(`\`${owners.get(former)}\` already claims it`);
+      owners.set(former, name);
+    }
+  }
 }

@@ -8,27 +8,37 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import { hideFields } from '../private.ts';
 import { declarePackageClasses } from '../private-packages.ts';
-import { Mismatch, type Signatures } from '../schema.ts';
+import { Mismatch, type Schema, type Signatures } from '../schema.ts';
+import type { StateTypes } from '../state-types.ts';
 import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
 import { drain, parameterNames, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { describe, type Method, prepareMethods } from './description.ts';
 import { host } from './host.ts';
-import { loadState, Refusal } from './load.ts';
-import { saveState } from './save.ts';
+import { loadState } from './load.ts';
+import { Refusal } from './reader.ts';
+import { saveHooks } from './save.ts';
 import { describeError, translateStacks } from './stack.ts';
+import { defineTypes } from './types.ts';
 
 export interface Setup {
   edition: number;
-  /** All grain types of the script, and the index of this module's. */
-  grains: Signatures[];
-  selected: number;
+  /** This module's type. */
+  grain: Signatures;
+  state: StateTypes;
+  /** The script's types, with the methods that this module may call. */
+  callees: Callee[];
   sources: string[];
   /** The declared fields of the project's classes, by `FILE:NAME`. */
   classFields: Record<string, string[]>;
   packageClasses?: string;
 }
+
+/** A type that the bundle exports, or one of which it has only a stub. */
+export type Callee = ({ exported: string } | { name: string }) & {
+  methods: { name: string; params: string[]; result: Schema }[];
+};
 
 type Grain = Record<string, (...args: unknown[]) => unknown>;
 type Fault = [kind: number, message: string, error?: string, status?: number, code?: string];
@@ -60,25 +70,22 @@ export function prepare(): void {
 
 /** Runs after it. */
 export function start(exported: Record<string, Class>): void {
-  const { grains, selected, classFields }: Setup = JSON.parse(host.setup);
+  const { grain, state, callees, classFields }: Setup = JSON.parse(host.setup);
   nameClasses(host.classes.splice(0), classFields);
+  defineTypes(state);
   host.setup = '';
-  let description = '';
-  grains.forEach((signatures, index) => {
-    const found = exported[signatures.exported] as Class;
-    for (const { name, params, result } of signatures.methods) {
-      const [method, names] = [`${typeName(found)}/${name}`, params.map((param) => param.name)];
-      resultDecoders.set(method, nativeDecoder(result));
-      parameterNames.set(method, names);
+  for (const callee of callees) {
+    const owner = 'name' in callee ? callee.name : typeName(exported[callee.exported] as Class);
+    for (const { name, params, result } of callee.methods) {
+      resultDecoders.set(`${owner}/${name}`, nativeDecoder(result));
+      parameterNames.set(`${owner}/${name}`, params);
     }
-    if (index !== selected) return;
-    type = found as typeof type;
-    running.type = found;
-    options = grainOptions.get(type) ?? {};
-    fields = signatures.fields;
-    methods = prepareMethods(type, signatures);
-    description = describe(type, signatures);
-  });
+  }
+  type = running.type = exported[grain.exported] as typeof type;
+  options = grainOptions.get(type) ?? {};
+  fields = grain.fields;
+  methods = prepareMethods(type, grain);
+  const description = describe(type, grain);
   drain();
   host.handler = [() => description, call, save, load, check, trackRejection];
 }
@@ -202,14 +209,13 @@ function transfer(step: () => string | undefined): string | undefined | Fault {
 }
 
 function save(): string | undefined | Fault {
-  return transfer(() => (instance ? saveState(instance) : 'null'));
+  return transfer(() => (instance ? void host.saveState(instance, saveHooks) : 'null'));
 }
 
-function load(version: number, json: string): string | undefined | Fault {
+function load(version: number): string | undefined | Fault {
   return transfer(() => {
-    if (json === 'null') return undefined;
     instance = new type();
-    dropped = loadState(instance, json, { ...options, fields, from: version });
+    dropped = loadState(instance, { ...options, fields, from: version });
     finish();
     return undefined;
   });

@@ -3,6 +3,12 @@
 import type { Class } from '../classes.ts';
 import type { hideFields } from '../private.ts';
 import type { Decoder } from '../schema.ts';
+import type { Shape, StateType } from '../state-types.ts';
+import type { Converter } from './conversions.ts';
+import type { Drops } from './drops.ts';
+import type { Step } from './paths.ts';
+import type { Reader } from './reader.ts';
+import type { saveHooks } from './save.ts';
 
 export type Failure = [code: string, message: string, error?: string];
 
@@ -27,6 +33,15 @@ export type PlanKind =
   | 'by_type'
   // The values are a key, and then its literal for each part.
   | 'by_tag';
+
+type Loaded = [
+  fields: object,
+  hidden: unknown,
+  dropped: Set<string>,
+  hasUncarried: boolean,
+  hasBigintTags: boolean,
+  hasSharedObjects: boolean,
+];
 
 interface Host {
   /** Takes the type, key, method and arguments of each call, in one array. */
@@ -73,17 +88,31 @@ interface Host {
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;
-  /** Alternating names and values. */
-  privateFields(object: object): unknown[];
-  /** The own keys that are not indexes. */
-  namedKeys(object: object): (string | symbol)[];
-  setPrivateField(object: object, position: number, value: unknown): void;
+
+  /** Makes the state of a grain the result of this turn. */
+  saveState(root: object, hooks: typeof saveHooks): void;
+  /** The members `$saved` and `$objects` for the result of a codec. */
+  saveValue(value: unknown, hooks: typeof saveHooks): string;
+  /** Reads the state that this turn has received, unless that is not an object. `root` is the target of references. */
+  loadState(root: object, drops: Drops | undefined, hooks: Reader): Loaded | undefined;
+  /**
+   * Copies the properties of a plain object to an instance, where `name` and `#name` stand for each other. Returns the
+   * name of one that holds a value and has no place: a private field, or with `declared` any that is not its key.
+   */
+  assign(instance: object, fields: object, declared?: object): string | undefined;
+  /** Makes the properties that an array names not enumerable. */
+  hide(object: object, names: unknown): void;
+  /** The nearest object with this prototype. With `names`, it must have a value in a field that is a key of that. */
+  findInstance(root: object, prototype: object, names?: object): [Step[], object, field?: string] | undefined;
+  defineTypes(types: StateType[], shapes: Shape[], classes: number[]): void;
+  /** Converts what it can, and returns the first value that does not have its type. */
+  checkState(root: object, hooks: Converter): [Step[], value: unknown, type: number] | undefined;
 
   /** From the build: JSON for handler.ts, and the table of stack.ts. */
   setup: string;
   positions: ArrayBuffer;
   /** The classes of the project's files, which code appended by build/bundle.ts lists here. */
-  classes: [file: string, name: string, type: Class | false][];
+  classes: [file: string, name: string, type: Class][];
   /** For the code that build/private.ts adds. */
   hideFields: typeof hideFields;
   /** For engine/exports.c. Unset while top-level code runs. */

@@ -22,7 +22,10 @@ function locate(line: number, column: number): string | undefined {
   }
   const row = low > 0 && at(low - 1, 0) === line ? low - 1 : low;
   const file = at(row, 0) === line ? sources[at(row, 2)] : undefined;
-  return file ? `${file}:${(at(row, 3) >>> 10) + 1}:${(at(row, 3) & 1023) + 1}` : undefined;
+  if (!file) return undefined;
+  const sourceLine = at(row, 3) >>> 10;
+  // build/positions.ts ends a name with a plus if its lines count from a declaration.
+  return `${file}${file.endsWith('+') ? sourceLine : `:${sourceLine + 1}`}:${(at(row, 3) & 1023) + 1}`;
 }
 
 /** Omits the frames of the SDK, whose files have no names, and of built-in functions. */

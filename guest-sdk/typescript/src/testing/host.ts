@@ -69,8 +69,9 @@ export class TestHost {
     const caller: Caller = identity
       ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
       : { kind: 'service', name: null };
-    return forwarding(async (method, values) => {
+    return forwarding(async (given, values) => {
       const { revision, type: name } = this.#find(type, key);
+      const method = this.#world.method({ type: name, method: given })?.name ?? given;
       const signature = revision.signatures.methods.find((other) => other.name === method);
       const names = () => signature?.params.map((param) => param.name);
       const args = writeArguments(values, method, revision.description.edition ?? 1, names);
@@ -189,13 +190,12 @@ export class TestHost {
 
   /** Replaces a grain's state by one that a revision with this state version saved. Throws if the upgrade fails. */
   load(type: GrainType, key: string, state: string | object, version?: number): void {
-    const grain = this.#find(type, key);
-    const revision = this.#world.revisions.get(grain.type) as Revision;
-    const instance = this.#world.instantiate(revision.module);
-    const json = typeof state === 'string' ? state : stringify(state);
-    succeeded(instance.handle('load', key, 'test', version ?? revision.description.version, json));
-    succeeded(instance.handle('check', key, 'test'));
-    Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
+    this.#load(this.#find(type, key), 'test', state, version);
+  }
+
+  /** Like `load`, but as `granary import` does it: in edition 1 too, values in their JSON form are converted. */
+  import(type: GrainType, key: string, state: string | object, version?: number): void {
+    this.#load(this.#find(type, key), 'import', state, version);
   }
 
   /** Deploys the modules of a directory and upgrades their grains. Throws if one fails. */
@@ -218,12 +218,24 @@ export class TestHost {
     return this.#world.grain(typeName(type as GrainType), requireString(key, "a grain's key"));
   }
 
+  #load(grain: Grain, requestId: string, state: string | object, version: number | undefined): void {
+    const revision = this.#world.revisions.get(grain.type) as Revision;
+    const instance = this.#world.instantiate(revision.module);
+    const json = typeof state === 'string' ? state : stringify(state);
+    succeeded(instance.handle('load', grain.key, requestId, version ?? revision.description.version, json));
+    succeeded(instance.handle('check', grain.key, requestId));
+    Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
+  }
+
   #call(call: Call, caller: Caller, idempotencyKey: string | undefined): string | Failure {
     if (idempotencyKey === undefined || this.#world.method(call)?.kind !== 'write')
       return this.#world.run(call, caller);
     const scope = stringify([call.type, call.key, caller.kind === 'user' && caller.subject, idempotencyKey]);
     const { call: earlier, record } = this.#keyed.get(scope) ?? { call, record: new CallRecord(false) };
-    if (record.stored !== undefined && (earlier.method !== call.method || earlier.args !== call.args)) {
+    if (
+      record.stored !== undefined &&
+      (this.#world.method(earlier)?.name !== call.method || earlier.args !== call.args)
+    ) {
       const message = 'the idempotency key was already used with a different method or arguments';
       return { code: 'idempotency_mismatch', message };
     }

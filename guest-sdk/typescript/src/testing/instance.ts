@@ -22,6 +22,7 @@ export interface Description {
   durability: string;
   methods: {
     name: string;
+    formerly?: string[];
     kind: string;
     visibility?: string;
     presence?: string;

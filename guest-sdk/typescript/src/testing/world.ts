@@ -9,6 +9,7 @@ import { Deliveries, type Delivery } from './deliveries.ts';
 import { CRASHED, Crash, type InjectedFault, REPLY_LOST, refusal, TRAPPED } from './faults.ts';
 import { answerImport } from './imports.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
+import { withAbsoluteLines } from './lines.ts';
 import { type Link, Loops } from './loops.ts';
 
 /** The kinds of fault after which the method has run: `guest-error` and `call-failed`. */
@@ -120,8 +121,10 @@ export class World {
     return grain;
   }
 
+  /** The method with this current or former name. */
   method({ type, method }: Pick<Call, 'type' | 'method'>): Description['methods'][0] | undefined {
-    return this.revisions.get(type)?.description.methods.find(({ name }) => name === method);
+    const methods = this.revisions.get(type)?.description.methods;
+    return methods?.find(({ name, formerly }) => name === method || formerly?.includes(method));
   }
 
   /** Why a call cannot run, if it names no type, key or method. */
@@ -136,7 +139,7 @@ export class World {
     const instance = new Instance(module, {
       now: () => this.now,
       random: randomBytes,
-      log: (_, message) => this.logs.push(message),
+      log: (_, message) => this.logs.push(withAbsoluteLines(message, grain?.revision.signatures.firstLines)),
       imported: (name, args, instance) => answerImport(name, args, instance, this, grain?.turn),
     });
     if (memory) instance.restore(memory);
@@ -179,7 +182,8 @@ export class World {
     const grain = this.grain(call.type, call.key);
     if (grain.turn) return { code: 'deadlock', message: `deadlock: ${call.type}/${call.key} waits for its caller` };
     const { module, description } = grain.revision;
-    const mayCommit = this.method(call)?.kind === 'write';
+    const { name = call.method, kind } = this.method(call) ?? {};
+    const mayCommit = kind === 'write';
     const isWrite = mayCommit && !description.stateless;
     const attempt = record && new Attempt(record, record.isBackground && mayCommit && (description.edition ?? 1) > 1);
     const turn = {
@@ -196,7 +200,7 @@ export class World {
     grain.turn = turn;
     try {
       const failed = isWrite && !grain.memory && attempt?.isStrict ? activate(instance, call.key, attempt) : undefined;
-      const result = failed ?? instance.handle('call', call.key, 'test', call.method, call.args);
+      const result = failed ?? instance.handle('call', call.key, 'test', name, call.args);
       if (fault === 'trap') throw new Trap(TRAPPED);
       if (typeof fault === 'object') throw new Crash();
       const hasRun = typeof result === 'string' || AFTER_METHOD.includes(result.kind);
@@ -213,7 +217,7 @@ export class World {
         return CRASHED;
       }
       if (!(error instanceof Trap)) throw error;
-      const failure = { code: 'trap', message: error.message };
+      const failure = { code: 'trap', message: withAbsoluteLines(error.message, grain.revision.signatures.firstLines) };
       return attempt?.afterTrap(failure) ?? failure;
     } finally {
       grain.turn = undefined;

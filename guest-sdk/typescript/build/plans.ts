@@ -1,0 +1,78 @@
+// Decides what goes into the module of each grain type. Nothing that is specific to another type may get in needlessly.
+
+import fs from 'node:fs';
+import type { Callee, Setup } from '../src/runtime/handler.ts';
+import type { Schema, Signatures } from '../src/schema.ts';
+import type { Selection } from './bundle.ts';
+import { classKey, type GrainClass, topLevelClasses } from './classes.ts';
+import { anchorsOf, type Isolated, Isolation } from './isolation.ts';
+import { symbolOfClass } from './private-packages.ts';
+import type { Declarations } from './signatures.ts';
+import { applyEdits } from './sources.ts';
+import { StateReader } from './state.ts';
+import { findSerializable, findUncarried } from './uncarried.ts';
+
+export interface ModulePlan {
+  setup: Omit<Setup, 'sources'>;
+  selection: Selection;
+  warnings: string[];
+}
+
+export function planModules(declarations: Declarations, edition: number): ModulePlan[] {
+  const { program, origins, files, grains, hidden } = declarations;
+  const { checker } = origins;
+  const { strict = true, strictPropertyInitialization = strict, checkJs = false } = program.getCompilerOptions();
+  const strictness = { initializesFields: strictPropertyInitialization, checksJs: checkJs };
+  const isolation = new Isolation(origins, files, [...grains.keys()]);
+  const serializable = findSerializable(origins, files);
+  const classes = files
+    .flatMap(topLevelClasses)
+    .flatMap(([, node]) => symbolOfClass(checker, node) ?? [])
+    .filter((symbol) => !isolation.grains.some((grain) => grain.symbol === symbol))
+    .map((symbol) => checker.getDeclaredTypeOfSymbol(symbol));
+  return [...grains].map(([grain, signatures]) => {
+    const reader = new StateReader(origins, strictness);
+    const state = reader.read(checker.getDeclaredTypeOfSymbol(grain.symbol), classes);
+    const isolated = isolation.isolate(grain, ({ symbol }) =>
+      [...reader.sources.values()].some((source) => source.symbol === symbol),
+    );
+    const callees = [...grains].flatMap(([other, { methods }]) => calleeOf(other, methods, other === grain, isolated));
+    const stubs = [...isolated.stubs.keys()].map(({ node }) => classKey(node));
+    const classFields = Object.fromEntries(
+      Object.entries(declarations.classFields).filter(([key]) => !stubs.includes(key)),
+    );
+    const edited = files.flatMap((file): [string, string][] => {
+      const edits = [...(isolated.edits.get(file) ?? []), ...(hidden?.edits.get(file) ?? [])];
+      return edits.length > 0 ? [[fs.realpathSync(file.fileName), applyEdits(file.text, edits)]] : [];
+    });
+    return {
+      setup: { edition, grain: signatures, state, callees, classFields, packageClasses: hidden?.packageClasses },
+      selection: {
+        exports: callees.flatMap((callee) => ('exported' in callee ? callee.exported : [])),
+        replaced: new Map(edited),
+        // A program of edition 1 may read the lines of its stack traces.
+        anchors: edition > 1 ? anchorsOf(isolated) : undefined,
+      },
+      warnings: findUncarried(grain, reader, serializable),
+    };
+  });
+}
+
+function calleeOf(grain: GrainClass, all: Signatures['methods'], isOwn: boolean, isolated: Isolated): Callee[] {
+  const methods = all
+    .filter(({ name }) => isOwn || isolated.mayCall(name))
+    .map(({ name, params, result }) => ({
+      name,
+      params: params.map((param) => param.name),
+      result: withoutDocs(result),
+    }));
+  const name = isolated.stubs.get(grain);
+  if (name === undefined) return [{ exported: grain.exported, methods }];
+  return methods.length > 0 ? [{ name, methods }] : [];
+}
+
+/** A property with one of these names has a schema as its value. */
+function withoutDocs(schema: Schema): Schema {
+  const isDoc = (key: string, value: unknown) => ['title', 'description'].includes(key) && typeof value === 'string';
+  return JSON.parse(JSON.stringify(schema, (key, value) => (isDoc(key, value) ? undefined : value)));
+}

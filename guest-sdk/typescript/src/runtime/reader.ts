@@ -1,0 +1,122 @@
+// The values of docs/reference/states.md that engine/load.c leaves to the interpreter.
+
+import { type Class, classByName, serializable, stem, Uncarried } from '../classes.ts';
+import { CallError, EffectError, GrainError } from '../errors.ts';
+import { FetchResult } from '../fetch.ts';
+import { fromBase64 } from '../json.ts';
+import { define, initializersOf, instantiate, TYPED_ARRAY } from './fields.ts';
+
+/** The state cannot be loaded without a loss. */
+export class Refusal {
+  constructor(readonly message: string) {}
+}
+
+/** The tags of an object, with their values read. */
+type Tags = Record<string, unknown>;
+
+for (const type of [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError]) {
+  serializable(type as Class, type.name);
+}
+// With a prefix, since the project's own classes may have been saved under these names.
+for (const [name, type] of Object.entries({ CallError, EffectError, FetchResult, GrainError })) {
+  serializable(type as Class, `granary:${name}`);
+}
+
+/** The bundler's name for the class of an instance that was saved with the reason for not carrying it. */
+export function unregisteredClass(reason: string): string | undefined {
+  const [start, end] = ['an instance of ', ', which is not `serializable`'];
+  return reason.startsWith(start) && reason.endsWith(end) ? reason.slice(start.length, -end.length) : undefined;
+}
+
+export class Reader {
+  readonly uncarried = Uncarried.prototype;
+  /** By `$class`, the fields with a value that instances were saved with, but did not get from their class. */
+  readonly added = new Map<string, Record<string, true>>();
+  /** The uncarried instances of which the fields are not all that was saved. */
+  readonly partial = new Set<Uncarried>();
+  /** The SDK's errors that older modules saved as unsupported, with their stack traces. */
+  #errors: [Error, unknown][] = [];
+
+  refuse(problem: string, offset: number): never {
+    throw new Refusal(`the state has ${problem} at byte ${offset}`);
+  }
+
+  /** Asked once for each name. */
+  classNamed(name: string): [prototype: object, initializers: (() => void)[], added: object] | null {
+    const type = classByName.get(name)?.type;
+    if (!type) return null;
+    const added = {};
+    this.added.set(name, added);
+    return [type.prototype, initializersOf(type), added];
+  }
+
+  markRemoved(instance: object, field: string, type: string): void {
+    define(instance, field, new Uncarried(`a private field that ${type} no longer has`));
+  }
+
+  /** A scalar, or an object without its members. `isWhole` is false if a tag holds something uncarried. */
+  create(tags: Tags, isWhole: boolean): unknown {
+    if ('$number' in tags) return Number(tags.$number);
+    if ('$bigint' in tags) return BigInt(tags.$bigint as string);
+    if ('$string' in tags) return JSON.parse(tags.$string as string);
+    if ('$unsupported' in tags) return this.#createUnsupported(tags);
+    if (tags.$class === undefined) return createBuiltin(tags);
+    if (tags.$class === null) return Object.setPrototypeOf(createBuiltin(tags), null);
+    const named = classByName.get(tags.$class as string);
+    const instance = `an instance of ${tags.$class}`;
+    if (!named) return new Uncarried(`${instance}, a name that no class or more than one has now`);
+    if ('$saved' in tags) {
+      if (!isWhole) return new Uncarried(`${instance}, whose codec saved a value that cannot be carried`);
+      return named.codec?.load(tags.$saved) ?? new Uncarried(`${instance}, which has no codec any more`);
+    }
+    const object = createBuiltin(tags);
+    if (object instanceof Uncarried) return object;
+    try {
+      return instantiate(object, named.type);
+    } catch (error) {
+      return new Uncarried(`${instance}, whose field initializers threw ${error}`);
+    }
+  }
+
+  /** The getter `stack` of an older module's `CallError` was saved as unsupported too. */
+  finish(): void {
+    for (const [error, stack] of this.#errors) define(error, 'stack', stack, false);
+  }
+
+  #createUnsupported(tags: Tags): object {
+    const reason = `${tags.$unsupported}`;
+    const own = classByName.get(`granary:${stem(unregisteredClass(reason) ?? '')}`)?.type;
+    if (own && own.prototype instanceof Error === '$error' in tags) {
+      const object = instantiate(createBuiltin(tags), own);
+      if (object instanceof Error) this.#errors.push([object, tags.$error]);
+      return object;
+    }
+    const uncarried = new Uncarried(reason);
+    if (Object.keys(tags).length > 1) this.partial.add(uncarried);
+    return uncarried;
+  }
+}
+
+function createBuiltin(tags: Tags): object {
+  if (tags.$map) return new Map();
+  if (tags.$set) return new Set();
+  if (tags.$array !== undefined) return new Array(tags.$array as number);
+  if (tags.$date !== undefined) return new Date((tags.$date as string | null) ?? Number.NaN);
+  if (tags.$regexp) return new RegExp(...(tags.$regexp as [string, string]));
+  if (tags.$error !== undefined) {
+    const error = new Error();
+    define(error, 'stack', tags.$error, false);
+    return error;
+  }
+  if (tags.$bytes !== undefined) {
+    const bytes = fromBase64(tags.$bytes as string);
+    const buffer = new ArrayBuffer(bytes.length, { maxByteLength: tags.$capacity as number | undefined });
+    new Uint8Array(buffer).set(bytes);
+    return buffer;
+  }
+  if (!tags.$view) return {};
+  const [kind, offset, length] = tags.$view as [string, number, number];
+  const buffer = tags.$buffer;
+  if (!TYPED_ARRAY.test(kind) || !(buffer instanceof ArrayBuffer)) return new Uncarried(`a ${kind} without a buffer`);
+  return new (Reflect.get(globalThis, kind))(buffer, offset, length);
+}
