@@ -350,7 +350,13 @@ pub trait Storage: Send + Sync {
 
     /// Makes a type's next revision durable and current, both or neither. The module's bytes must be stored. Returns
     /// when the revision is on the disk.
-    fn put_revision(&self, record: &ModuleRecord) -> Result<(), StorageError>;
+    fn put_revision(&self, record: &ModuleRecord) -> Result<(), StorageError> {
+        self.put_revisions(std::slice::from_ref(record))
+    }
+
+    /// Like [`Storage::put_revision`] for several revisions, which a crash leaves all or none of. Of one type's, the last
+    /// becomes current. Revisions that are stored already need no free space, so that a rollback works on a full disk.
+    fn put_revisions(&self, records: &[ModuleRecord]) -> Result<(), StorageError>;
 
     /// Makes one of a type's revisions the current one, durably on return.
     fn switch(&self, kind: &GrainType, revision: Revision) -> Result<(), StorageError>;

@@ -260,19 +260,24 @@ impl Storage for MemoryStorage {
         Ok(self.shared.lock().modules.get(module).cloned())
     }
 
-    fn put_revision(&self, record: &ModuleRecord) -> Result<(), StorageError> {
+    fn put_revisions(&self, records: &[ModuleRecord]) -> Result<(), StorageError> {
         let mut state = self.shared.lock();
-        if !state.modules.contains_key(&record.module) {
+        if let Some(record) = records
+            .iter()
+            .find(|record| !state.modules.contains_key(&record.module))
+        {
             return Err(StorageError::NoModule(record.module));
+        }
+        for record in records {
+            state
+                .revisions
+                .retain(|other| (&other.kind, other.revision) != (&record.kind, record.revision));
+            state.revisions.push(record.clone());
+            state.currents.insert(record.kind.clone(), record.revision);
         }
         state
             .revisions
-            .retain(|other| (&other.kind, other.revision) != (&record.kind, record.revision));
-        state.revisions.push(record.clone());
-        state
-            .revisions
             .sort_by(|a, b| (&a.kind, a.revision).cmp(&(&b.kind, b.revision)));
-        state.currents.insert(record.kind.clone(), record.revision);
         Ok(())
     }
 

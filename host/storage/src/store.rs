@@ -411,12 +411,15 @@ impl Storage for SledStorage {
         self.modules.read(module)
     }
 
-    fn put_revision(&self, record: &ModuleRecord) -> Result<(), StorageError> {
-        self.room.check()?;
-        if !self.modules.contains(&record.module)? {
-            return Err(StorageError::NoModule(record.module));
+    fn put_revisions(&self, records: &[ModuleRecord]) -> Result<(), StorageError> {
+        let stored = self.revisions.records()?;
+        for record in records.iter().filter(|record| !stored.contains(record)) {
+            self.room.check()?;
+            if !self.modules.contains(&record.module)? {
+                return Err(StorageError::NoModule(record.module));
+            }
         }
-        self.revisions.put(record, || self.modules_in_use(&record.kind))
+        self.revisions.put(records, |kind| self.modules_in_use(kind))
     }
 
     fn switch(&self, kind: &GrainType, revision: Revision) -> Result<(), StorageError> {

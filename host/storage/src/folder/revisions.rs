@@ -46,21 +46,26 @@ impl Revisions {
         }
     }
 
-    /// Stores a revision, see [`Storage::put_revision`](crate::Storage::put_revision). The module's bytes are
-    /// there. `used` finds the modules of the type's grains.
+    /// Stores revisions, see [`Storage::put_revisions`](crate::Storage::put_revisions). The modules' bytes are
+    /// there. `used` finds the modules of a type's grains.
     pub(crate) fn put(
         &self,
-        record: &ModuleRecord,
-        used: impl FnOnce() -> Result<HashSet<ModuleHash>, StorageError>,
+        records: &[ModuleRecord],
+        used: impl Fn(&GrainType) -> Result<HashSet<ModuleHash>, StorageError>,
     ) -> Result<(), StorageError> {
         let _one = self.writing.lock().expect(UNPOISONED);
-        let mut value = record.module.0.to_vec();
-        put_varint(&mut value, record.at_ms);
-        put_varint(&mut value, record.follows.0);
-        let mut changes = self.forget(record, used)?;
-        changes.push((revision_key(&record.kind, record.revision), Some(value)));
-        changes.push(current(&record.kind, record.revision));
-        self.write(changes)
+        let mut changes = BTreeMap::new();
+        for record in records {
+            changes.extend(self.forget(record, || used(&record.kind))?);
+        }
+        for record in records {
+            let mut value = record.module.0.to_vec();
+            put_varint(&mut value, record.at_ms);
+            put_varint(&mut value, record.follows.0);
+            changes.insert(revision_key(&record.kind, record.revision), Some(value));
+            changes.extend([current(&record.kind, record.revision)]);
+        }
+        self.write(changes.into_iter().collect())
     }
 
     /// Removals of the type's old revisions, when there are too many beside the next one.
@@ -198,10 +203,10 @@ mod tests {
         let mut cut_short = 0;
         for (seed, operations) in (0..40).flat_map(|seed| (0..4).map(move |operations| (seed, operations))) {
             let first = ModelHeads::new(Power::steady());
-            revisions(&first).put(&record(1), || Ok(HashSet::new())).unwrap();
+            revisions(&first).put(&[record(1)], |_| Ok(HashSet::new())).unwrap();
             let mut noise = Noise::new(seed);
             let heads = first.after_power_cut(&mut noise, Power::failing_after(operations));
-            let put = revisions(&heads).put(&record(2), || Ok(HashSet::new()));
+            let put = revisions(&heads).put(&[record(2)], |_| Ok(HashSet::new()));
             let heads = heads.after_power_cut(&mut noise, Power::steady());
             let records = revisions(&heads).records().unwrap();
             let currents = revisions(&heads).currents().unwrap();
@@ -210,6 +215,24 @@ mod tests {
             cut_short += usize::from(records.len() == 1);
         }
         assert!(cut_short > 0);
+    }
+
+    #[test]
+    fn the_types_of_one_deploy_survive_a_power_cut_together() {
+        let both = ["a", "b"].map(|name| ModuleRecord {
+            kind: GrainType::new(name).unwrap(),
+            ..record(1)
+        });
+        let mut outcomes = HashSet::new();
+        for (seed, operations) in (0..40).flat_map(|seed| (0..4).map(move |operations| (seed, operations))) {
+            let heads = ModelHeads::new(Power::failing_after(operations));
+            let put = revisions(&heads).put(&both, |_| Ok(HashSet::new()));
+            let heads = heads.after_power_cut(&mut Noise::new(seed), Power::steady());
+            let stored = revisions(&heads).currents().unwrap().len();
+            assert!(put.is_err() || stored == 2);
+            outcomes.insert(stored);
+        }
+        assert_eq!(outcomes, HashSet::from([0, 2]));
     }
 
     #[test]
@@ -230,15 +253,15 @@ mod tests {
         let revisions = revisions(&heads);
         let used = [3, 4, 100].map(|revision| record(revision).module);
         for revision in 1..LIMIT as u32 {
-            let unasked = || panic!("nobody is to look at all grains with each deploy");
-            revisions.put(&record(revision), unasked).unwrap();
+            let unasked = |_: &GrainType| panic!("nobody is to look at all grains with each deploy");
+            revisions.put(&[record(revision)], unasked).unwrap();
         }
         revisions.switch(&kind(), Revision(10)).unwrap();
         let next = ModuleRecord {
             follows: Revision(10),
             ..record(LIMIT as u32)
         };
-        revisions.put(&next, || Ok(HashSet::from(used))).unwrap();
+        revisions.put(&[next], |_| Ok(HashSet::from(used))).unwrap();
         let left: Vec<_> = revisions
             .records()
             .unwrap()
@@ -253,9 +276,9 @@ mod tests {
     fn an_older_revision_that_comes_later_stays_and_takes_nobodys_place() {
         let heads = ModelHeads::new(Power::steady());
         let revisions = revisions(&heads);
-        let unasked = || panic!("only a new revision makes others old");
+        let unasked = |_: &GrainType| panic!("only a new revision makes others old");
         for revision in (1..=LIMIT as u32 + 2).rev() {
-            revisions.put(&record(revision), unasked).unwrap();
+            revisions.put(&[record(revision)], unasked).unwrap();
         }
         assert_eq!(revisions.records().unwrap().len(), LIMIT + 2);
     }
