@@ -264,6 +264,7 @@ mod tests {
             })
             .collect();
         Method {
+            formerly: Vec::new(),
             name: "add".into(),
             doc: String::new(),
             kind: MethodKind::Write,

@@ -104,6 +104,7 @@ fn plain() -> Method {
         required,
     };
     Method {
+        formerly: Vec::new(),
         name: "m".into(),
         doc: String::new(),
         kind: MethodKind::Read,

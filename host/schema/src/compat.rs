@@ -7,6 +7,7 @@
 //! **Not here:** whether a deploy with differences goes on, and the shape of states: that's the guest's `load`.
 
 mod keywords;
+mod narrowing;
 mod range;
 mod schema;
 #[cfg(test)]
@@ -17,48 +18,83 @@ use std::fmt::Write;
 use granary_core::api::Durability;
 use serde_json::Value;
 
+pub use self::narrowing::{Narrowing, narrowings};
 use self::schema::{Finding, Side};
 use crate::description::{Contract, Method, MethodKind};
 
 /// The longest list of differences: for a person, and a new module may differ in everything.
 const DIFFERENCE_LIMIT: usize = 100;
 
+/// One loss of a type's callers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The method, topic or setting, by which a deploy can allow it.
+    pub name: String,
+    /// A sentence that describes it.
+    pub detail: String,
+}
+
 /// The losses of `old`'s callers under `new`, a sentence each.
 pub fn differences(old: &Contract, new: &Contract) -> Vec<String> {
-    let mut found = Vec::new();
-    if strength(new.durability) < strength(old.durability) {
-        found.push(format!(
-            "durability was lowered from `{}` to `{}`",
-            old.durability.as_str(),
-            new.durability.as_str()
-        ));
-    }
-    if new.window < old.window {
-        let (before, now) = (old.window, new.window);
-        found.push(format!("the idempotency window was shortened from {before} to {now}"));
-    }
-    if new.description.stateless && !old.description.stateless {
-        found.push("the type changed from stateful to stateless".to_owned());
-    }
-    for method in &old.description.methods {
-        match new.method(&method.name) {
-            None => found.push(format!("`{}` was removed", method.name)),
-            Some((_, now)) => of_method(method, now, &mut found),
-        }
-    }
-    for topic in &old.description.topics {
-        match new.topic(&topic.name) {
-            None => found.push(format!("the topic `{}` was removed", topic.name)),
-            Some(now) if topic.users.is_some() && now.users.is_none() => {
-                found.push(format!("the topic `{}` is no longer open to users", topic.name));
-            }
-            Some(_) => {}
-        }
-    }
+    sentences(named_differences(old, new).into_iter().map(|it| it.detail).collect())
+}
+
+/// Cuts a list of differences short for a person.
+pub fn sentences(mut found: Vec<String>) -> Vec<String> {
     if found.len() > DIFFERENCE_LIMIT {
         let more = found.len() - DIFFERENCE_LIMIT;
         found.truncate(DIFFERENCE_LIMIT);
         found.push(format!("and {more} more"));
+    }
+    found
+}
+
+/// All losses of `old`'s callers under `new`.
+pub fn named_differences(old: &Contract, new: &Contract) -> Vec<Difference> {
+    let mut found = Vec::new();
+    let mut note = |name: &str, detail: String| {
+        let name = name.to_owned();
+        found.push(Difference { name, detail });
+    };
+    if strength(new.durability) < strength(old.durability) {
+        let (before, now) = (old.durability.as_str(), new.durability.as_str());
+        note(
+            "durability",
+            format!("durability was lowered from `{before}` to `{now}`"),
+        );
+    }
+    if new.window < old.window {
+        let (before, now) = (old.window, new.window);
+        note(
+            "idempotency_window",
+            format!("the idempotency window was shortened from {before} to {now}"),
+        );
+    }
+    if new.description.stateless && !old.description.stateless {
+        note("stateless", "the type changed from stateful to stateless".to_owned());
+    }
+    for method in &old.description.methods {
+        let name = &method.name;
+        let Some((_, now)) = new.method(name) else {
+            note(name, format!("`{name}` was removed"));
+            continue;
+        };
+        let mut details = Vec::new();
+        of_method(method, now, &mut details);
+        details.into_iter().for_each(|detail| note(name, detail));
+        for former in method.formerly.iter().filter(|former| new.method(former).is_none()) {
+            note(former, format!("`{former}`, a former name of `{name}`, was removed"));
+        }
+    }
+    for topic in &old.description.topics {
+        let name = &topic.name;
+        match new.topic(name) {
+            None => note(name, format!("the topic `{name}` was removed")),
+            Some(now) if topic.users.is_some() && now.users.is_none() => {
+                note(name, format!("the topic `{name}` is no longer open to users"));
+            }
+            Some(_) => {}
+        }
     }
     found
 }

@@ -71,6 +71,9 @@ pub struct Description {
 pub struct Method {
     /// The name: the last part of a call's path.
     pub name: String,
+    /// Earlier names, under which the method can still be called.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub formerly: Vec<String>,
     /// Documentation for people.
     #[serde(default)]
     pub doc: String,
@@ -97,6 +100,13 @@ pub struct Method {
     /// JSON Schema of the guest's own error, if there is one.
     #[serde(default)]
     pub error: Option<Value>,
+}
+
+impl Method {
+    /// The current name, and then the former ones.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        [&self.name].into_iter().chain(&self.formerly)
+    }
 }
 
 /// Whether a method's turns commit.
@@ -227,12 +237,7 @@ impl Contract {
             1..=EDITION => {}
             other => return Err(format!("unknown edition {other}: this release supports 1 to {EDITION}")),
         }
-        let mut by_name = BTreeMap::new();
-        for (index, method) in description.methods.iter().enumerate() {
-            if by_name.insert(method.name.as_str().into(), index).is_some() {
-                return Err(format!("`describe` lists the method `{}` twice", method.name));
-            }
-        }
+        let by_name = index_by_name(&description.methods)?;
         let has_sets = |param: &Param| mentions(&param.schema, meaning::is_set);
         let takes = |method: &Method, has| method.params.iter().any(|param| mentions(&param.schema, has));
         let has_floats = |method: &Method| takes(method, meaning::is_float);
@@ -262,7 +267,26 @@ impl Contract {
         self.description.edition >= 2
     }
 
-    /// Finds a method by name. Returns the name, too, for callers to keep.
+    /// Whether a method has a former name.
+    pub fn has_former_names(&self) -> bool {
+        self.by_name.len() > self.description.methods.len()
+    }
+
+    /// The name under which the guest knows a method.
+    pub fn current_name<'a>(&'a self, name: &'a str) -> &'a str {
+        let renamed = self.has_former_names().then(|| self.method(name)).flatten();
+        renamed.map_or(name, |(_, method)| &method.name)
+    }
+
+    /// Finds the method that another revision calls `name` and describes as `other`. That revision may be the newer one,
+    /// so its former names count too.
+    pub fn counterpart(&self, name: &str, other: &Method) -> Option<(&Arc<str>, &Method)> {
+        self.method(name)
+            .or_else(|| other.names().find_map(|name| self.method(name)))
+    }
+
+    /// Finds a method by its current or a former name. Returns that name, too, for callers to keep. A call keeps the
+    /// name that its caller used, so that a retry has the same fingerprint after a rename.
     pub fn method(&self, name: &str) -> Option<(&Arc<str>, &Method)> {
         self.by_name
             .get_key_value(name)
@@ -277,7 +301,7 @@ impl Contract {
 
     /// The arguments as the guest must get them, if that is not as they came.
     pub fn exact_args(&self, method: &str, args: &[u8]) -> Option<Vec<u8>> {
-        let (_, described) = self.method(self.decimals.get(method)?)?;
+        let (_, described) = self.method(self.decimals.get(self.current_name(method))?)?;
         meaning::quote_decimals(&described.params, args)
     }
 
@@ -289,6 +313,26 @@ impl Contract {
         (self.floats[index] || sets.contains(&true))
             .then(|| fingerprint(method, &meaning::rewrite(params, sets, args), sets))
     }
+}
+
+fn index_by_name(methods: &[Method]) -> Result<BTreeMap<Arc<str>, usize>, String> {
+    let mut by_name = BTreeMap::new();
+    for (index, method) in methods.iter().enumerate() {
+        if by_name.insert(method.name.as_str().into(), index).is_some() {
+            return Err(format!("`describe` lists the method `{}` twice", method.name));
+        }
+    }
+    for (index, method) in methods.iter().enumerate() {
+        for former in &method.formerly {
+            if let Some(other) = by_name.insert(former.as_str().into(), index) {
+                let (name, other) = (&method.name, &methods[other].name);
+                return Err(format!(
+                    "`{name}` has the former name `{former}`, which already names `{other}`"
+                ));
+            }
+        }
+    }
+    Ok(by_name)
 }
 
 fn duration(field: &str, text: &Option<String>) -> Result<Option<Window>, String> {

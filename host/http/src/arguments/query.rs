@@ -123,6 +123,7 @@ mod tests {
             })
             .collect();
         Method {
+            formerly: Vec::new(),
             name: "find".into(),
             doc: String::new(),
             kind: MethodKind::Read,

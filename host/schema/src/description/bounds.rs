@@ -18,6 +18,8 @@ const METHODS: usize = 1_000;
 const TOPICS: usize = 64;
 /// The most parameters of a method.
 const PARAMS: usize = 64;
+/// The most former names of a method.
+const FORMER_NAMES: usize = 64;
 /// The longest name of a method or parameter, in bytes: names stand in paths, logs and metrics.
 const NAME_BYTES: usize = 128;
 /// How deep a schema may nest. Stops readers that recurse from running out of stack.
@@ -47,6 +49,13 @@ fn check_method(method: &Method) -> Result<(), String> {
     let name = &method.name;
     check_name("method", name)?;
     let within = |what: &str| format!("method `{name}`, {what}");
+    if method.formerly.len() > FORMER_NAMES {
+        let found = method.formerly.len();
+        return Err(within(&format!("{found} former names: the limit is {FORMER_NAMES}")));
+    }
+    for former in &method.formerly {
+        check_name("former", former).map_err(|why| within(&why))?;
+    }
     if method.params.len() > PARAMS {
         let found = method.params.len();
         return Err(within(&format!("{found} parameters: the limit is {PARAMS}")));

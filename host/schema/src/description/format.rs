@@ -41,7 +41,7 @@ const TYPE: [Field; 12] = [
     ("edition", Format::Version, false),
     ("retry_for", Format::Text, false),
 ];
-const METHOD: [Field; 10] = [
+const METHOD: [Field; 11] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("kind", Format::Text, true),
@@ -52,6 +52,7 @@ const METHOD: [Field; 10] = [
     ("params", Format::List, false),
     ("result", Format::Schema, false),
     ("error", Format::Error, false),
+    ("formerly", Format::List, false),
 ];
 const TOPIC: [Field; 3] = [
     ("name", Format::Text, true),
