@@ -12,6 +12,7 @@ mod balance;
 mod bankers;
 mod bootstrap;
 mod bulk_upgrades;
+mod changes;
 mod chaos;
 mod circles;
 mod clocks;

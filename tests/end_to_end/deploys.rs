@@ -79,7 +79,7 @@ fn a_module_that_is_too_long_is_refused_in_the_host_s_words() {
     refused.expect(1);
     let said = &refused.stderr;
     assert!(
-        said.contains("the module is larger than the limit of") && said.contains("too_large"),
+        said.contains("the module of `long` is larger than the limit of") && said.contains("too_large"),
         "{said}"
     );
 }

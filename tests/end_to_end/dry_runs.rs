@@ -1,4 +1,4 @@
-//! `granary deploy --dry-run`, and the warning of a plain deploy.
+//! `granary deploy --dry-run`, and the sample of a plain deploy.
 
 use granary_tests::cli::granary;
 use granary_tests::{Host, Reply, Request, built};
@@ -44,11 +44,12 @@ fn a_dry_run_reports_failures_and_dropped_fields_and_changes_nothing() {
             { "field": "document", "declared": true, "grains": 1, "example": "text" },
             { "field": "messages", "declared": false, "grains": 2, "example": "chat" },
         ],
+        "pending": [], "pending_skipped": [],
     });
-    assert_eq!(
-        dry_run(&host, "values", "allow_breaking=true", &module).value(),
-        expected
-    );
+    let mut report = dry_run(&host, "values", "allow_breaking=true", &module).value();
+    let breaking = report.as_object_mut().unwrap().remove("breaking").unwrap();
+    assert_eq!(breaking[0]["allowed"], true);
+    assert_eq!(report, expected);
     assert_eq!(observe(), before);
     assert!(!logs(&host).contains("checking"));
 
@@ -62,7 +63,7 @@ fn a_dry_run_reports_failures_and_dropped_fields_and_changes_nothing() {
 }
 
 #[test]
-fn the_command_fails_on_a_dry_run_and_warns_on_a_deploy() {
+fn the_command_fails_for_a_stuck_grain_unless_that_is_allowed() {
     let (host, module) = (start(), built::module("values-2"));
     let deploy = ["deploy", module.to_str().unwrap(), "--type=values", "--allow-breaking"];
     let dropped = "the data in `messages` would be dropped from 2 of 4, such as values/chat";
@@ -73,7 +74,14 @@ fn the_command_fails_on_a_dry_run_and_warns_on_a_deploy() {
         "{report}"
     );
 
-    let deployed = granary(&host, &deploy);
+    let refused = granary(&host, &deploy);
+    let said = &refused.expect(1).stderr;
+    assert!(
+        said.contains("values/owing would stay") && said.contains("--allow-stuck"),
+        "{said}"
+    );
+
+    let deployed = granary(&host, &[&deploy[..], &["--allow-stuck"]].concat());
     assert!(deployed.ok().starts_with("values revision 2 deployed"));
     assert!(deployed.stderr.contains(dropped), "{}", deployed.stderr);
     host.client().fetch("/v1/grains/values/chat/amount").expect(200);

@@ -13,6 +13,7 @@ mod bank;
 mod bench;
 mod browser;
 mod builds;
+mod changes;
 mod command_line;
 mod compatibility;
 mod counter;

@@ -343,3 +343,17 @@ fn a_paused_grain_sends_no_requests_whose_responses_would_have_to_wait() {
     granary(&host, &["deliveries", "resume", "fetcher/paused"]).ok();
     results(&host, "paused", 3);
 }
+
+#[test]
+fn a_dry_run_counts_the_callbacks_that_a_module_lacks() {
+    let (host, server) = start(&[]);
+    server.hold(true);
+    fetch(&host, "a", json!({"url": server.url("/slow"), "timeout_ms": 300_000}));
+    let dry_run = Request::new("POST", "/v1/modules/fetcher/dry-run?allow_breaking=true");
+    let report = host
+        .client()
+        .send(&dry_run.body(granary_tests::built::module_bytes("counter")))
+        .value();
+    let pending = json!([{ "method": "fetched", "messages": 0, "schedules": 0, "callbacks": 1, "example": "a" }]);
+    assert_eq!(report["pending"], pending);
+}

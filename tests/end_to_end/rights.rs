@@ -76,8 +76,8 @@ fn with_a_token_file_the_owner_needs_no_token_and_others_do_what_theirs_say() {
         .map(|line| format!("{} {} {}", line["by"], line["act"], line["outcome"]).replace('"', ""))
         .collect();
     let expected = [
-        "owner PUT /v1/modules/counter begun",
-        "owner PUT /v1/modules/counter done",
+        "owner POST /v1/deploys begun",
+        "owner POST /v1/deploys done",
         "token ops POST /v1/cluster/token begun",
         "token ops POST /v1/cluster/token done",
     ];

@@ -225,7 +225,14 @@ fn a_deploy_that_takes_something_from_callers_wants_a_flag() {
 fn the_command_line_upgrades_grains_and_says_what_is_stuck() {
     let host = start(&["a", "b", "c-error"]);
     let module = built::module("shape-2");
-    let words = ["deploy", module.to_str().unwrap(), "--type", "shape", "--now"];
+    let words = [
+        "deploy",
+        module.to_str().unwrap(),
+        "--type",
+        "shape",
+        "--now",
+        "--allow-stuck",
+    ];
     let deployed = granary(&host, &words);
     deployed.expect(1);
     let lines: Vec<&str> = deployed.stdout.lines().collect();
@@ -276,6 +283,7 @@ fn ctrl_c_ends_the_command_line_and_not_the_upgrade() {
     let mut child = Command::new(built::granary())
         .args([
             "deploy",
+            "--allow-stuck",
             built::module("shape-2").to_str().unwrap(),
             "--type",
             "shape",

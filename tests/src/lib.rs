@@ -38,6 +38,7 @@ pub mod soak;
 pub mod streams;
 pub mod tool;
 pub mod trace;
+pub mod traders;
 pub mod wait;
 pub mod web_server;
 

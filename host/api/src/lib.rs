@@ -37,6 +37,7 @@ pub mod activity;
 pub mod cluster;
 pub mod config;
 pub mod credentials;
+pub mod deploys;
 pub mod effects;
 pub mod grains;
 pub mod logs;

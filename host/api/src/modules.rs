@@ -25,6 +25,15 @@ reports! {
         pub failures: Vec<UpgradeFailure>,
         /// Null if the module's SDK does not report dropped fields.
         pub drops: Option<Vec<DroppedField>>,
+        /// What the type's callers would lose.
+        #[serde(default)]
+        pub breaking: Vec<BreakingChange>,
+        /// The pending work that would no longer fit.
+        #[serde(default)]
+        pub pending: Vec<PendingWork>,
+        /// Why some pending work was not counted.
+        #[serde(default)]
+        pub pending_skipped: Vec<String>,
     }
 }
 
@@ -94,6 +103,24 @@ responses! {
         pub declared: bool,
         pub grains: u64,
         /// The key of one such grain.
+        pub example: String,
+    }
+
+    pub struct BreakingChange {
+        /// The method, topic or setting.
+        pub name: String,
+        pub detail: String,
+        pub allowed: bool,
+    }
+
+    /// The messages, schedules and callbacks for one method that would become dead letters.
+    /// Hosts also send this to each other, so its fields and their order are fixed.
+    pub struct PendingWork {
+        pub method: String,
+        pub messages: u64,
+        pub schedules: u64,
+        pub callbacks: u64,
+        /// The key of one receiver.
         pub example: String,
     }
 

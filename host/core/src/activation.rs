@@ -179,6 +179,7 @@ impl Activation {
             Input::Loaded(loaded) => self.loaded(now, loaded),
             Input::LoadFailed(failure) => self.load_failed(failure, out),
             Input::Ended { end, seen } => self.ended(now, end, seen, out),
+            Input::Overtaken(request) => self.overtaken(*request, out),
             Input::Upgraded(end) => self.upgraded(now, end, out),
             Input::Appended { lsn, bytes } => self.appended(now, lsn, bytes, out),
             Input::Durable => self.release(now, out),

@@ -5,7 +5,7 @@
 //! - stored replies, and how a repeated call is recognised ([`reply_table`], [`fingerprint`](mod@fingerprint),
 //!   [`idempotency`], [`child_calls`]), and replies of reads that may be old ([`read_cache`]);
 //! - messages, schedules and the rest of the state that the host keeps for a grain ([`system`]), and how their turns
-//!   are retried without repeating calls ([`replay`]);
+//!   are retried without repeating calls ([`replay`]), as are turns that a deploy overtakes ([`rerun`]);
 //! - the wait-for graph ([`waits`]), which requests to refuse ([`admission`]);
 //! - how hosts follow grains for live reads and subscriptions ([`stream`]).
 //!
@@ -35,6 +35,7 @@ pub mod page;
 pub mod read_cache;
 pub mod replay;
 pub mod reply_table;
+pub mod rerun;
 pub mod resident;
 pub mod rng;
 pub mod stream;

@@ -10,6 +10,7 @@ use crate::api::{CallFailure, Durability, PROPAGATED};
 use crate::id::{Ballot, CallId, GrainId, GrainName, RequestId, Revision, Seq, SpanId};
 use crate::identity::Identity;
 use crate::reply_table::Outcome;
+use crate::rerun::Rerun;
 use crate::system::{CallRecord, SystemWork};
 use crate::time::Time;
 
@@ -95,6 +96,7 @@ impl Envelope {
             chain: self.chain,
             once: self.once,
             record: self.record,
+            rerun: None,
             span: self.span,
         };
         (self.grain, request)
@@ -122,6 +124,8 @@ pub struct Request {
     pub once: Option<Once>,
     /// See [`Envelope::record`]. For a message, schedule or callback, it is set only if an earlier attempt has kept one.
     pub record: Option<Arc<CallRecord>>,
+    /// Set if an earlier turn for this request was undone because its revision had been replaced.
+    pub rerun: Option<Arc<Rerun>>,
     /// What the request is a part of, if it's traced.
     pub span: Option<SpanId>,
 }

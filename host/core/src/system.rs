@@ -48,7 +48,7 @@ pub use self::due::DueIndex;
 pub use self::edit::Edit;
 pub use self::effects::{
     ARGUMENT_LIMIT, Agenda, DEAD_LETTER_LIMIT, Effects, Header, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT,
-    SCHEDULE_NAME_LIMIT, Stamp, TRAP_LIMIT,
+    SCHEDULE_NAME_LIMIT, Stamp, TRAP_LIMIT, WorkKind,
 };
 pub use self::encoding::Encoding;
 pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};

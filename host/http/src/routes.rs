@@ -14,6 +14,7 @@ mod credentials;
 mod dead_letters;
 mod delete_type;
 mod deliveries;
+mod deploys;
 mod documents;
 mod dry_run;
 mod effects;
@@ -57,6 +58,8 @@ pub(super) fn table(api: Arc<Api>) -> Router {
             "/v1/modules/{type}/upgrade",
             get(upgrades::status).post(upgrades::start),
         )
+        .route("/v1/deploys", get(deploys::list).post(deploys::deploy))
+        .route("/v1/deploys/rollback", post(deploys::rollback))
         .route("/v1/config/{type}", get(type_config::show))
         .route(
             "/v1/config/{type}/{section}/{name}",

@@ -7,10 +7,12 @@ mod agreed;
 #[cfg(test)]
 mod agreed_tests;
 mod departures;
+mod deploys;
 mod failed_upgrades;
 mod following;
 mod pending;
 mod revisions;
+mod switching;
 mod table;
 mod tombstone;
 mod undeployed;
@@ -19,23 +21,23 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock, RwLock, RwLockWriteGuard};
 
-use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
-use granary_schema::compat;
 use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, Storage, StorageError};
 use granary_wasm::{Engine, Module, ModuleError, Prepared};
 use tokio::sync::{Mutex, OnceCell};
 
 pub use self::departures::Departures;
+pub use self::deploys::{Deploy, Fate};
 pub use self::failed_upgrades::{FailedUpgrades, UpgradeFailure, UpgradeProgress, UpgradeStatus};
 use self::following::Following;
 use self::pending::Pending;
 pub use self::revisions::Target;
 pub use self::revisions::TypeRevisions;
 use self::revisions::unknown_type;
-pub use self::table::{Agreed, Consensus, ConsensusFuture, Table, TableEdit};
+pub use self::switching::{DEPLOY_TRIES, Switch, breaking_change, changed_concurrently};
+pub use self::table::{Agreed, Consensus, ConsensusFuture, EditTarget, Table, TableEdit, TypeEdit};
 
 /// A deployed revision of a type.
 #[derive(Clone)]
@@ -100,7 +102,7 @@ struct Shared {
     by_type: RwLock<BTreeMap<GrainType, Arc<TypeRevisions>>>,
     /// Types whose current module can't be loaded. Found at the start, ended by a deploy.
     broken: RwLock<BTreeMap<GrainType, Broken>>,
-    /// One deploy or rollback at a time: compiling takes all cores anyway, and revisions are numbered.
+    /// Held while a deploy or rollback is applied.
     deploying: Mutex<()>,
     /// How revisions are numbered in a cluster; a host alone numbers them itself.
     agreement: OnceLock<Arc<dyn Consensus>>,
@@ -113,7 +115,6 @@ struct Shared {
 #[derive(Clone)]
 struct Broken {
     current: ModuleRecord,
-    records: Vec<ModuleRecord>,
     /// The fault of the module.
     why: String,
 }
@@ -169,55 +170,13 @@ impl Modules {
                 }
                 Err(why) => {
                     let current = record;
-                    let broken = Broken { current, records, why };
+                    let broken = Broken { current, why };
                     tracing::error!("{}", broken.failure().detail);
                     modules.shared.broken().insert(kind, broken);
                 }
             }
         }
         Ok(modules)
-    }
-
-    /// Makes `bytes` the type's current module: validates, rewrites, compiles, describes, stores. The flag says whether
-    /// this is a new revision (`false`: these bytes were current already). On an error nothing has changed.
-    ///
-    /// A module that offers less than the current one is refused with [`Code::BreakingChange`] and the list of
-    /// differences, unless `allow_breaking`.
-    pub async fn deploy(
-        &self,
-        kind: GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
-        // In a task of its own: a deploy goes on when its client hangs up, so it can't stop half-way.
-        let shared = self.shared.clone();
-        let deploy = tokio::spawn(async move { shared.deploy(kind, bytes, allow_breaking).await });
-        deploy.await.unwrap_or_else(|_| {
-            Err(CallFailure::before(
-                Code::Internal,
-                "the deploy failed; see the host's log",
-            ))
-        })
-    }
-
-    /// Makes the revision that the current one followed current again. Grains move back as they moved forth: before
-    /// their next turn.
-    pub async fn rollback(&self, kind: GrainType) -> Result<Arc<Deployment>, CallFailure> {
-        let shared = self.shared.clone();
-        let rollback = tokio::spawn(async move { shared.rollback(kind).await });
-        rollback.await.unwrap_or_else(|_| {
-            Err(CallFailure::before(
-                Code::Internal,
-                "the rollback failed; see the host's log",
-            ))
-        })
-    }
-
-    /// Marks a type as deleted, unless it already is. Returns the revision that does so.
-    pub async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
-        self.find(kind).await?;
-        let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
-        Ok(tombstone.revision)
     }
 
     /// All revisions of a type, oldest first; none when the type isn't deployed.
@@ -322,88 +281,12 @@ impl Shared {
             .map_err(|failure| failure.detail)
     }
 
-    async fn deploy(
-        self: Arc<Self>,
-        kind: GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
-        let _one = self.deploying.lock().await;
-        if let Some(by) = self.agreement.get() {
-            return self.deploy_agreed(by, kind, bytes, allow_breaking).await;
-        }
-        let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
-        let revisions = self.revisions(&kind);
-        let current = revisions.as_ref().map(|revisions| revisions.current());
-        if let Some(current) = current.as_ref().filter(|current| current.module == module) {
-            return Ok((current.clone(), false));
-        }
-        let (code, contract) = self.prepare(module, bytes.clone(), Contract::read_new).await?;
-        if let Some(current) = current.as_ref().filter(|_| !allow_breaking) {
-            agree(current, &contract)?;
-        }
-        let broken = self.broken().get(&kind).cloned();
-        let mut records = broken.as_ref().map(|broken| broken.records.clone()).unwrap_or_default();
-        let last = records.iter().map(|record| record.revision.0).max();
-        let follows = current.map(|current| current.revision);
-        let record = ModuleRecord {
-            kind: kind.clone(),
-            revision: revisions
-                .as_ref()
-                .map_or(Revision(last.unwrap_or(0) + 1), |revisions| revisions.next()),
-            module,
-            at_ms: clock::wall_millis(),
-            follows: follows
-                .or(broken.map(|broken| broken.current.revision))
-                .unwrap_or(Revision(0)),
-        };
-        let (shared, stored) = (self.clone(), record.clone());
-        self.store(move || {
-            shared.storage.put_module(&bytes)?;
-            shared.storage.put_revision(&stored)
+    /// This host's revisions, as a table.
+    fn stored_table(&self) -> Result<Table, CallFailure> {
+        let read = || Ok(Table::of(&self.storage.revisions()?, &self.storage.currents()?));
+        read().map_err(|error: StorageError| {
+            CallFailure::before(Code::Internal, format!("cannot read the revisions: {error}"))
         })
-        .await?;
-        tracing::info!(%kind, revision = record.revision.0, %module, "deployed");
-        let deployment = Arc::new(deployment(record.clone(), code, contract));
-        match revisions {
-            Some(revisions) => revisions.advance(deployment.clone(), Some(record)),
-            None => {
-                records.push(record);
-                let revisions = Arc::new(TypeRevisions::new(deployment.clone(), records));
-                self.broken().remove(&kind);
-                self.by_type().insert(kind, revisions);
-            }
-        }
-        Ok((deployment, true))
-    }
-
-    async fn rollback(self: Arc<Self>, kind: GrainType) -> Result<Arc<Deployment>, CallFailure> {
-        let _one = self.deploying.lock().await;
-        let by = self.agreement.get();
-        if let Some(by) = by {
-            self.meet(by, &kind).await?;
-        }
-        let revisions = self.revisions(&kind).ok_or_else(|| self.missing(&kind))?;
-        let current = revisions.current().revision;
-        let before = revisions.before(current).ok_or_else(|| {
-            let detail = format!(
-                "revision {} of `{kind}` is the first: there is no earlier revision to roll back to",
-                current.0
-            );
-            CallFailure::before(Code::NoRevision, detail)
-        })?;
-        // Loaded before anybody hears of it: a lost revision mustn't become current.
-        let deployment = self.revision(&revisions, before.revision, before.module).await?;
-        if let Some(by) = by {
-            self.switch_agreed(by, &revisions, (current, &deployment)).await?;
-            return Ok(deployment);
-        }
-        let (shared, revision) = (self.clone(), before.revision);
-        let of = kind.clone();
-        self.store(move || shared.storage.switch(&of, revision)).await?;
-        tracing::info!(%kind, from = current.0, to = revision.0, "rolled back");
-        revisions.advance(deployment.clone(), None);
-        Ok(deployment)
     }
 
     /// A module's bytes, read on a thread that may wait for the disk.
@@ -485,24 +368,6 @@ impl Shared {
         let contract = read(&document).map_err(|detail| CallFailure::before(Code::BadModule, detail))?;
         Ok((module, contract))
     }
-}
-
-/// Checks that a new module offers its callers all that the current one does.
-fn agree(current: &Deployment, new: &Contract) -> Result<(), CallFailure> {
-    let differences = compat::differences(&current.contract, new);
-    if differences.is_empty() || current.is_tombstone() {
-        return Ok(());
-    }
-    let detail = format!(
-        "the module would break callers of revision {} of `{}`: {}",
-        current.revision.0,
-        current.kind,
-        differences.join("; ")
-    );
-    Err(CallFailure {
-        error: serde_json::to_vec(&differences).ok(),
-        ..CallFailure::before(Code::BreakingChange, detail)
-    })
 }
 
 fn deployment(record: ModuleRecord, code: Arc<Module>, contract: Contract) -> Deployment {

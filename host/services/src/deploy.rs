@@ -1,24 +1,30 @@
-//! Deploys a type, and deletes one with its grains.
+//! Deploys types, rolls them back, and deletes one with its grains.
 //!
 //! A tombstone revision marks the type as deleted (`modules/tombstone.rs` in the runtime). From then on, upgrading one of its older
 //! grains deletes the grain, so a sweep only has to request upgrades. That makes any number of concurrent, repeated or
 //! late sweeps safe: none can delete a grain of a later deploy.
 
+mod change;
 mod footprint;
+mod pending;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType, ModuleHash, RequestId, Revision};
 use granary_core::message::Work;
-use granary_runtime::modules::{Deployment, RevisionSummary};
+use granary_runtime::modules::{Deploy, Deployment, RevisionSummary};
 use granary_schema::description::Contract;
 use tokio::task::JoinSet;
 
+pub use self::change::{Change, ChangeOptions, TypeChange};
+pub(crate) use self::pending::CountMisfits;
 use crate::inspect::InspectService;
 use crate::local_host::LocalHost;
+use crate::upgrade::UpgradeService;
 
 /// How long a request sweeps before it reports that grains remain, well within the timeouts of clients and proxies.
 const REQUEST_BUDGET: Duration = Duration::from_secs(5);
@@ -49,14 +55,24 @@ enum Scope {
 pub struct DeployService {
     host: Arc<LocalHost>,
     inspect: Arc<InspectService>,
+    upgrade: Arc<UpgradeService>,
 }
 
 impl DeployService {
-    pub(crate) fn new(host: &Arc<LocalHost>, inspect: &Arc<InspectService>) -> Arc<DeployService> {
+    pub(crate) fn new(
+        host: &Arc<LocalHost>,
+        inspect: &Arc<InspectService>,
+        upgrade: &Arc<UpgradeService>,
+    ) -> Arc<DeployService> {
         Arc::new(DeployService {
             host: host.clone(),
             inspect: inspect.clone(),
+            upgrade: upgrade.clone(),
         })
+    }
+
+    pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
+        router.add::<CountMisfits>(self);
     }
 
     /// Makes a module a type's current revision. Also returns whether that revision is new.
@@ -71,9 +87,9 @@ impl DeployService {
         Ok((deployment.into(), is_new))
     }
 
-    /// Makes the previous revision current again.
-    pub async fn rollback(&self, kind: GrainType) -> Result<Deployed, CallFailure> {
-        Ok(self.host.parts.modules.rollback(kind).await?.into())
+    /// The history of deploys, newest first.
+    pub async fn deploys(&self) -> Result<Vec<Deploy>, CallFailure> {
+        self.host.parts.modules.deploys().await
     }
 
     /// A type's current revision.

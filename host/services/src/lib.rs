@@ -83,7 +83,8 @@ impl Services {
         let claims = Arc::<Claims>::default();
         let streams = Streams::new(calls.clone(), claims.clone());
         let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host));
-        let (backup, deploy) = (BackupService::new(host, archive), DeployService::new(host, &inspect));
+        let (backup, upgrade) = (BackupService::new(host, archive), UpgradeService::new(host));
+        let deploy = DeployService::new(host, &inspect, &upgrade);
         Arc::new(Services {
             balance: BalanceService::new(host),
             history: HistoryService::new(host, &backup, &deploy, &inspect),
@@ -91,7 +92,6 @@ impl Services {
             restart: RestartService::new(host, &cluster, restarter, is_fallback),
             scheduler: Scheduler::new(host, FetchService::new(host, &claims), &streams),
             tickets: Tickets::new(host),
-            upgrade: UpgradeService::new(host),
             vacancies: VacancyService::new(host),
             calls,
             backup,
@@ -99,6 +99,7 @@ impl Services {
             deploy,
             inspect,
             streams,
+            upgrade,
             claims,
         })
     }
@@ -109,6 +110,7 @@ impl Services {
         self.balance.register(router);
         self.claims.register(router);
         self.cluster.register(router);
+        self.deploy.register(router);
         self.inspect.register(router);
         self.query.register(router);
         self.restart.register(router);

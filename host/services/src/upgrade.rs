@@ -16,9 +16,10 @@ use granary_core::id::{GrainType, HostId, Revision};
 use granary_runtime::modules::{TypeRevisions, UpgradeFailure, UpgradeProgress, UpgradeStatus};
 use serde::{Deserialize, Serialize};
 
-use self::bulk_upgrade::{Division, Started};
-pub(crate) use self::dry_run::TryShare;
-pub use self::dry_run_report::{DroppedField, DryRun, DryRunOptions};
+use self::bulk_upgrade::Started;
+pub(crate) use self::bulk_upgrade::{Division, Share};
+pub(crate) use self::dry_run::{TryRollback, TryShare};
+pub(crate) use self::dry_run_report::{DryRun, DryRunOptions};
 use crate::local_host::LocalHost;
 
 /// How long another host may take to begin: it may have to ask first which revision is current.
@@ -66,6 +67,7 @@ impl UpgradeService {
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
         router.add::<GetUpgrades>(self);
         router.add::<TryShare>(self);
+        router.add::<TryRollback>(self);
     }
 
     /// Upgrades all grains of a type to its current revision in the background, not only those that are called. Joins

@@ -1,6 +1,6 @@
 //! The services' RPCs against the formats that released hosts know.
 
-use granary_api::modules::UpgradeFailure;
+use granary_api::modules::{PendingWork, UpgradeFailure};
 use granary_api::queries::QueryFailure;
 use granary_base::clock::Clock;
 use granary_base::threads::Background;
@@ -13,7 +13,7 @@ use granary_runtime::restart::restarter;
 use granary_wire_schema::{WireSchema, rpcs};
 
 use crate::backup::tapes;
-use crate::{Services, balance, cluster, inspect, query, restart, scheduler, tickets, upgrade};
+use crate::{Services, balance, cluster, deploy, inspect, query, restart, scheduler, tickets, upgrade};
 
 /// The response of `MigrateGrain`.
 type Migrated = Result<u64, (Code, String)>;
@@ -52,6 +52,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             balance::TakeGrain,
             cluster::GetHttpAddress,
             cluster::ReportHealth,
+            deploy::CountMisfits,
             inspect::ActivityFilter,
             inspect::GetDigest,
             inspect::GetLastTurns,
@@ -70,6 +71,7 @@ async fn the_service_rpcs_have_their_released_formats() {
             scheduler::ListDeadLetterGrains,
             tickets::RedeemTicket,
             upgrade::GetUpgrades,
+            upgrade::TryRollback,
             upgrade::TryShare,
         );
         // The golden file has only one type called `Result`, that of `MigrateGrain`. The next test covers this response.
@@ -84,8 +86,12 @@ async fn the_service_rpcs_have_their_released_formats() {
 #[test]
 fn the_api_structs_in_responses_leave_out_no_field() {
     // A schema is traced by deserializing, and so would not show a `skip_serializing_if`.
-    let bytes = encode(&(QueryFailure::default(), UpgradeFailure::default()));
-    assert!(decode::<(QueryFailure, UpgradeFailure)>(&bytes).is_some());
+    let bytes = encode(&(
+        QueryFailure::default(),
+        UpgradeFailure::default(),
+        PendingWork::default(),
+    ));
+    assert!(decode::<(QueryFailure, UpgradeFailure, PendingWork)>(&bytes).is_some());
 }
 
 #[test]

@@ -153,6 +153,17 @@ impl Consensus for Revisions {
         })
     }
 
+    fn poll(&self, host: HostId, version: u64) -> ConsensusFuture<'_, Option<Agreed>> {
+        Box::pin(async move {
+            let polled = self.cluster.request(host, &PollTable(version), CATCH_UP).await;
+            // The regular polls make up for a failure.
+            let polled = polled.inspect_err(|error| tracing::debug!(%host, %error, "cannot poll the revision table"));
+            let (version, bytes) = polled.ok()??;
+            self.hear(version, bytes.clone());
+            agreed(version, &bytes).ok()
+        })
+    }
+
     fn format_level(&self) -> FormatLevel {
         self.cluster.format_level()
     }
@@ -363,14 +374,19 @@ fn table(bytes: &[u8]) -> Option<Table> {
 #[cfg(test)]
 mod tests {
     use granary_cluster::{Rpc, WireVersion};
+    use granary_runtime::modules::{EditTarget, TypeEdit};
     use granary_wire_schema::{WireSchema, rpcs};
 
     use super::*;
 
     /// A deploy of a type that the table doesn't have.
     fn deploy() -> TableEdit {
-        let kind = GrainType::new("new").unwrap();
-        Arc::new(move |table: &Table| table.deployed(&kind, ModuleHash([1; 32]), 5, Revision(0)))
+        let edits = [TypeEdit {
+            kind: GrainType::new("new").unwrap(),
+            from: Revision(0),
+            to: EditTarget::Module(ModuleHash([1; 32])),
+        }];
+        Arc::new(move |table: &Table| table.edited(&edits, 5))
     }
 
     #[test]

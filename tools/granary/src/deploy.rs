@@ -1,25 +1,23 @@
-//! `granary deploy`: a module becomes a type's current revision.
+//! `granary deploy`: modules become the current revisions of their types, in one step.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::modules::{Footprint, Module};
-use granary_host::wasm::debug_remedy;
 use ureq::http::Method;
 
 use crate::address::segment;
-use crate::client::{Answer, COMPILE_TIME_LIMIT, Client};
-use crate::document::Document;
-use crate::output::{Format, note, out};
-use crate::progress::Progress;
-use crate::{Failure, Target, build, bulk_upgrade, dry_run, footprint, init_hook, type_name, units, workspace};
+use crate::change::{Change, Checks, Plan};
+use crate::client::Client;
+use crate::output::{Format, note};
+use crate::{Failure, Target, build, init_hook, type_name, units, workspace};
 
-/// Deploy a module file, or build and deploy the guests in this directory
+/// Deploy module files, or build and deploy the guests in this directory
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Deploy {
-    /// Module file [default: build the guests in this directory]
-    file: Option<PathBuf>,
+    /// Module files [default: build the guests in this directory]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
     #[command(flatten)]
     choice: build::Choice,
     /// Grain type [default: the name that the module declares, or the file name if only that type exists]. If the
@@ -32,11 +30,8 @@ pub(crate) struct Deploy {
     /// Upgrade every grain now instead of on its next call, and show progress
     #[arg(long)]
     now: bool,
-    /// Deploy even if the module has breaking API changes
-    #[arg(long)]
-    allow_breaking: bool,
     #[command(flatten)]
-    dry_run: dry_run::DryRun,
+    checks: Checks,
     #[command(flatten)]
     format: Format,
     #[command(flatten)]
@@ -47,17 +42,16 @@ pub(crate) struct Deploy {
 }
 
 impl Deploy {
-    /// The deploy of a module while its author works on it: callers have to follow. Grains are upgraded at their next
+    /// The deploy of modules while their author works on them: callers have to follow. Grains are upgraded at their next
     /// call.
-    pub(crate) fn in_development(module: PathBuf, target: Target) -> Deploy {
+    pub(crate) fn in_development(modules: Vec<PathBuf>, target: Target) -> Deploy {
         Deploy {
-            file: Some(module),
+            files: modules,
             choice: build::Choice::default(),
             kind: None,
             wait: None,
             now: false,
-            allow_breaking: true,
-            dry_run: dry_run::DryRun::default(),
+            checks: Checks::permissive(),
             format: Format::default(),
             target,
             is_development: true,
@@ -65,18 +59,44 @@ impl Deploy {
     }
 
     pub(crate) fn run(self) -> Result<(), Failure> {
-        match self.file.clone() {
-            Some(_) if self.choice.name().is_some() => {
-                let what = "pass a module file or --package, not both";
-                Err(Failure::Usage(what.to_owned()))
-            }
-            Some(file) => self.deploy_file(file),
-            None => self.deploy_directory(),
+        let usage = |what: &str| Err(Failure::Usage(what.to_owned()));
+        let files = match self.files.len() {
+            0 => self.build_directory()?,
+            _ if self.choice.name().is_some() => return usage("pass a module file or --package, not both"),
+            2.. if self.kind.is_some() => return usage("--type names one module, but several files were given"),
+            _ => self.files.clone(),
+        };
+        let modules = files
+            .iter()
+            .map(|file| read_module(file))
+            .collect::<Result<Vec<_>, _>>()?;
+        let client = Client::new(&self.target);
+        if let Some(limit) = self.wait {
+            client.wait(limit)?;
         }
+        let exists = |kind: &str| match self.is_development {
+            true => Ok(None),
+            false => type_exists(&client, kind),
+        };
+        let mut named = Vec::new();
+        for (file, module) in files.iter().zip(modules) {
+            let (kind, remark) = name(file, &module, self.kind.clone(), exists)?;
+            remark.into_iter().for_each(|remark| note!("granary: {remark}"));
+            named.push((kind, module));
+        }
+        let change = Change {
+            plan: Plan::Deploy(named),
+            checks: &self.checks,
+            now: self.now,
+            format: self.format,
+            target: &self.target,
+            is_local: self.is_development,
+        };
+        change.run()
     }
 
-    /// Builds every type before it deploys any, so that a compile error changes nothing.
-    fn deploy_directory(self) -> Result<(), Failure> {
+    /// Builds the directory's types, and returns the modules of those to deploy.
+    fn build_directory(&self) -> Result<Vec<PathBuf>, Failure> {
         let guests = workspace::guests(Path::new("."), self.choice.name())?;
         let mut modules = build::modules(&guests, build::Aim::SmallGrains)?;
         if let Some(kind) = self.kind.as_ref().filter(|_| modules.len() > 1) {
@@ -89,151 +109,26 @@ impl Deploy {
             })?;
             modules = vec![modules.swap_remove(at)];
         }
-        if self.dry_run.is_requested {
-            // A dry run changes nothing, so it reports on every type before it fails.
-            let results: Vec<_> = modules
-                .into_iter()
-                .map(|module| self.clone().deploy_file(module))
-                .collect();
-            return results.into_iter().collect();
-        }
-        for (at, module) in modules.iter().enumerate() {
-            self.clone().deploy_file(module.clone()).inspect_err(|_| {
-                let skipped: Vec<String> = modules[at + 1..].iter().map(|module| declared_type(module)).collect();
-                if !skipped.is_empty() {
-                    note!(
-                        "granary: stopped at {}; not deployed: {}",
-                        declared_type(module),
-                        skipped.join(", ")
-                    );
-                }
-            })?;
-        }
-        Ok(())
-    }
-
-    /// The client for requests that compile the module. Only the host knows whether a compilation takes too long,
-    /// because its limit is on CPU time.
-    fn uploader(&self) -> Client {
-        let mut client = Client::new(&self.target).waiting_longer(COMPILE_TIME_LIMIT);
-        // That host is in this process, so it cannot become unreachable.
-        client.time_limit.take_if(|_| self.is_development);
-        client
-    }
-
-    fn deploy_file(self, file: PathBuf) -> Result<(), Failure> {
-        if file.is_dir() {
-            let folder = file.display();
-            let what = format!(
-                "{folder} is a directory: pass a module file, or run `cd {folder} && granary deploy` to build and deploy it"
-            );
-            return Err(Failure::Usage(what));
-        }
-        let bytes = std::fs::read(&file).map_err(|error| {
-            Failure::Usage(format!(
-                "cannot read {}: {error}. Omit the file to build and deploy the guest in this directory",
-                file.display()
-            ))
-        })?;
-        let bytes = init_hook::run(&file.display(), &bytes)?.unwrap_or(bytes);
-        let (client, uploader) = (Client::new(&self.target), self.uploader());
-        if let Some(limit) = self.wait {
-            client.wait(limit)?;
-        }
-        let exists = |kind: &str| {
-            if self.is_development {
-                Ok(None)
-            } else {
-                type_exists(&client, kind)
-            }
-        };
-        let (kind, remark) = name(&file, &bytes, self.kind, exists)?;
-        if let Some(remark) = remark {
-            note!("granary: {remark}");
-        }
-        if self.dry_run.is_requested {
-            return self
-                .dry_run
-                .run(&self.target, (&kind, bytes), self.allow_breaking, self.format);
-        }
-        dry_run::warn(&uploader, &kind, &bytes, self.allow_breaking)?;
-        let query = if self.allow_breaking {
-            "?allow_breaking=true"
-        } else {
-            ""
-        };
-        // Taken before the bytes are gone: a host that refuses them for their number can't count the debug information.
-        let debug = debug_remedy(&bytes);
-        let size = units::size(bytes.len() as u64);
-        let progress = Progress::new(format!("uploading and compiling {kind}, {size}"));
-        let answer = uploader.answer(Method::PUT, &format!("/v1/modules/{}{query}", segment(&kind)), bytes)?;
-        drop(progress);
-        if !answer.status.is_success() {
-            return Err(refusal(&answer, debug));
-        }
-        let mut deployed: Document<Module> = answer.read()?;
-        let footprint = footprint::measure(&client, &kind);
-        deployed.json["footprint"] = footprint.as_ref().map(|it| it.json.clone()).into();
-        let was = if answer.status == 201 {
-            "deployed"
-        } else {
-            "is already current"
-        };
-        finish(
-            &client,
-            &kind,
-            deployed,
-            footprint.as_deref(),
-            was,
-            self.now,
-            self.format,
-        )
+        Ok(modules)
     }
 }
 
-/// The failure to report for a module that the host refused.
-fn refusal(answer: &Answer, debug: Option<String>) -> Failure {
-    match (answer.refusal(), debug) {
-        // The host speaks of debug information and couldn't count it.
-        (Failure::Refused(said), Some(debug)) if said.contains("debug information") && !said.contains(&debug) => {
-            Failure::Refused(format!("{said}\n  {debug}"))
-        }
-        (failure, _) => failure,
+/// A module's bytes, after its init hook.
+fn read_module(file: &Path) -> Result<Vec<u8>, Failure> {
+    if file.is_dir() {
+        let folder = file.display();
+        let what = format!(
+            "{folder} is a directory: pass a module file, or run `cd {folder} && granary deploy` to build and deploy it"
+        );
+        return Err(Failure::Usage(what));
     }
-}
-
-/// Tells which revision is current now, and upgrades the grains if `now` is set.
-pub(crate) fn finish(
-    client: &Client,
-    kind: &str,
-    mut current: Document<Module>,
-    footprint: Option<&Footprint>,
-    was: &str,
-    now: bool,
-    format: Format,
-) -> Result<(), Failure> {
-    let hash = &current.blake3;
-    let line = format!(
-        "{kind} revision {} {was} ({})",
-        current.revision,
-        hash.get(..12).unwrap_or(hash)
-    );
-    if !format.is_json() {
-        out!("{line}");
-        if let Some(footprint) = footprint {
-            out!("{}", footprint::line(footprint));
-        }
-        if let Some(note) = footprint.and_then(footprint::garbage_note) {
-            out!("{note}");
-        }
-    }
-    let upgrade = now.then(|| bulk_upgrade::run(client, kind, format)).transpose()?;
-    let verdict = upgrade.as_deref().map_or(Ok(()), bulk_upgrade::verdict);
-    if format.is_json() {
-        current.json["upgrade"] = upgrade.map(|upgrade| upgrade.json).into();
-        out!("{current}");
-    }
-    verdict
+    let bytes = std::fs::read(file).map_err(|error| {
+        Failure::Usage(format!(
+            "cannot read {}: {error}. Omit the file to build and deploy the guest in this directory",
+            file.display()
+        ))
+    })?;
+    Ok(init_hook::run(&file.display(), &bytes)?.unwrap_or(bytes))
 }
 
 /// Whether a type is deployed. `None` if the host rejects the name or the token.
@@ -305,8 +200,6 @@ fn type_of(file: &Path) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ureq::http::StatusCode;
-
     use super::*;
 
     /// A module that has nothing but a name.
@@ -316,36 +209,6 @@ mod tests {
         module.extend(b"granary:grain/type");
         module.extend(name.as_bytes());
         module
-    }
-
-    #[test]
-    fn a_module_that_is_too_large_for_its_debug_information_is_told_so() {
-        let told = |detail: &str, debug: Option<&str>| {
-            let answer = Answer {
-                status: StatusCode::PAYLOAD_TOO_LARGE,
-                text: serde_json::json!({ "code": "too_large", "detail": detail }).to_string(),
-            };
-            match refusal(&answer, debug.map(str::to_owned)) {
-                Failure::Refused(said) => said,
-                failure => panic!("{failure:?}"),
-            }
-        };
-        let counted = "9 of the 10 bytes are debug information";
-        assert!(
-            told("too large: debug information can be stripped", Some(counted)).ends_with(&format!("\n  {counted}"))
-        );
-        assert!(!told("too large: debug information can be stripped", None).contains("of the 10"));
-        assert!(!told("a function is too long", Some(counted)).contains(counted));
-        assert_eq!(told(counted, Some(counted)).matches(counted).count(), 1);
-    }
-
-    #[test]
-    fn an_upload_outwaits_the_hosts_own_limit_on_compiling() {
-        let mut deploy = Deploy::in_development(PathBuf::new(), Target::of_folder(Path::new("data")));
-        assert_eq!(deploy.uploader().time_limit, None);
-        deploy.is_development = false;
-        let hosts_limit = granary_host::wasm::CompilerConfig::default().deadline * 10;
-        assert!(deploy.uploader().time_limit > Some(hosts_limit));
     }
 
     #[test]

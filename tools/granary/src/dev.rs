@@ -94,8 +94,5 @@ fn round(changes: &mut Changes, choice: &build::Choice, target: &Target) -> Resu
     {
         changes.watch(folder)?;
     }
-    for module in build::modules(&guests, build::Aim::ShortBuild)? {
-        Deploy::in_development(module, target.clone()).run()?;
-    }
-    Ok(())
+    Deploy::in_development(build::modules(&guests, build::Aim::ShortBuild)?, target.clone()).run()
 }

@@ -14,6 +14,7 @@ mod bench;
 mod build;
 mod bulk_upgrade;
 mod call;
+mod change;
 mod client;
 #[cfg(test)]
 mod command_reference;
@@ -23,12 +24,12 @@ mod crate_types;
 mod dead_letters;
 mod deliveries;
 mod deploy;
+mod deploys;
 mod describe;
 mod dev;
 mod doctor;
 mod document;
 mod drain;
-mod dry_run;
 mod early_answer;
 mod embedded;
 mod escape;
@@ -121,9 +122,11 @@ enum Verb {
     Doctor(doctor::Doctor),
     /// Build the guests in this directory
     Build(build::Build),
-    /// Deploy a module file, or build and deploy the guests in this directory
+    /// Deploy module files, or build and deploy the guests in this directory
     Deploy(deploy::Deploy),
-    /// Roll a grain type back to its previous revision
+    /// List the deploys, newest first, with the revisions that each has made
+    Deploys(deploys::Deploys),
+    /// Undo the last deploy, or roll some types back to their previous revisions
     Rollback(rollback::Rollback),
     /// Manage the configuration values that a grain type can read
     #[command(subcommand)]
@@ -309,6 +312,7 @@ fn main() -> ExitCode {
         Verb::Doctor(doctor) => doctor.run(),
         Verb::Build(build) => build.run(),
         Verb::Deploy(deploy) => deploy.run(),
+        Verb::Deploys(deploys) => deploys.run(),
         Verb::Rollback(rollback) => rollback.run(),
         Verb::Config(config) => config.run(),
         Verb::Secret(secret) => secret.run(),
@@ -381,6 +385,9 @@ mod tests {
             "granary deploy counter.wasm --type clicks --host http://h:1 --wait 10s",
             "granary deploy -p counter",
             "granary deploy --now --allow-breaking --json",
+            "granary deploy a.wasm b.wasm --allow a.get,b.put --allow-stuck --allow-dead-letters",
+            "granary deploys --json",
+            "granary rollback --deploy 5 --dry-run --sample 3",
             "granary rollback counter",
             "granary rollback counter --now --json",
             "granary call counter/a add n=1 m=2 --host http://h:1",

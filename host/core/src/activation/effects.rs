@@ -281,6 +281,7 @@ impl Activation {
                 exact: None,
             }),
             record: task.record.clone(),
+            rerun: None,
             span,
         }));
         self.phase = Phase::Running(Running::of(Some(&request)));
@@ -334,6 +335,11 @@ impl Activation {
         }
         self.task_failed(now, running, task?, (failure, has_run), out);
         None
+    }
+
+    /// Drops the effects of a turn that is undone.
+    pub(super) fn discard_staged(&mut self) {
+        self.effects.iter_mut().for_each(|active| active.staged = None);
     }
 
     fn task_failed(

@@ -72,6 +72,9 @@ pub enum Input {
         /// The highest horizon among the replies that the turn has seen.
         seen: Lsn,
     },
+    /// The turn is undone because its revision has been replaced, and this request, which is the turn's, has to run again;
+    /// answers [`Output::Run`].
+    Overtaken(Box<Request>),
     /// The upgrade to another revision is over; answers [`Output::Upgrade`].
     Upgraded(UpgradeEnd),
     /// The commit is in the log; answers [`Output::Commit`] at once, before any other input.

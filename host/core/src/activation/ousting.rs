@@ -44,6 +44,7 @@ impl Activation {
         match input {
             Input::Arrive(request) => out.push(Output::Return(request)),
             Input::Ended { .. }
+            | Input::Overtaken(_)
             | Input::Loaded(_)
             | Input::LoadFailed(_)
             | Input::Upgraded(_)

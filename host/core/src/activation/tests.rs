@@ -146,6 +146,7 @@ fn request(token: u64) -> Request {
         deadline: Time(1000),
         chain: Arc::new([]),
         record: None,
+        rerun: None,
         once: None,
         span: None,
     }

@@ -5,6 +5,7 @@
 //!
 //! **Not here:** how state gets from code to code (the driver), which revision is current.
 
+use super::departing::departing;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, UpgradeEnd, Upgraded};
 use crate::api::{CallFailure, Code};
@@ -67,6 +68,22 @@ impl Activation {
             commits_again: false,
         });
         out.push(Output::Upgrade);
+    }
+
+    /// Undoes the running turn, and puts its request back, so that it runs again after the upgrade.
+    pub(super) fn overtaken(&mut self, request: Request, out: &mut Vec<Output>) {
+        let Phase::Running(running) = std::mem::replace(&mut self.phase, Phase::Cold) else {
+            panic!("a turn ended that wasn't running");
+        };
+        self.discard_staged();
+        out.push(Output::Drop);
+        match running.token {
+            Some(_) if !self.departing => self.mailbox.push_front(request),
+            token => {
+                self.forget_call(running.once);
+                token.into_iter().for_each(|token| self.fail(token, departing(), out));
+            }
+        }
     }
 
     pub(super) fn upgraded(&mut self, now: Now, end: UpgradeEnd, out: &mut Vec<Output>) {

@@ -117,6 +117,7 @@ impl World {
             deadline: Time(u64::MAX),
             chain: Arc::default(),
             record: None,
+            rerun: None,
             once: None,
             identity: Default::default(),
             span: None,

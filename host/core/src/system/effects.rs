@@ -61,6 +61,17 @@ pub struct Agenda {
 }
 fields!(Agenda: next_due_ms, is_sending, has_dead_letters);
 
+/// What a pending call belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkKind {
+    /// A message, which may be delayed.
+    Message,
+    /// A schedule's next run.
+    Schedule,
+    /// The result of an HTTP request.
+    Callback,
+}
+
 /// A grain's effects. Only [`Edit`]s change its sections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
@@ -92,6 +103,15 @@ impl Effects {
     /// Messages that are unacknowledged or delayed.
     pub fn pending_messages(&self) -> usize {
         self.outbox.len() + self.delayed.len()
+    }
+
+    /// Every call that the grain still has to deliver, to itself or to another grain.
+    pub fn pending_work(&self) -> impl Iterator<Item = (WorkKind, &Message)> {
+        let messages = self.outbox.values().chain(self.delayed.values());
+        let messages = messages.map(|message| (WorkKind::Message, &**message));
+        let schedules = self.schedules.values().map(|it| (WorkKind::Schedule, &*it.message));
+        let callbacks = self.fetches.values().map(|fetch| (WorkKind::Callback, &fetch.callback));
+        messages.chain(schedules).chain(callbacks)
     }
 
     /// The claims under which users are present.

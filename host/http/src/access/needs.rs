@@ -25,6 +25,8 @@ pub(crate) enum Need {
     Describe(GrainType),
     /// The right to change a type's code.
     Deploy(GrainType),
+    /// The right to change some type's code. The handler checks each type.
+    DeploySome,
     /// The right to change the cluster.
     Administer,
 }
@@ -40,6 +42,8 @@ impl Need {
             _ if path.starts_with(dashboard::FOLDER) => return Need::Nothing,
             // The reply depends on the caller's rights: it has the types that the caller has a right on.
             "/v1/modules" | "/v1/logs" | "/v1/dead-letters" => return Need::Nothing,
+            "/v1/deploys" if sees => return Need::Nothing,
+            "/v1/deploys" | "/v1/deploys/rollback" => return Need::DeploySome,
             // Its handler takes the path apart, as for a grain's.
             _ if path.starts_with("/v1/query/") || path.starts_with("/v1/send/") => return Need::Nothing,
             _ => {}
@@ -88,13 +92,14 @@ impl Need {
             Need::Watch => Some(Act::Watch),
             Need::Describe(kind) => Some(Act::Describe(kind)),
             Need::Deploy(kind) => Some(Act::Deploy(kind)),
+            Need::DeploySome => Some(Act::DeploySome),
             Need::Administer => Some(Act::Administer),
         }
     }
 
     /// Whether the audit log has a line about the request.
     pub(crate) fn is_audited(&self) -> bool {
-        matches!(self, Need::Deploy(_) | Need::Administer)
+        matches!(self, Need::Deploy(_) | Need::DeploySome | Need::Administer)
     }
 }
 
@@ -137,6 +142,9 @@ mod tests {
             ("POST", "/v1/modules/cart/rollback", Need::Deploy(cart())),
             ("POST", "/v1/modules/cart/upgrade", Need::Deploy(cart())),
             ("POST", "/v1/dead-letters/cart", Need::Deploy(cart())),
+            ("GET", "/v1/deploys", Need::Nothing),
+            ("POST", "/v1/deploys", Need::DeploySome),
+            ("POST", "/v1/deploys/rollback", Need::DeploySome),
             ("GET", "/v1/deliveries", Need::Watch),
             ("DELETE", "/v1/deliveries/cart/a", Need::Deploy(cart())),
             ("POST", "/v1/deliveries/cart/a/pause", Need::Deploy(cart())),

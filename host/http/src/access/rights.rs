@@ -36,6 +36,8 @@ pub(crate) enum Act<'a> {
     Describe(&'a GrainType),
     /// Changes which code a type runs.
     Deploy(&'a GrainType),
+    /// Changes the code of types that are named later.
+    DeploySome,
     /// Sees whole states of the type's grains, also what no method tells. Whoever deploys the type's code could have it
     /// tell everything.
     Inspect(&'a GrainType),
@@ -136,6 +138,7 @@ impl Right {
             Act::Read(kind) => matches!(self.scope, Scope::Call | Scope::Read) && covers(kind),
             Act::Describe(kind) => covers(kind),
             Act::Deploy(kind) | Act::Inspect(kind) => self.scope == Scope::Deploy && covers(kind),
+            Act::DeploySome => self.scope == Scope::Deploy,
             Act::Watch => self.scope == Scope::Read && self.prefix.is_empty(),
             Act::Administer => false,
         }
@@ -150,6 +153,7 @@ impl fmt::Display for Act<'_> {
             Act::Read(kind) => write!(f, "read grains of `{kind}`: this requires the scope `read` or `call`"),
             Act::Describe(kind) => write!(f, "view the type `{kind}`: this requires a scope that covers the type"),
             Act::Deploy(kind) => write!(f, "change the code of `{kind}`: this requires the scope `deploy`"),
+            Act::DeploySome => f.write_str("change the code of a type: this requires the scope `deploy`"),
             Act::Inspect(kind) => write!(
                 f,
                 "inspect the full state of `{kind}` grains: this requires the scope `deploy`"

@@ -72,15 +72,18 @@ async fn deploy(api: &Api, kind: &str, uri: &Uri, body: &mut Body) -> Result<(De
     Ok(deployed.await?)
 }
 
-pub(super) async fn read_module(api: &Api, body: &mut Body) -> Result<body::Read, HttpError> {
-    let limits = Limits {
+pub(super) fn module_limits(api: &Api) -> Limits {
+    Limits {
         bytes: api.config.module_limit,
         what: "the module",
         remedy: ": strip debug information (in Rust, with `-Cstrip=debuginfo`) or start the host with a larger \
          `--http-module-limit`",
         time: api.config.body_timeout,
-    };
-    let read = body::read(body, limits, &api.body_memory).await?;
+    }
+}
+
+pub(super) async fn read_module(api: &Api, body: &mut Body) -> Result<body::Read, HttpError> {
+    let read = body::read(body, module_limits(api), &api.body_memory).await?;
     if read.bytes.is_empty() {
         let detail = "the body is empty: send the module's .wasm file as the body";
         return Err(HttpError::new(Code::BadModule, detail));

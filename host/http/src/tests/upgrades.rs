@@ -55,7 +55,7 @@ async fn unknown_options_are_refused_by_name() {
         (
             "POST",
             "counter/rollback?to=1",
-            "unknown: `to`. This path takes no query parameters",
+            "unknown: `to`. A rollback takes `allow_breaking`",
         ),
         (
             "POST",

@@ -111,6 +111,7 @@ mod tests {
             deadline: Time(1),
             chain: Arc::new([]),
             record: None,
+            rerun: None,
             once: None,
             span: None,
         }

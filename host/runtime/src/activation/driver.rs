@@ -392,8 +392,18 @@ impl Driver {
         };
         let mut resident = resident.expect("a turn runs on an instance that was loaded");
         let asked = Asked::of(&request);
-        let ((Turn { end, changes, seen }, effects), time) =
-            work_meter::measure(pin!(turn::run(&self.grain, committed, &mut resident, request, effects))).await;
+        let (
+            (
+                Turn {
+                    end,
+                    changes,
+                    seen,
+                    rerun,
+                },
+                effects,
+            ),
+            time,
+        ) = work_meter::measure(pin!(turn::run(&self.grain, committed, &mut resident, request, effects))).await;
         let now = self.grain.parts.clock.time();
         let mut state = self.lock();
         state.work.count(now, time.running_nanos);
@@ -403,7 +413,7 @@ impl Driver {
         state.put_back(resident);
         state.changes = changes;
         state.machine.stage(effects);
-        self.step(state, Input::Ended { end, seen });
+        self.step(state, rerun.map_or(Input::Ended { end, seen }, Input::Overtaken));
     }
 
     /// Brings the state to the current revision.

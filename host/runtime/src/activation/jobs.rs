@@ -18,6 +18,7 @@ pub(super) mod effects;
 pub(super) mod image;
 pub(super) mod load;
 mod log_only;
+mod overtaking;
 mod stall;
 pub(super) mod stateless;
 pub(super) mod translate;

@@ -9,9 +9,10 @@ use granary_base::timeout;
 use granary_cluster::{CallError, Handle, Route, WireVersion};
 use granary_core::api::attempts::{Attempt, Attempts, Next};
 use granary_core::api::{CallFailure, Code, Committed};
-use granary_core::id::{Ballot, GrainId, GrainType, HostId};
+use granary_core::id::{Ballot, GrainId, GrainType, HostId, Revision};
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Envelope, Principal, Reply, RestsOn, Work};
+use granary_core::rerun::is_misfit;
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::placement::Policy;
 use granary_protocol::routing::{ForwardState, RouteError};
@@ -21,6 +22,7 @@ use super::admission::{ForwardPermit, is_from_outside};
 use super::envelope::{GrainRequest, SentEnvelope, SentReply, number_of};
 use super::local::refine_fingerprint;
 use crate::activation::adapt_to_host;
+use crate::modules::TypeRevisions;
 
 /// Longer arguments are not parsed on the network thread, where they would hold up frames and probes.
 const SHORT_ARGUMENTS: usize = 16 << 10;
@@ -148,7 +150,8 @@ impl Calls {
         {
             return Reply::refused(failure);
         }
-        let runnable = match timeout::lazy(|| self.time_left(envelope.deadline), self.runnable(envelope)).await {
+        let runnable = match timeout::lazy(|| self.time_left(envelope.deadline), self.runnable(envelope, sender)).await
+        {
             Ok(Ok(runnable)) => runnable,
             Ok(Err(failure)) => return Reply::refused(failure),
             Err(_) => {
@@ -179,18 +182,14 @@ impl Calls {
     }
 
     /// The request in a form that this host has the code for.
-    async fn runnable(&self, envelope: &Envelope) -> Result<Envelope, CallFailure> {
+    async fn runnable(&self, envelope: &Envelope, sender: Option<Sender>) -> Result<Envelope, CallFailure> {
         let modules = &self.parts().modules;
         let revisions = modules.find(&envelope.grain.kind).await?;
         let mut envelope = envelope.clone();
-        if matches!(envelope.work, Work::Call { revision, .. } if revisions.is_pending(revision)) {
-            Box::pin(adapt_to_host(
-                modules,
-                &revisions,
-                &mut envelope.work,
-                &envelope.identity,
-            ))
-            .await?;
+        if let Work::Call { revision, .. } = envelope.work
+            && revision != revisions.revision()
+        {
+            Box::pin(self.reconcile(&revisions, revision, &mut envelope, sender)).await?;
         }
         if envelope.once.is_some() && matches!(&envelope.work, Work::Call { args, .. } if args.len() > SHORT_ARGUMENTS)
         {
@@ -207,6 +206,27 @@ impl Calls {
             Box::pin(modules.wait_for(&revisions, revision)).await?;
         }
         Ok(envelope)
+    }
+
+    /// Prepares a call that was made for another revision than this host's current one.
+    async fn reconcile(
+        &self,
+        revisions: &TypeRevisions,
+        revision: Revision,
+        envelope: &mut Envelope,
+        sender: Option<Sender>,
+    ) -> Result<(), CallFailure> {
+        let (modules, is_nested) = (&self.parts().modules, envelope.principal() == Principal::Grain);
+        match (revisions.is_pending(revision), sender) {
+            // The calling turn may run code of the same deploy, which must not reach the code before it.
+            (true, _) if is_nested => modules.wait_for(revisions, revision).await,
+            (true, _) => adapt_to_host(modules, revisions, &mut envelope.work, &envelope.identity).await,
+            // Either the sender has not heard of a deploy, or this host has not heard of a rollback.
+            (false, Some((host, _))) if revision < revisions.current().revision => {
+                modules.catch_up_with(host, revisions.kind()).await
+            }
+            (false, _) => Ok(()),
+        }
     }
 
     /// Confirms a reply that rests on the state that is known here. A quorum has to say, after the request came, that
@@ -333,6 +353,13 @@ impl Calls {
                 "cannot decode the response; that host may be running an incompatible release",
             ));
         };
+        if envelope.caller.is_some() && reply.result.as_ref().is_err_and(is_misfit) {
+            // The calling turn runs again if this host turns out to have missed a deploy or a rollback.
+            let (modules, host) = (&self.parts().modules, reply.by.map_or(to, |by| by.host));
+            if let Err(failure) = Box::pin(modules.catch_up_with(host, &envelope.grain.kind)).await {
+                tracing::debug!(%host, %failure, "cannot follow another host's revisions yet");
+            }
+        }
         if let Some(by) = reply.by.filter(|by| by.host != to) {
             // The request was sent on from there.
             cluster.learned(callee, by);

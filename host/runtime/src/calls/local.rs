@@ -102,6 +102,7 @@ impl Calls {
             deadline,
             chain: Arc::new([]),
             record: None,
+            rerun: None,
             once: None,
             span: None,
         };

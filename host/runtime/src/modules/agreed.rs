@@ -1,23 +1,21 @@
-//! Deploys and rollbacks in a cluster: a revision that is ready here becomes current when the hosts have agreed on it.
+//! Deploys and rollbacks in a cluster: revisions that are ready here become current when the hosts have agreed on them.
 //!
 //! **Not here:** how this host follows the others (`following`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use granary_base::clock;
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_protocol::format_level::FormatLevel;
-use granary_schema::description::Contract;
-use granary_storage::{ModuleRecord, StorageError};
+use granary_storage::ModuleRecord;
 use tokio::sync::MutexGuard;
 
-use super::table::{Consensus, Table};
-use super::{Deployment, Modules, Shared, TypeRevisions, agree, tombstone};
-
-/// How often a deploy is compared anew because another one came first.
-const TRIES: usize = 5;
+use super::switching::DEPLOY_TRIES;
+use super::table::{Consensus, EditTarget, Table, TypeEdit};
+use super::{Deployment, Modules, Shared};
 
 impl Modules {
     /// Keeps deploys from running while the returned guard is held.
@@ -45,7 +43,7 @@ impl Modules {
         }
         let mut table = self.shared.newest().table.clone();
         if table.is_empty() {
-            table = (self.table()).map_err(|error| CallFailure::before(Code::Internal, error.to_string()))?;
+            table = self.table()?;
         }
         let (mut records, mut currents) = (Vec::new(), Vec::new());
         for kind in table.kinds() {
@@ -62,95 +60,87 @@ impl Modules {
     }
 
     /// This host's revisions, as a table.
-    pub fn table(&self) -> Result<Table, StorageError> {
-        let storage = &self.shared.storage;
-        Ok(Table::of(&storage.revisions()?, &storage.currents()?))
+    pub fn table(&self) -> Result<Table, CallFailure> {
+        self.shared.stored_table()
+    }
+}
+
+/// Refuses a module that older members of the cluster could not link, or would not honour.
+pub(super) fn check_format_level(level: FormatLevel, module: &Deployment) -> Result<(), CallFailure> {
+    let (contract, description) = (&module.contract, &module.contract.description);
+    let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
+    if contract.undoes_failures() {
+        let what = format!("a module of edition {}", description.edition);
+        level.require(FormatLevel::EDITIONS, Code::BadModule, &what)
+    } else if contract.has_former_names() {
+        level.require(FormatLevel::EDITIONS, Code::BadModule, "a method with a former name")
+    } else if module.code().imports_effects() || has_internal || description.has_topics_or_users() {
+        let what = "a module that uses effects, configuration, unique IDs, topics, end users or internal methods";
+        level.require_effects(Code::BadModule, what)
+    } else if module.is_tombstone() {
+        level.require_effects(Code::EffectNotAllowed, "deleting a type")
+    } else {
+        Ok(())
     }
 }
 
 impl Shared {
-    /// [`Modules::deploy`] with the other hosts' agreement, under the lock on deploys.
-    pub(super) async fn deploy_agreed(
+    /// Has the hosts agree on `edits`, under the lock on deploys. Returns the revisions that they have led to, or `None`
+    /// if another change of one of the types came first.
+    pub(super) async fn edit_agreed(
         self: &Arc<Self>,
         by: &Arc<dyn Consensus>,
-        kind: GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
-        let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
-        let (code, contract) = self.prepare(module, bytes.clone(), Contract::read_new).await?;
-        // Older hosts cannot link the imports, and would not honour the rest.
-        let description = &contract.description;
-        let has_internal = description.methods.iter().any(|method| !method.visibility.is_public());
-        if contract.undoes_failures() {
-            let what = format!("a module of edition {}", description.edition);
-            by.format_level()
-                .require(FormatLevel::EDITIONS, Code::BadModule, &what)?;
-        } else if code.imports_effects() || has_internal || description.has_topics_or_users() {
-            let what = "a module that uses effects, configuration, unique IDs, topics, end users or internal methods";
-            by.format_level().require_effects(Code::BadModule, what)?;
-        } else if module == *tombstone::HASH {
-            by.format_level()
-                .require_effects(Code::EffectNotAllowed, "deleting a type")?;
+        edits: Vec<TypeEdit>,
+    ) -> Result<Option<Vec<ModuleRecord>>, CallFailure> {
+        let mut forgotten = Vec::new();
+        for edit in edits.iter().filter(|edit| matches!(edit.to, EditTarget::Module(_))) {
+            forgotten.push((edit.kind.clone(), self.forgotten(by, &edit.kind).await));
         }
-        by.publish(&bytes).await?;
-        // Kept first: a current module that all hosts have lost is made good by deploying it again.
-        let shared = self.clone();
-        self.store(move || shared.storage.put_module(&bytes).map(drop)).await?;
-        self.meet(by, &kind).await?;
-        let at_ms = clock::wall_millis();
-        for _ in 0..TRIES {
-            let current = self.revisions(&kind).map(|revisions| revisions.current());
-            if let Some(current) = current.as_ref().filter(|current| current.module == module) {
-                return Ok((current.clone(), false));
+        // Repeated only if a deploy of other types has taken the time.
+        for _ in 0..DEPLOY_TRIES {
+            let newest = self.newest();
+            let at_ms = newest.table.next_time(clock::wall_millis());
+            if newest.table.edited(&edits, at_ms).is_none() {
+                break;
             }
-            if let Some(current) = current.as_ref().filter(|_| !allow_breaking) {
-                agree(current, &contract)?;
-            }
-            let compared = current.map_or(Revision(0), |current| current.revision);
-            let (of, forgotten) = (kind.clone(), self.forgotten(by, &kind).await);
+            let (asked, forgotten) = (edits.clone(), forgotten.clone());
             let change = move |table: &Table| {
-                let next = table.deployed(&of, module, at_ms, compared)?;
-                Some(next.without(&of, &forgotten))
+                let next = table.edited(&asked, at_ms)?;
+                Some(
+                    forgotten
+                        .iter()
+                        .fold(next, |next, (kind, forgotten)| next.without(kind, forgotten)),
+                )
             };
             let agreed = by.edit(Arc::new(change)).await?;
-            let made = agreed.table.made(&kind, module, at_ms);
+            let results = agreed.table.results(&edits, at_ms);
             self.hear(agreed);
-            self.follow(&kind).await?;
-            // Another host may have deployed the next one by now: this one is a revision all the same.
-            if let Some(made) = made {
-                let revisions = self.revisions(&kind).ok_or_else(|| self.missing(&kind))?;
-                return Ok((self.revision(&revisions, made.revision, module).await?, true));
+            for TypeEdit { kind, .. } in &edits {
+                // The change is made whether or not this host can follow now. It keeps trying.
+                if let Err(failure) = self.follow(kind).await {
+                    tracing::warn!(%kind, %failure, "a revision is not ready on this host yet");
+                }
+            }
+            if results.is_some() {
+                return Ok(results);
             }
         }
-        let detail = format!("another deploy of `{kind}` is in progress: retry later");
-        Err(CallFailure::before(Code::Overloaded, detail))
+        Ok(None)
     }
 
-    /// [`Modules::rollback`] with the other hosts' agreement, under the lock on deploys. `to` can run here.
-    pub(super) async fn switch_agreed(
+    /// Brings a type to the revision agreed on at this moment, with all that others have done. `upload` restores the
+    /// current module if all hosts have lost it.
+    pub(super) async fn meet(
         self: &Arc<Self>,
         by: &Arc<dyn Consensus>,
-        revisions: &TypeRevisions,
-        (from, to): (Revision, &Arc<Deployment>),
+        kind: &GrainType,
+        upload: Option<(ModuleHash, &Bytes)>,
     ) -> Result<(), CallFailure> {
-        let (of, revision) = (revisions.kind().clone(), to.revision);
-        let change = move |table: &Table| table.switched(&of, from, revision);
-        let agreed = by.edit(Arc::new(change)).await?;
-        let (_, current) = agreed.table.row(revisions.kind());
-        self.hear(agreed);
-        self.follow(revisions.kind()).await?;
-        if current != to.revision {
-            let kind = revisions.kind();
-            let detail = format!("`{kind}` was changed concurrently: check its revisions and retry");
-            return Err(CallFailure::before(Code::Overloaded, detail));
-        }
-        Ok(())
-    }
-
-    /// Brings a type to the revision agreed on at this moment, with all that others have done.
-    pub(super) async fn meet(self: &Arc<Self>, by: &Arc<dyn Consensus>, kind: &GrainType) -> Result<(), CallFailure> {
         self.hear(by.edit(Arc::new(|_| None)).await?);
+        let current = self.newest().table.current(kind).map(|record| record.module);
+        if let Some((_, bytes)) = upload.filter(|(module, _)| Some(*module) == current) {
+            self.put_module(bytes.clone()).await?;
+        }
         // A missing module may be here by now.
         self.failed().remove(kind);
         self.follow(kind).await

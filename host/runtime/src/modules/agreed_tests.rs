@@ -1,13 +1,15 @@
 //! A finished deploy stays, in whatever order hosts hear of it, and whichever of them starts again. A module that one
 //! host or one type lacks keeps no other from theirs.
 
+mod together;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainId, GrainKey, GrainType, ModuleHash, Revision};
+use granary_core::id::{GrainId, GrainKey, GrainType, HostId, ModuleHash, Revision};
 use granary_core::message::Work;
 use granary_core::rng::Rng;
 use granary_protocol::format_level::FormatLevel;
@@ -98,6 +100,11 @@ impl Consensus for Agreement {
             return Box::pin(async { Err(CallFailure::before(Code::NoQuorum, "nobody answers")) });
         }
         self.edit(Arc::new(|_| None))
+    }
+
+    fn poll(&self, _: HostId, version: u64) -> ConsensusFuture<'_, Option<Agreed>> {
+        let newest = Some(self.version(self.last())).filter(|newest| newest.version > version);
+        Box::pin(std::future::ready(newest))
     }
 
     fn fetch(&self, module: ModuleHash) -> ConsensusFuture<'_, Option<Vec<u8>>> {

@@ -144,6 +144,12 @@ impl FailedUpgrades {
         inner.by_target.retain(|_, refused| !refused.ids.is_empty());
     }
 
+    pub(super) fn contains(&self, grain: GrainId) -> bool {
+        self.lock()
+            .refused()
+            .is_some_and(|refused| refused.ids.contains(&grain))
+    }
+
     pub fn find(&self, grain: GrainId) -> Option<UpgradeFailure> {
         self.lock().refused()?.reasons.get(&grain).cloned()
     }

@@ -1,9 +1,9 @@
 //! How this host keeps up with the revisions that the hosts of its cluster have agreed on.
 //!
-//! Each type follows the newest version of the agreed table that this host has heard of, one after the other. For that
-//! a type needs the module of its current revision. If nobody who has the module answers, or this host is too small for
-//! it, the type is tried again later. The other types are served meanwhile. Modules of older revisions, which grains
-//! may have and a rollback may lead to, come afterwards.
+//! The types follow the newest version of the agreed table that this host has heard of. Those that run here switch
+//! together, once the modules of their current revisions are compiled. If nobody who has a module answers, or this host is
+//! too small for it, the types of its deploy are tried again later, and the others go on. Modules of older revisions,
+//! which grains may have and a rollback may lead to, come afterwards.
 //!
 //! A host that was away can't know what it has missed. So it asks before the first call of a type, and when somebody
 //! names a revision newer than all it knows. Until then no grain is upgraded: the other hosts may have left the
@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, StorageError};
 
@@ -119,6 +119,38 @@ impl Modules {
         self.revisions(kind)
     }
 
+    /// [`find`](Self::find) for a turn that runs `caller`. Waits for a revision of the same or an earlier deploy that this
+    /// host has not switched to yet, because the caller may rely on it.
+    pub(crate) async fn find_for(
+        &self,
+        caller: &Deployment,
+        kind: &GrainType,
+    ) -> Result<Arc<TypeRevisions>, CallFailure> {
+        let revisions = self.find(kind).await?;
+        if revisions.awaited_ms().is_some_and(|at_ms| at_ms <= caller.at_ms) {
+            Box::pin(self.shared.follow(kind)).await.map_err(|failure| {
+                let detail = format!(
+                    "this host cannot run the current revision of `{kind}` yet: {}",
+                    failure.detail
+                );
+                CallFailure::before(Code::NoQuorum, detail)
+            })?;
+        }
+        Ok(revisions)
+    }
+
+    /// Follows a host that uses another revision of a type than this one, if its table is newer. After a rollback, the
+    /// revisions' numbers do not say who is behind.
+    pub(crate) async fn catch_up_with(&self, host: HostId, kind: &GrainType) -> Result<(), CallFailure> {
+        let Some(by) = self.shared.agreement.get() else {
+            return Ok(());
+        };
+        if let Some(agreed) = by.poll(host, self.adopted()).await {
+            self.shared.hear(agreed);
+        }
+        self.shared.follow(kind).await
+    }
+
     /// The newest version of the agreed table that this host has heard of; 0 before the first.
     pub fn adopted(&self) -> u64 {
         self.shared.newest().version
@@ -210,21 +242,14 @@ impl Shared {
         if self.is_at(kind, newest.version) {
             return Ok(());
         }
-        if let Some((version, at, failure)) = self.failed().get(kind)
-            && *version == newest.version
-            && at.elapsed() < ASK_AGAIN
-        {
-            return Err(failure.clone());
-        }
-        let followed = self.follow_to(kind, &newest).await;
-        match &followed {
-            Ok(()) => self.failed().remove(kind),
-            Err(failure) => {
-                let failed = (newest.version, Instant::now(), failure.clone());
-                self.failed().insert(kind.clone(), failed)
-            }
-        };
-        followed
+        // The types that run here switch with this one, or its new code could reach their old code.
+        let mut kinds: BTreeSet<GrainType> = self.by_type().keys().cloned().collect();
+        kinds.insert(kind.clone());
+        kinds.retain(|kind| newest.table.has(kind) && !self.is_at(kind, newest.version));
+        self.follow_together(&kinds, &newest)
+            .await
+            .remove(kind)
+            .map_or(Ok(()), Err)
     }
 
     fn is_at(&self, kind: &GrainType, version: u64) -> bool {
@@ -232,47 +257,88 @@ impl Shared {
             .is_some_and(|revisions| revisions.version() >= version)
     }
 
-    async fn follow_to(self: &Arc<Self>, kind: &GrainType, agreed: &Agreed) -> Result<(), CallFailure> {
-        let (records, current) = agreed.table.row(kind);
-        let record = records.iter().find(|record| record.revision == current);
-        let record = record.ok_or_else(|| {
-            let detail = format!("the current revision {} of `{kind}` is unknown to this host", current.0);
-            CallFailure::before(Code::Internal, detail)
-        })?;
-        let revisions = self.revisions(kind);
-        let known = revisions.as_ref().map(|revisions| revisions.current());
-        let current = match known.filter(|known| (known.revision, known.module) == (record.revision, record.module)) {
-            Some(known) => known,
-            None => self.make_current(record).await?,
-        };
-        let is_known = |record: &ModuleRecord| revisions.as_ref().is_some_and(|revisions| revisions.has(record));
-        let absent = records
+    /// Switches these types to a version of the table in one step. Returns the failures of those that stay behind.
+    async fn follow_together(
+        self: &Arc<Self>,
+        kinds: &BTreeSet<GrainType>,
+        agreed: &Agreed,
+    ) -> BTreeMap<GrainType, CallFailure> {
+        let table = &agreed.table;
+        for (revisions, next) in kinds
             .iter()
-            .filter(|record| record.revision != current.revision && !is_known(record));
-        self.absent().extend(absent.cloned());
-        match revisions {
-            Some(revisions) => revisions.follow(current, records, agreed.version),
-            None => {
-                let revisions = TypeRevisions::new(current, records);
-                revisions.settle(agreed.version);
-                self.broken().remove(kind);
-                self.by_type().insert(kind.clone(), Arc::new(revisions));
+            .filter_map(|kind| self.revisions(kind).zip(table.current(kind)))
+        {
+            revisions.await_revision(&next, agreed.version);
+        }
+        let (mut ready, mut failures) = (Vec::new(), BTreeMap::new());
+        for kind in kinds {
+            match self.make_ready(kind, agreed).await {
+                Ok(deployment) => ready.push(deployment),
+                Err(failure) => drop(failures.insert(kind.clone(), failure)),
             }
         }
-        Ok(())
+        let failed = failures
+            .iter()
+            .filter_map(|(kind, failure)| Some((table.current(kind)?.at_ms, failure.clone())));
+        let failed_deploys: BTreeMap<u64, CallFailure> = failed.collect();
+        ready.retain(|next| {
+            let is_waiting = self.revisions(&next.kind).is_some_and(|it| it.awaited_ms().is_some());
+            let failure = failed_deploys.get(&next.at_ms).filter(|_| is_waiting);
+            failures.extend(failure.map(|failure| (next.kind.clone(), failure.clone())));
+            failure.is_none()
+        });
+        let absent: Vec<_> = ready.iter().flat_map(|next| self.absent_of(next, agreed)).collect();
+        match self.install(table, agreed.version, &ready).await {
+            Ok(()) => self.absent().extend(absent),
+            Err(failure) => failures.extend(ready.iter().map(|next| (next.kind.clone(), failure.clone()))),
+        }
+        failures
     }
 
-    /// Makes a revision ready before writing that it's current: one that can't run here is refused.
-    async fn make_current(self: &Arc<Self>, record: &ModuleRecord) -> Result<Arc<Deployment>, CallFailure> {
+    /// The older revisions of a type that this host has not heard of before.
+    fn absent_of(&self, current: &Deployment, agreed: &Agreed) -> Vec<ModuleRecord> {
+        let (revisions, (mut records, _)) = (self.revisions(&current.kind), agreed.table.row(&current.kind));
+        let is_known = |record: &ModuleRecord| revisions.as_ref().is_some_and(|revisions| revisions.has(record));
+        records.retain(|record| record.revision != current.revision && !is_known(record));
+        records
+    }
+
+    /// The code of a type's current revision, unless it has just failed for this version.
+    async fn make_ready(self: &Arc<Self>, kind: &GrainType, agreed: &Agreed) -> Result<Arc<Deployment>, CallFailure> {
+        if let Some((version, at, failure)) = self.failed().get(kind)
+            && *version == agreed.version
+            && at.elapsed() < ASK_AGAIN
+        {
+            return Err(failure.clone());
+        }
+        let ready = self.compile_current(kind, agreed).await;
+        match &ready {
+            Ok(_) => self.failed().remove(kind),
+            Err(failure) => {
+                let failed = (agreed.version, Instant::now(), failure.clone());
+                self.failed().insert(kind.clone(), failed)
+            }
+        };
+        ready
+    }
+
+    async fn compile_current(
+        self: &Arc<Self>,
+        kind: &GrainType,
+        agreed: &Agreed,
+    ) -> Result<Arc<Deployment>, CallFailure> {
+        let record = agreed.table.current(kind).ok_or_else(|| {
+            let detail = format!("the current revision of `{kind}` is unknown to this host");
+            CallFailure::before(Code::Internal, detail)
+        })?;
+        let running = self.revisions(kind).map(|revisions| revisions.current());
+        if let Some(running) = running.filter(|it| (it.revision, it.module) == (record.revision, record.module)) {
+            return Ok(running);
+        }
         let _compiling = self.pending.begin_compiling();
         let bytes = self.pull(record.module).await?;
         let (code, contract) = self.prepare(record.module, bytes, Contract::read).await?;
-        self.write(record, record.revision).await?;
-        let ModuleRecord {
-            kind, revision, module, ..
-        } = record;
-        tracing::info!(%kind, revision = revision.0, %module, "switched to the cluster's current revision");
-        Ok(Arc::new(deployment(record.clone(), code, contract)))
+        Ok(Arc::new(deployment(record, code, contract)))
     }
 
     /// Keeps a revision that isn't current, unless the type's revisions have changed since it was found absent.
@@ -281,25 +347,12 @@ impl Shared {
         let Some(revisions) = revisions else { return Ok(()) };
         self.pull(record.module).await?;
         let _writing = self.following.writing.lock().await;
-        self.write(record, revisions.current().revision).await
-    }
-
-    /// Writes down a new revision, and which one is current.
-    async fn write(self: &Arc<Self>, record: &ModuleRecord, current: Revision) -> Result<(), CallFailure> {
-        let (shared, record) = (self.clone(), record.clone());
-        self.store(move || {
-            let storage = &shared.storage;
-            let is_new = !storage.revisions()?.contains(&record);
-            if is_new {
-                storage.put_revision(&record)?;
-            }
-            // A new revision is current already.
-            if !is_new || record.revision != current {
-                storage.switch(&record.kind, current)?;
-            }
-            Ok(())
-        })
-        .await
+        // The last of a type's records becomes current.
+        let Some(current) = revisions.record(revisions.current().revision) else {
+            return Ok(());
+        };
+        let (shared, records) = (self.clone(), [record.clone(), current]);
+        self.store(move || shared.storage.put_revisions(&records)).await
     }
 
     /// The revisions of a type that storage has.

@@ -25,7 +25,7 @@ type Fetched = (Instant, Option<Arc<Contract>>);
 pub(super) struct Pending {
     /// Locked during a fetch, so that concurrent calls share it.
     contracts: tokio::sync::Mutex<BTreeMap<(GrainType, Revision), Fetched>>,
-    /// Since when a type's current revision is being made ready. That happens for one type at a time.
+    /// Since when a type's current revision is being made ready. Types are compiled one at a time.
     compiling_since: Mutex<Option<Instant>>,
     /// The types that were deployed when this host started without any.
     awaited: OnceLock<Vec<GrainType>>,

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard, Weak};
 use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_core::id::{GrainId, GrainType, ModuleHash, Revision};
 use granary_core::message::{Principal, Work};
 use granary_schema::description::{Method, MethodKind};
 use granary_storage::ModuleRecord;
@@ -35,6 +35,8 @@ pub struct TypeRevisions {
     version: AtomicU64,
     /// The version to reach. Until then the revision that is current here may be so here only.
     wanted: AtomicU64,
+    /// The time of the revision that is current in the cluster but not here yet; 0 if there is none.
+    awaited_ms: AtomicU64,
     records: Mutex<Vec<ModuleRecord>>,
     older: tokio::sync::Mutex<Older>,
     failed_upgrades: FailedUpgrades,
@@ -123,6 +125,7 @@ impl TypeRevisions {
             revision: AtomicU32::new(current.revision.0),
             version: AtomicU64::default(),
             wanted: AtomicU64::default(),
+            awaited_ms: AtomicU64::default(),
             failed_upgrades: FailedUpgrades::new(current.revision),
             current: RwLock::new(current),
             records: Mutex::new(records),
@@ -171,6 +174,27 @@ impl TypeRevisions {
         self.show(&current);
     }
 
+    /// Notes that `next` is current in this version of the agreed table, which the type has yet to follow.
+    pub(super) fn await_revision(&self, next: &ModuleRecord, version: u64) {
+        let current = self.current().revision;
+        let at_ms = if next.revision == current { 0 } else { next.at_ms.max(1) };
+        self.awaited_ms.store(at_ms, Ordering::Release);
+        if next.revision < current {
+            // No grain may move to a revision that was rolled back.
+            self.doubt(version);
+        }
+    }
+
+    /// The time of the revision that this host has yet to switch to, if there is one.
+    pub(super) fn awaited_ms(&self) -> Option<u64> {
+        Some(self.awaited_ms.load(Ordering::Acquire)).filter(|at_ms| *at_ms > 0)
+    }
+
+    /// Whether a grain that runs `revision` is on its way to another one, as opposed to up to date or stuck.
+    pub(crate) fn is_leaving(&self, grain: GrainId, revision: Revision) -> bool {
+        revision != self.revision() && !self.failed_upgrades.contains(grain)
+    }
+
     /// Notes that the type has followed a version of the agreed table.
     pub(super) fn settle(&self, version: u64) {
         let current = self.write();
@@ -210,9 +234,8 @@ impl TypeRevisions {
         self.current().target(principal, name)
     }
 
-    /// Makes another revision current, with its record if new.
-    pub(super) fn advance(&self, deployment: Arc<Deployment>, record: Option<ModuleRecord>) {
-        self.records().extend(record);
+    /// Makes another revision current.
+    fn advance(&self, deployment: Arc<Deployment>) {
         self.departures.note_durability(deployment.contract.durability);
         let revision = deployment.revision;
         let last = {
@@ -233,8 +256,9 @@ impl TypeRevisions {
     pub(super) fn follow(&self, current: Arc<Deployment>, records: Vec<ModuleRecord>, version: u64) {
         *self.records() = records;
         if !Arc::ptr_eq(&current, &self.current()) {
-            self.advance(current, None);
+            self.advance(current);
         }
+        self.awaited_ms.store(0, Ordering::Release);
         self.settle(version);
     }
 

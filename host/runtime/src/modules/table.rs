@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use granary_core::api::CallFailure;
-use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_core::id::{GrainType, HostId, ModuleHash, Revision};
 use granary_protocol::format_level::FormatLevel;
 use granary_storage::ModuleRecord;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,24 @@ pub struct Agreed {
     pub table: Table,
 }
 
+/// One type's part of a deploy or a rollback.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TypeEdit {
+    pub kind: GrainType,
+    /// The revision that must be current; 0 for a new type.
+    pub from: Revision,
+    pub to: EditTarget,
+}
+
+/// What becomes current.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EditTarget {
+    /// A new revision with this module.
+    Module(ModuleHash),
+    /// An existing revision, which may be the current one.
+    Revision(Revision),
+}
+
 /// Makes the next version out of the present one, `None` when there's nothing to change. May be asked again after it
 /// was agreed on.
 pub type TableEdit = Arc<dyn Fn(&Table) -> Option<Table> + Send + Sync>;
@@ -56,6 +74,9 @@ pub trait Consensus: Send + Sync {
 
     /// The version agreed on now.
     fn read(&self) -> ConsensusFuture<'_, Result<Agreed, CallFailure>>;
+
+    /// A host's table, if it is newer than `version`.
+    fn poll(&self, host: HostId, version: u64) -> ConsensusFuture<'_, Option<Agreed>>;
 
     /// The cluster's format level.
     fn format_level(&self) -> FormatLevel;
@@ -133,33 +154,57 @@ impl Table {
         (records.collect(), Revision(row.current))
     }
 
-    /// The revision that a deploy of this module at this time has become, whatever has followed it.
-    pub(super) fn made(&self, kind: &GrainType, module: ModuleHash, at_ms: u64) -> Option<ModuleRecord> {
-        let (records, _) = self.row(kind);
-        records
-            .into_iter()
-            .find(|record| record.module == module && record.at_ms == at_ms)
+    /// A type's current revision.
+    pub(super) fn current(&self, kind: &GrainType) -> Option<ModuleRecord> {
+        let (records, current) = self.row(kind);
+        records.into_iter().find(|record| record.revision == current)
     }
 
-    /// The table with a module as the type's newest revision. `None` when the module is current already, or when
-    /// `compared` isn't current any more.
-    pub fn deployed(&self, kind: &GrainType, module: ModuleHash, at_ms: u64, compared: Revision) -> Option<Table> {
+    /// The time for a deploy at `now_ms`. It identifies the deploy, so it is later than all others whatever the clocks say.
+    pub(super) fn next_time(&self, now_ms: u64) -> u64 {
+        let entries = self.rows.values().flat_map(|row| &row.entries);
+        entries
+            .map(|entry| entry.at_ms.saturating_add(1))
+            .fold(now_ms, u64::max)
+    }
+
+    /// The table after all of `edits`, whose new revisions get the time `at_ms`. `None` if one of them no longer applies,
+    /// or another deploy has taken that time.
+    pub fn edited(&self, edits: &[TypeEdit], at_ms: u64) -> Option<Table> {
         let mut next = self.clone();
-        let row = next.rows.entry(kind.as_str().to_owned()).or_default();
-        let current = row.entries.iter().find(|entry| entry.revision == row.current);
-        if row.current != compared.0 || current.is_some_and(|current| current.module == module.0) {
-            return None;
+        for edit in edits {
+            let row = next.rows.entry(edit.kind.as_str().to_owned()).or_default();
+            if row.current != edit.from.0 {
+                return None;
+            }
+            row.current = match edit.to {
+                EditTarget::Revision(to) => row.entries.iter().find(|entry| entry.revision == to.0)?.revision,
+                EditTarget::Module(_) if self.next_time(0) > at_ms => return None,
+                EditTarget::Module(module) => {
+                    let revision = row.entries.iter().map(|entry| entry.revision).max().unwrap_or(0) + 1;
+                    row.entries.push(Entry {
+                        revision,
+                        module: module.0,
+                        at_ms,
+                        follows: row.current,
+                    });
+                    revision
+                }
+            };
         }
-        let last = row.entries.iter().map(|entry| entry.revision).max();
-        let revision = last.unwrap_or(0) + 1;
-        row.entries.push(Entry {
-            revision,
-            module: module.0,
-            at_ms,
-            follows: row.current,
-        });
-        row.current = revision;
         Some(next)
+    }
+
+    /// The revisions to which `edits` have led, if they were made. A deploy counts even if another has followed it.
+    pub(super) fn results(&self, edits: &[TypeEdit], at_ms: u64) -> Option<Vec<ModuleRecord>> {
+        let result = |edit: &TypeEdit| {
+            let (records, current) = self.row(&edit.kind);
+            records.into_iter().find(|record| match edit.to {
+                EditTarget::Module(module) => (record.module, record.at_ms) == (module, at_ms),
+                EditTarget::Revision(to) => record.revision == to && (current == to || edit.from == to),
+            })
+        };
+        edits.iter().map(result).collect()
     }
 
     /// The table without revisions that no host keeps any more. The current one stays, and the last one, so that no
@@ -173,17 +218,6 @@ impl Table {
             });
         }
         self
-    }
-
-    /// The table with another current revision, unless `from` is current no more.
-    pub(super) fn switched(&self, kind: &GrainType, from: Revision, to: Revision) -> Option<Table> {
-        let mut next = self.clone();
-        let row = next.rows.get_mut(kind.as_str())?;
-        if row.current != from.0 || !row.entries.iter().any(|entry| entry.revision == to.0) {
-            return None;
-        }
-        row.current = to.0;
-        Some(next)
     }
 }
 
@@ -202,49 +236,81 @@ impl Entry {
 mod tests {
     use super::*;
 
+    fn kind(name: &str) -> GrainType {
+        GrainType::new(name).unwrap()
+    }
+
+    fn deploy(name: &str, from: u32, module: u8) -> TypeEdit {
+        TypeEdit {
+            kind: kind(name),
+            from: Revision(from),
+            to: EditTarget::Module(ModuleHash([module; 32])),
+        }
+    }
+
+    fn switch(name: &str, from: u32, to: u32) -> TypeEdit {
+        TypeEdit {
+            to: EditTarget::Revision(Revision(to)),
+            ..deploy(name, from, 0)
+        }
+    }
+
     #[test]
     fn revisions_are_numbered_and_only_what_was_compared_is_followed() {
-        let kind = GrainType::new("counter").unwrap();
-        let (a, b) = (ModuleHash([1; 32]), ModuleHash([2; 32]));
-        let first = Table::default().deployed(&kind, a, 5, Revision(0)).unwrap();
-        assert_eq!(first.row(&kind).1, Revision(1));
-        assert_eq!(first.deployed(&kind, a, 6, Revision(1)), None);
-        assert_eq!(first.deployed(&kind, b, 6, Revision(0)), None);
-        let second = first.deployed(&kind, b, 6, Revision(1)).unwrap();
-        let (records, current) = second.row(&kind);
+        let first = Table::default().edited(&[deploy("a", 0, 1)], 5).unwrap();
+        assert_eq!(first.row(&kind("a")).1, Revision(1));
+        assert_eq!(first.edited(&[deploy("a", 0, 2)], 6), None);
+        let second = first.edited(&[deploy("a", 1, 2)], 6).unwrap();
+        let (records, current) = second.row(&kind("a"));
         assert_eq!(
             (records.len(), current, records[1].follows),
             (2, Revision(2), Revision(1))
         );
-        let back = second.switched(&kind, Revision(2), Revision(1)).unwrap();
-        assert_eq!(back.row(&kind).1, Revision(1));
-        assert_eq!(back.switched(&kind, Revision(2), Revision(1)), None);
-        assert_eq!(back.switched(&kind, Revision(1), Revision(9)), None);
+        let back = second.edited(&[switch("a", 2, 1)], 0).unwrap();
+        assert_eq!(back.row(&kind("a")).1, Revision(1));
+        assert_eq!(back.edited(&[switch("a", 2, 1)], 0), None);
+        assert_eq!(back.edited(&[switch("a", 1, 9)], 0), None);
         // The next number is one that there never was.
-        let third = back.deployed(&kind, b, 7, Revision(1)).unwrap();
-        assert_eq!(third.row(&kind).1, Revision(3));
-        let (records, current) = third.row(&kind);
-        assert_eq!(Table::of(&records, &[(kind, current)]), third);
+        let third = back.edited(&[deploy("a", 1, 2)], 7).unwrap();
+        let (records, current) = third.row(&kind("a"));
+        assert_eq!(current, Revision(3));
+        assert_eq!(Table::of(&records, &[(kind("a"), current)]), third);
+    }
+
+    #[test]
+    fn all_types_of_an_edit_change_or_none() {
+        let first = Table::default()
+            .edited(&[deploy("a", 0, 1), deploy("b", 0, 1)], 5)
+            .unwrap();
+        assert_eq!(first.edited(&[deploy("a", 1, 2), deploy("b", 0, 2)], 6), None);
+        assert_eq!(first.edited(&[deploy("a", 1, 2), switch("b", 2, 2)], 6), None);
+        let edits = [deploy("a", 1, 2), switch("b", 1, 1)];
+        assert_eq!(first.results(&edits, 6), None);
+        let second = first.edited(&edits, 6).unwrap();
+        assert_eq!(second.edited(&edits, 6), None, "an edit may be asked for again");
+        let later = second.edited(&[deploy("a", 2, 3), deploy("b", 1, 3)], 7).unwrap();
+        let results = later.results(&edits, 6).unwrap();
+        assert_eq!([results[0].revision, results[1].revision], [Revision(2), Revision(1)]);
+    }
+
+    #[test]
+    fn no_two_deploys_have_the_same_time() {
+        let first = Table::default().edited(&[deploy("a", 0, 1)], 5).unwrap();
+        assert_eq!(first.edited(&[deploy("b", 0, 1)], 5), None);
+        assert_eq!((first.next_time(2), first.next_time(9)), (6, 9));
     }
 
     #[test]
     fn what_is_forgotten_is_neither_the_current_revision_nor_the_last_number() {
-        let kind = GrainType::new("counter").unwrap();
         let deployed = (1..=5).fold(Table::default(), |table, n| {
-            let next = table.deployed(&kind, ModuleHash([n; 32]), 5, Revision(u32::from(n) - 1));
-            next.unwrap()
+            table.edited(&[deploy("a", u32::from(n) - 1, n)], n.into()).unwrap()
         });
-        let back = deployed.switched(&kind, Revision(5), Revision(2)).unwrap();
-        let all = (1..=5).map(Revision).collect();
-        let left = |table: Table| {
-            table
-                .row(&kind)
-                .0
-                .iter()
-                .map(|record| record.revision.0)
-                .collect::<Vec<_>>()
+        let back = deployed.edited(&[switch("a", 5, 2)], 0).unwrap();
+        let left = |forgotten: BTreeSet<Revision>| {
+            let (records, _) = back.clone().without(&kind("a"), &forgotten).row(&kind("a"));
+            records.iter().map(|record| record.revision.0).collect::<Vec<_>>()
         };
-        assert_eq!(left(back.clone().without(&kind, &all)), [2, 5]);
-        assert_eq!(left(back.without(&kind, &BTreeSet::from([Revision(3)]))), [1, 2, 4, 5]);
+        assert_eq!(left((1..=5).map(Revision).collect()), [2, 5]);
+        assert_eq!(left(BTreeSet::from([Revision(3)])), [1, 2, 4, 5]);
     }
 }

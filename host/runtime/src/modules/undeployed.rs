@@ -7,22 +7,14 @@ use granary_core::id::{GrainType, ModuleHash, Revision};
 use granary_storage::ModuleRecord;
 use granary_wasm::{Module, without_save_check};
 
-use super::{Contract, Deployment, Modules, TypeRevisions, agree, deployment};
+use super::{Contract, Deployment, Modules, TypeRevisions, deployment};
 
 impl Modules {
     /// Validates and compiles a module as [`deploy`](Self::deploy) does, but stores nothing.
-    pub async fn candidate(
-        &self,
-        kind: &GrainType,
-        bytes: Vec<u8>,
-        allow_breaking: bool,
-    ) -> Result<Arc<Deployment>, CallFailure> {
+    pub async fn candidate(&self, kind: &GrainType, bytes: Vec<u8>) -> Result<Arc<Deployment>, CallFailure> {
         let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
         let (code, contract) = self.shared.prepare(module, bytes, Contract::read_new).await?;
         let revisions = self.shared.revisions(kind);
-        if let Some(revisions) = revisions.as_ref().filter(|_| !allow_breaking) {
-            agree(&revisions.current(), &contract)?;
-        }
         let revision = revisions.map_or(Revision(1), |revisions| match revisions.current() {
             current if current.module == module => current.revision,
             _ => revisions.next(),

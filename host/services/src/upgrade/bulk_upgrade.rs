@@ -23,7 +23,7 @@ use granary_storage::StoredGrains;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
-pub(super) use self::shares::{Division, Share};
+pub(crate) use self::shares::{Division, Share};
 use super::UpgradeService;
 
 /// Grains that are upgraded at the same time. More would only wait for CPUs, and take room from grains that are

@@ -1,19 +1,20 @@
-//! A deploy that changes nothing: upgrades copies of a type's grains to a module, and reports failures and dropped data.
+//! Tries a planned deploy or rollback: upgrades copies of a type's grains, and reports failures and dropped data.
 //!
 //! In a cluster, every live host compiles the module and tries the share that it would upgrade in a bulk upgrade.
 //!
-//! **Not here:** how one copy is upgraded (`activation`).
+//! **Not here:** how one copy is upgraded (`activation`), and what follows from the report (`deploy`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use granary_cluster::{Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainName, GrainType, HostId};
+use granary_core::id::{GrainName, GrainType, HostId, Revision};
 use granary_runtime::activation::try_upgrade;
-use granary_runtime::modules::{Deployment, TypeRevisions};
+use granary_runtime::modules::{Deployment, Switch, TypeRevisions};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::UpgradeService;
 use super::bulk_upgrade::{Division, Share, page};
@@ -21,6 +22,8 @@ use super::dry_run_report::{DryRun, DryRunOptions};
 
 /// How many keys a host draws its sample from, so that a deploy does not list millions.
 const SAMPLE_POOL: usize = 10_000;
+/// How long after the timeout a grain may still take. A huge one must not hold up a deploy for its sample.
+const GRACE: Duration = Duration::from_secs(20);
 
 /// Asks a host to try its share.
 #[derive(Serialize, Deserialize)]
@@ -32,38 +35,55 @@ pub(crate) struct TryShare {
 }
 rpc!(TryShare => DryRun, Services(22, 23), since V6);
 
+/// Asks a host to try its share for a rollback to this revision.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct TryRollback {
+    kind: GrainType,
+    revision: Revision,
+    division: Division,
+    options: DryRunOptions,
+}
+rpc!(TryRollback => DryRun, Services(27, 28), since V7);
+
 impl UpgradeService {
-    /// Checks a module as a deploy would, and upgrades copies of the type's grains to it.
-    pub async fn dry_run(
+    /// Has every live host compile the code that `switch` leads to, and upgrades copies of the type's grains to it.
+    /// Fails if a host refuses the code.
+    pub(crate) async fn dry_run(
         self: &Arc<Self>,
-        kind: GrainType,
-        module: Vec<u8>,
+        switch: &Switch,
         mut options: DryRunOptions,
     ) -> Result<DryRun, CallFailure> {
-        let parts = &self.host.parts;
-        let revisions = match parts.modules.find(&kind).await {
-            Err(failure) if failure.code == Code::UnknownType => None,
-            found => Some(found?).filter(|revisions| revisions.deployed().is_ok()),
-        };
-        let target = parts.modules.candidate(&kind, module.clone(), options.allow_breaking);
-        let (target, Some(revisions)) = (target.await?, revisions) else {
-            return Ok(DryRun::default());
-        };
-        let share = self.share();
+        let (parts, target, share) = (&self.host.parts, &switch.to, self.share());
         let others: Vec<_> = share.division().others(parts.storage.host()).collect();
         options.sample = options.sample.map(|sample| sample.div_ceil(others.len() + 1));
         let requests = self.host.cluster().map(|cluster| {
-            let request = TryShare {
-                kind,
-                module,
-                division: share.division().clone(),
-                options,
-            };
+            let (kind, division, revision) = (target.kind.clone(), share.division().clone(), target.revision);
             // A peer compiles first, and finishes the grain that it has started on.
-            let timeout = parts.engine.config().compiler.deadline + options.timeout + parts.upgrade_timeout;
-            cluster.request_all(others, request, timeout)
+            let timeout = parts.engine.config().compiler.deadline + options.timeout + GRACE;
+            match switch.module.as_deref().map(Vec::from) {
+                Some(module) => cluster.request_all(
+                    others,
+                    TryShare {
+                        kind,
+                        module,
+                        division,
+                        options,
+                    },
+                    timeout,
+                ),
+                None => cluster.request_all(
+                    others,
+                    TryRollback {
+                        kind,
+                        revision,
+                        division,
+                        options,
+                    },
+                    timeout,
+                ),
+            }
         });
-        let mut report = self.try_share(&revisions, &target, &share, options).await?;
+        let mut report = self.try_division(target, share.division(), options).await?;
         if !share.covers_all_slots() {
             report.skip("too many replicas of some grains are unreachable");
         }
@@ -71,9 +91,35 @@ impl UpgradeService {
         while let Some(joined) = requests.join_next().await {
             match joined.expect("a request does not panic") {
                 (_, Ok(theirs)) => report.add(theirs),
+                (host, Err(RpcError::Refused(failure))) if matches!(failure.code, Code::BadModule | Code::TooLarge) => {
+                    let detail = format!(
+                        "host {host} refuses the module of `{}`: {}",
+                        target.kind, failure.detail
+                    );
+                    return Err(CallFailure::before(failure.code, detail));
+                }
                 (host, Err(why @ RpcError::Refused(_))) => report.skip(&format!("host {host}: {why}")),
                 (host, _) => report.skip(&format!("host {host} did not respond, or runs an older release")),
             }
+        }
+        // A new type has no grains that could have been skipped.
+        Ok(switch.from.as_ref().map_or_else(DryRun::default, |_| report))
+    }
+
+    /// Tries this host's share, if it divides the grains as the asking host does.
+    async fn try_division(
+        self: &Arc<Self>,
+        target: &Arc<Deployment>,
+        division: &Division,
+        options: DryRunOptions,
+    ) -> Result<DryRun, CallFailure> {
+        let (share, mut report) = (self.share(), DryRun::default());
+        match self.host.parts.modules.find(&target.kind).await {
+            Ok(revisions) if revisions.deployed().is_err() => {}
+            Ok(_) if share.division() != division => report.skip("the cluster's membership is changing"),
+            Ok(revisions) => return self.try_share(&revisions, target, &share, options).await,
+            Err(failure) if failure.code == Code::UnknownType => {}
+            Err(failure) => report.skip(&failure.detail),
         }
         Ok(report)
     }
@@ -115,9 +161,11 @@ impl UpgradeService {
                     report.skip("the timeout expired");
                     return Ok(report);
                 }
-                match Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target)).await {
-                    Ok(trial) => report.record(grain.key.as_str(), trial),
-                    Err(failure) => report.skip(&failure.detail),
+                let trial = Box::pin(try_upgrade(&self.host.catalog, revisions, &grain, target));
+                match timeout_at(deadline + GRACE, trial).await {
+                    Ok(Ok(trial)) => report.record(grain.key.as_str(), trial),
+                    Ok(Err(failure)) => report.skip(&failure.detail),
+                    Err(_) => report.skip("the timeout expired"),
                 }
             }
             if is_last || options.sample.is_some() {
@@ -129,12 +177,16 @@ impl UpgradeService {
 
 impl Handler<TryShare> for UpgradeService {
     async fn handle(self: &Arc<Self>, _: HostId, request: TryShare) -> RpcResult<TryShare> {
-        let (modules, share) = (&self.host.parts.modules, self.share());
-        if *share.division() != request.division {
-            return Err(CallFailure::before(Code::NoQuorum, "the cluster's membership is changing").into());
-        }
+        let target = self.host.parts.modules.candidate(&request.kind, request.module).await?;
+        Ok(self.try_division(&target, &request.division, request.options).await?)
+    }
+}
+
+impl Handler<TryRollback> for UpgradeService {
+    async fn handle(self: &Arc<Self>, _: HostId, request: TryRollback) -> RpcResult<TryRollback> {
+        let modules = &self.host.parts.modules;
         let revisions = modules.find(&request.kind).await?;
-        let target = modules.candidate(&request.kind, request.module, true).await?;
-        Ok(self.try_share(&revisions, &target, &share, request.options).await?)
+        let target = modules.numbered(&revisions, request.revision).await?;
+        Ok(self.try_division(&target, &request.division, request.options).await?)
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use granary_api::modules::UpgradeFailure;
+use granary_api::modules::{self as body, DryRunReport, UpgradeFailure};
+use granary_core::id::GrainType;
 use granary_runtime::activation::Trial;
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +15,8 @@ const TEXT_LIMIT: usize = 500;
 
 /// What a dry run tries.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct DryRunOptions {
-    /// Whether the module may break callers of the current revision.
+pub(crate) struct DryRunOptions {
+    /// Unused, but part of a released RPC.
     pub allow_breaking: bool,
     /// How many grains to try, rounded up to a multiple of the hosts; `None` for all.
     pub sample: Option<usize>,
@@ -25,7 +26,7 @@ pub struct DryRunOptions {
 
 /// What a deploy would do to the grains that were tried.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct DryRun {
+pub(crate) struct DryRun {
     /// Grains that were tried.
     pub checked: u64,
     /// Grains of `checked` that would stay on their revision.
@@ -44,7 +45,7 @@ pub struct DryRun {
 
 /// A field whose data an upgrade would drop.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct DroppedField {
+pub(crate) struct DroppedField {
     /// Whether the module declares that it drops the field.
     pub declared: bool,
     /// How many grains have data in it.
@@ -54,6 +55,26 @@ pub struct DroppedField {
 }
 
 impl DryRun {
+    /// The report as the API shows it, without the findings on the interface.
+    pub(crate) fn into_body(self, kind: &GrainType) -> DryRunReport {
+        let drops = self.drops.into_iter().map(|(field, dropped)| body::DroppedField {
+            field,
+            declared: dropped.declared,
+            grains: dropped.grains,
+            example: dropped.example,
+        });
+        DryRunReport {
+            r#type: kind.as_str().into(),
+            checked: self.checked,
+            complete: !self.sampled && self.skipped.is_empty(),
+            skipped: self.skipped.into_iter().collect(),
+            failed: self.failed,
+            failures: self.failures,
+            drops: (!self.drops_unknown).then(|| drops.collect()),
+            ..DryRunReport::default()
+        }
+    }
+
     pub(super) fn record(&mut self, key: &str, trial: Trial) {
         let mut one = DryRun {
             checked: 1,

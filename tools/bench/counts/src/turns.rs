@@ -116,6 +116,7 @@ impl World {
             chain: self.chain.clone(),
             once,
             record: None,
+            rerun: None,
             span: None,
         };
         self.input(Input::Arrive(request));

@@ -312,3 +312,51 @@ fn a_repeated_call_gets_its_reply_without_an_upgrade() {
     world.durable(3);
     world.expect(&["upgrade", "commit 2", "run 3", "commit 3", "answer 3 ok", "answer 4 ok"]);
 }
+
+/// A keyed call whose turn began on revision 1, which has been replaced since.
+fn overtaken_turn() -> (World, Input) {
+    let mut world = World::with_state(Durability::Committed);
+    world.input(Input::Arrive(once(1, 1, 1)));
+    world.call(2);
+    world.deploy(2);
+    let overtaken = Input::Overtaken(Box::new(world.running.take().unwrap()));
+    world.expect(&["run 1"]);
+    (world, overtaken)
+}
+
+#[test]
+fn an_overtaken_turn_is_undone_and_runs_again_first_after_the_upgrade() {
+    let (mut world, overtaken) = overtaken_turn();
+    world.input(overtaken);
+    world.input(Input::Arrive(once(3, 1, 1)));
+    world.done(2);
+    world.expect(&[
+        "drop",
+        "load",
+        "upgrade",
+        "answer 3 idempotency_in_progress no",
+        "commit 2",
+        "run 1",
+    ]);
+}
+
+#[test]
+fn an_overtaken_turn_that_nobody_waits_for_frees_its_key() {
+    let (mut world, overtaken) = overtaken_turn();
+    world.input(Input::Withdraw(Token(1)));
+    world.input(overtaken);
+    world.input(Input::Arrive(once(3, 1, 1)));
+    world.done(2);
+    world.end_well();
+    let after = ["drop", "load", "upgrade", "commit 2", "run 2", "commit 3", "run 3"];
+    world.expect(&[&["answer 1 deadline unknown"][..], &after].concat());
+}
+
+#[test]
+fn an_overtaken_turn_of_a_migrating_grain_is_sent_to_the_next_host() {
+    let (mut world, overtaken) = overtaken_turn();
+    world.input(Input::Depart);
+    world.input(overtaken);
+    assert!(world.log.contains(&"answer 1 moved no".to_owned()), "{:?}", world.log);
+    assert_eq!(world.log.last().unwrap(), "gone");
+}

@@ -347,7 +347,7 @@ impl Scripted<DeployService> {
         Ok(false)
     }
 
-    pub(crate) async fn rollback(&self, _: GrainType) -> Result<Deployed, CallFailure> {
+    pub(crate) async fn rollback(&self, _: GrainType, _: bool) -> Result<Deployed, CallFailure> {
         let mut back = self.back.lock().unwrap();
         if std::mem::replace(&mut *back, true) {
             return Err(CallFailure::before(

@@ -172,8 +172,9 @@ async fn run(
     has_called: Arc<AtomicBool>,
 ) -> Result<Reply, CallFailure> {
     let (deployment, seq, revision) = (copy.deployment.clone(), copy.seq, copy.revision);
-    let args = args(parts, revisions, &read, &deployment).await?;
-    let exact = deployment.contract.exact_args(&read.target.method, &args);
+    let (method, args) = translated(parts, revisions, &read, &deployment).await?;
+    let method = deployment.contract.current_name(&method);
+    let exact = deployment.contract.exact_args(method, &args);
     let durability = deployment.contract.durability;
     let host = Arc::new(LogOnly {
         grain: read.grain.clone(),
@@ -188,7 +189,7 @@ async fn run(
     let (key, id) = (read.grain.key.as_str(), read.id.to_string());
     let answer = copy
         .instance
-        .call(host, key, &id, &read.target.method, exact.as_deref().unwrap_or(&args));
+        .call(host, key, &id, method, exact.as_deref().unwrap_or(&args));
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;
     Ok(Reply {
         result: result_alone(end, false),
@@ -200,15 +201,15 @@ async fn run(
     })
 }
 
-/// The arguments in the order of the revision that the copy is of.
-async fn args(
+/// The method and the arguments for the revision that the copy is of.
+async fn translated(
     parts: &Parts,
     revisions: &TypeRevisions,
     read: &CopyRead<'_>,
     running: &Deployment,
-) -> Result<Vec<u8>, CallFailure> {
+) -> Result<(Arc<str>, Vec<u8>), CallFailure> {
     if running.revision == read.target.revision {
-        return Ok(read.args.clone());
+        return Ok((read.target.method.clone(), read.args.clone()));
     }
     let meant = parts.modules.numbered(revisions, read.target.revision).await?;
     let wanted = (&*read.target.method, true, &read.args[..]);

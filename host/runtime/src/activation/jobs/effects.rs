@@ -52,7 +52,12 @@ impl Recorder {
         match effect {
             GuestEffect::Send(call, delay_ms) => {
                 let target = target_of(&call)?;
-                let receiver = grain.parts.modules.find(&target.kind).await?.current();
+                let receiver = grain
+                    .parts
+                    .modules
+                    .find_for(&self.running, &target.kind)
+                    .await?
+                    .current();
                 let message = message_to(
                     &receiver,
                     target,

@@ -148,6 +148,7 @@ pub async fn read_image(
         refusal: (Code::Forbidden, "a read of an earlier state cannot call other grains"),
     });
     let (exact, id) = (image.deployment.contract.exact_args(method, args), id.to_string());
+    let method = image.deployment.contract.current_name(method);
     let answer = copy.call(host, grain.key.as_str(), &id, method, exact.as_deref().unwrap_or(args));
     let end = turn_end(answer.await).map_err(|failure| turn_failure(&failure))?;
     result_alone(end, false)

@@ -41,16 +41,22 @@ pub(crate) async fn run_stateless(
     waiter.answer(reply, Lsn(0));
 }
 
-async fn run(grain: &Arc<Grain>, request: Request) -> Result<Reply, CallFailure> {
-    let parts = &grain.parts;
+async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFailure> {
+    let (parts, may_commit) = (&grain.parts, request.may_commit());
     let _room = reservation::of_instance(&parts.budget).await?;
-    let (deployment, may_commit) = (grain.revisions.current(), request.may_commit());
-    let mut request = translate(grain, request, &deployment).await?;
-    let mut instance = start_copy(parts, &grain.name, &deployment, &[])?;
-    let _span = turn::begin_span(grain, &mut request);
-    let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment.contract), None, false);
-    parts.metrics.turns.inc();
-    let end = turn::call(grain, &calls, (&mut instance, &deployment.contract), request).await;
+    let (end, deployment) = loop {
+        let deployment = grain.revisions.current();
+        request = translate(grain, request, &deployment).await?;
+        let mut instance = start_copy(parts, &grain.name, &deployment, &[])?;
+        let _span = turn::begin_span(grain, &mut request);
+        let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment), None, false);
+        parts.metrics.turns.inc();
+        let ended = turn::call(grain, &calls, (&mut instance, &deployment.contract), request).await;
+        match ended {
+            (_, Some(again)) => request = *again,
+            (end, None) => break (end, deployment),
+        }
+    };
     Ok(Reply {
         result: result_alone(end, may_commit),
         seq: Seq(0),

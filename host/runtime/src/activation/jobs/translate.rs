@@ -33,7 +33,22 @@ pub(super) async fn translate(
     else {
         return Ok(request);
     };
-    if request.caller == Caller::Effect {
+    let is_delivery = request.caller == Caller::Effect;
+    if *revision > running.revision
+        && (is_delivery || !request.chain.is_empty())
+        && grain.revisions.is_leaving(grain.id, running.revision)
+    {
+        // The grain is not reported as held back, so new code must not find it on the old one.
+        let detail = format!(
+            "the grain is waiting for its upgrade from revision {}: retry later",
+            running.revision.0
+        );
+        return Err(CallFailure::before(Code::Overloaded, detail));
+    }
+    if is_delivery {
+        if *revision != running.revision && running.contract.method(method).is_none() {
+            Box::pin(rename_delivery(grain, method, *revision, running)).await?;
+        }
         let (_, found) = running.method_for(Principal::Host, method)?;
         *args = by_position(args, found).map_err(|what| CallFailure::before(Code::BadArguments, what))?;
         return Ok(request);
@@ -51,15 +66,38 @@ pub(super) async fn translate(
         return Err(CallFailure::before(Code::Forbidden, detail));
     }
     let wanted = (&**method, *read, &args[..]);
-    *args = between(&meant, running, wanted)
+    (*method, *args) = between(&meant, running, wanted)
         .map_err(|(code, what)| CallFailure::before(code, format!("{what}; {}", why_here(grain, running))))?;
+    *revision = running.revision;
     Ok(request)
+}
+
+/// Gives a delivery the former name of its method, for a grain that is on a revision from before the rename.
+async fn rename_delivery(
+    grain: &Grain,
+    method: &mut Arc<str>,
+    revision: Revision,
+    running: &Deployment,
+) -> Result<(), CallFailure> {
+    let meant = match grain.parts.modules.numbered(&grain.revisions, revision).await {
+        Ok(meant) => meant,
+        // Another attempt may find the description.
+        Err(failure) if failure.code.is_retryable() => return Err(failure),
+        Err(_) => return Ok(()),
+    };
+    let asked = meant.contract.method(method);
+    if let Some((name, _)) = asked.and_then(|(_, asked)| running.contract.counterpart(method, asked)) {
+        *method = name.clone();
+    }
+    Ok(())
 }
 
 /// Whether a user who may call `method` by the rule of `meant` may also call it in `running`. Code that was not written
 /// for this user must not run for them.
 fn is_still_authorized(meant: &Contract, running: &Contract, method: &str) -> bool {
-    let rules = [meant, running].map(|contract| contract.method(method).and_then(|(_, method)| method.users.as_ref()));
+    let asked = meant.method(method);
+    let found = asked.and_then(|(_, asked)| running.counterpart(method, asked));
+    let rules = [asked, found].map(|method| method.and_then(|(_, method)| method.users.as_ref()));
     match rules {
         [Some(checked), rule] => rule.is_some_and(|rule| rule.follows_from(checked)),
         // A hook, which the host calls for the user.
@@ -93,7 +131,7 @@ pub(crate) async fn adapt_to_host(
     let meant = meant.filter(|meant| !is_user || is_still_authorized(meant, &current.contract, method));
     let converted = meant.and_then(|meant| convert((*revision, &meant), &current, (&**method, *read, &args[..])).ok());
     match converted {
-        Some(converted) => (*args, *revision) = (converted, current.revision),
+        Some(converted) => ((*method, *args), *revision) = (converted, current.revision),
         None => modules.wait_for(revisions, *revision).await?,
     }
     Ok(())
@@ -110,15 +148,15 @@ fn why_here(grain: &Grain, running: &Deployment) -> String {
     }
 }
 
-/// Arguments of a method, made for `meant`, in the form of `running`, or why `running` can't take them. `read`: the
+/// The name and the arguments of a method, made for `meant`, in the form of `running`, or why `running` can't take them. `read`: the
 /// caller means a read.
 pub(super) fn between(
     meant: &Deployment,
     running: &Deployment,
     (method, read, args): (&str, bool, &[u8]),
-) -> Result<Vec<u8>, (Code, String)> {
+) -> Result<(Arc<str>, Vec<u8>), (Code, String)> {
     if meant.module == running.module {
-        return Ok(args.to_vec());
+        return Ok((method.into(), args.to_vec()));
     }
     convert((meant.revision, &meant.contract), running, (method, read, args))
 }
@@ -127,14 +165,14 @@ fn convert(
     (revision, meant): (Revision, &Contract),
     running: &Deployment,
     (method, read, args): (&str, bool, &[u8]),
-) -> Result<Vec<u8>, (Code, String)> {
+) -> Result<(Arc<str>, Vec<u8>), (Code, String)> {
     let unknown = |what: String| (Code::UnknownMethod, what);
     let (_, asked) = meant
         .method(method)
         .ok_or_else(|| unknown(format!("there is no method `{method}`")))?;
-    let (_, found) = running
+    let (name, found) = running
         .contract
-        .method(method)
+        .counterpart(method, asked)
         .ok_or_else(|| unknown(format!("it has no method `{method}`")))?;
     if read && found.kind == MethodKind::Write {
         // The turn would change the state without a commit.
@@ -144,7 +182,8 @@ fn convert(
         );
         return Err((Code::UpgradeFailed, what));
     }
-    reorder(args, asked, found).map_err(|what| (Code::BadArguments, what))
+    let args = reorder(args, asked, found).map_err(|what| (Code::BadArguments, what))?;
+    Ok((name.clone(), args))
 }
 
 /// Arguments made for `meant`, in the order of `found`. An argument that only one of the two has may only be null.

@@ -18,6 +18,7 @@ use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
 use super::admission::admit_soon;
 use super::answer::{cause, turn_end, turn_failure};
 use super::effects::Recorder;
+use super::overtaking::Interruption;
 use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use super::unheard;
@@ -31,6 +32,8 @@ pub(in crate::activation) struct Turn {
     pub(in crate::activation) changes: Option<Delta>,
     /// The highest place in the log that the replies to the turn's calls rest on.
     pub(in crate::activation) seen: Lsn,
+    /// The request, if it has to run again because its revision was replaced.
+    pub(in crate::activation) rerun: Option<Box<Request>>,
 }
 
 /// Runs a request. `seq` is the grain's last commit, and `exists` whether it has a state. Returns `effects` with
@@ -46,23 +49,18 @@ pub(in crate::activation) async fn run(
     grain.parts.metrics.turns.inc();
     let span = begin_span(grain, &mut request);
     let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
-    let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment.contract), recorder, !exists);
+    let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment), recorder, !exists);
     let may_commit = request.may_commit();
     let admitted = match admit_soon(grain, &request).await {
         Ok(()) => translate(grain, request, &resident.deployment).await,
         Err(failure) => Err(failure),
     };
-    let mut end = match admitted {
+    let (mut end, rerun) = match admitted {
         Ok(request) => {
-            call(
-                grain,
-                &calls,
-                (&mut resident.instance, &resident.deployment.contract),
-                request,
-            )
-            .await
+            let guest = (&mut resident.instance, &*resident.deployment.contract);
+            call(grain, &calls, guest, request).await
         }
-        Err(failure) => TurnEnd::Refused(failure),
+        Err(failure) => (TurnEnd::Refused(failure), None),
     };
     drop(span);
     let mut changes = None;
@@ -77,7 +75,15 @@ pub(in crate::activation) async fn run(
         }
     }
     let seen = calls.seen();
-    (Turn { end, changes, seen }, calls.take_effects().unwrap_or(effects))
+    (
+        Turn {
+            end,
+            changes,
+            seen,
+            rerun,
+        },
+        calls.take_effects().unwrap_or(effects),
+    )
 }
 
 /// Begins the span of a turn, if its request is traced.
@@ -98,16 +104,17 @@ pub(super) fn begin_span(grain: &Grain, request: &mut Request) -> Option<OpenSpa
     Some(span)
 }
 
-/// Calls the request's method.
+/// Calls the request's method. Also returns the request if the turn has to be undone and run again.
 pub(super) async fn call(
     grain: &Grain,
     calls: &Arc<TurnCalls>,
     (instance, contract): (&mut Instance, &Contract),
-    request: Request,
-) -> TurnEnd {
+    mut request: Request,
+) -> (TurnEnd, Option<Box<Request>>) {
     let Work::Call { method, args, .. } = &request.work else {
         unreachable!("the machine deletes without a turn");
     };
+    let method = contract.current_name(method);
     let exact = contract.exact_args(method, args);
     let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
     let key = grain.name.key.as_str();
@@ -121,10 +128,20 @@ pub(super) async fn call(
         Some(answer) => answer,
         None => instance.call(calls.clone(), key, &id, method, args).await,
     };
-    let cause = cause(&answer);
-    let end = match turn_end(answer) {
-        Ok(end) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
-        Err(failure) if failure.did_not_run() => {
+    let (cause, interruption) = (cause(&answer), calls.interruption());
+    let end = match (&interruption, turn_end(answer)) {
+        // A guest may trap on the failure that has interrupted it, so the instance is not used again.
+        (Some(interruption), _) => {
+            let failure = interruption.failure();
+            let message = format!("`{method}` was undone: {}", failure.detail);
+            grain
+                .parts
+                .records
+                .note(&grain.name, request.id, LogLevel::Warn, message);
+            TurnEnd::Failed(failure)
+        }
+        (None, Ok(end)) => calls.callee_traps.restore(calls.callee_statuses.restore(end)),
+        (None, Err(failure)) if failure.did_not_run() => {
             let failure = CallFailure::before(Code::Overloaded, failure.to_string());
             // A refusal would keep the state that `activate` has made, and lose its effects and its record.
             match has_activated {
@@ -132,7 +149,7 @@ pub(super) async fn call(
                 false => TurnEnd::Refused(failure),
             }
         }
-        Err(failure) => {
+        (None, Err(failure)) => {
             grain.parts.metrics.failed_turns.inc();
             tracing::warn!(grain = %grain.name, %method, request = id, %failure, "turn failed; the grain's state is unchanged");
             let message = format!("`{method}` failed: {failure}");
@@ -147,7 +164,11 @@ pub(super) async fn call(
     if request.caller == Caller::Effect {
         unheard::record(grain, method, &request, &end);
     }
-    end
+    let Some(Interruption::Rerun(rerun)) = interruption else {
+        return (end, None);
+    };
+    request.rerun = Some(rerun);
+    (end, Some(Box::new(request)))
 }
 
 /// Has the guest create its state, by calling a method that cannot exist. Returns the answer if that has failed.

@@ -26,7 +26,9 @@ use granary_wasm::{
 use super::callee_statuses::CalleeStatuses;
 use super::callee_traps::CalleeTraps;
 use super::effects::{Recorder, not_allowed};
+use super::overtaking::{Interruption, Overtaking};
 use crate::activation::grain::Grain;
+use crate::modules::Deployment;
 use crate::type_config::TypeConfig;
 
 /// The most time that a turn keeps for itself when one of its calls runs into its deadline.
@@ -35,6 +37,8 @@ const RESERVE: Duration = Duration::from_millis(100);
 /// One turn's side of the host.
 pub(super) struct TurnCalls {
     grain: Arc<Grain>,
+    running: Arc<Deployment>,
+    overtaking: Mutex<Overtaking>,
     /// The grain's last commit.
     seq: Seq,
     id: RequestId,
@@ -69,10 +73,11 @@ impl TurnCalls {
     pub(super) fn new(
         grain: &Arc<Grain>,
         seq: Seq,
-        (request, contract): (&Request, &Contract),
+        (request, running): (&Request, &Arc<Deployment>),
         effects: Option<Box<Recorder>>,
         is_new: bool,
     ) -> Arc<TurnCalls> {
+        let contract = &running.contract;
         let replay = match &request.record {
             Some(record) => Some(Replay::new(record)),
             None if request.caller == Caller::Effect && contract.undoes_failures() => {
@@ -87,6 +92,8 @@ impl TurnCalls {
             .any(|it| it.calls.iter().any(|call| call.depth == 0 && call.is_of_activate));
         Arc::new(TurnCalls {
             grain: grain.clone(),
+            running: running.clone(),
+            overtaking: Mutex::new(Overtaking::new(request)),
             seq,
             id: request.id,
             caller: request.identity.clone(),
@@ -138,6 +145,9 @@ impl TurnCalls {
     /// Makes calls that the guest wants to make at once. Each result comes with whether its call is known to be a write.
     async fn call_all(&self, calls: Vec<GuestCall>) -> Vec<(Result<Vec<u8>, CallFailure>, bool)> {
         let count = calls.len();
+        if let Some(interruption) = self.interruption() {
+            return vec![(Err(self.unsent(interruption.failure())), false); count];
+        }
         // Other grains must not see a state that this activation may yet lose.
         if let Err(failure) = self.grain.commits.settled(self.seq, self.time_left()).await {
             return vec![(Err(self.unsent(failure)), false); count];
@@ -153,6 +163,10 @@ impl TurnCalls {
                 Err(failure) => *result = Some(Err(self.unsent(failure))),
             }
         }
+        let writes = prepared.iter().filter(|(_, envelope, _)| !envelope.is_read());
+        if let Err(failure) = self.begin_writes(writes.filter_map(|(_, envelope, _)| Some(envelope.once?.call))) {
+            return vec![(Err(failure), false); count];
+        }
         if let Some(mut replay) = self.replay() {
             replay.announce(prepared.iter().filter_map(|(_, envelope, _)| Some(envelope.once?.call)));
         }
@@ -162,7 +176,7 @@ impl TurnCalls {
             match self.replayed(&mut envelope, window) {
                 Some(answer) => *result = Some(self.end_call(call, answer)),
                 None => {
-                    sent.push((result, call));
+                    sent.push((result, call, envelope.is_read()));
                     envelopes.push(envelope);
                 }
             }
@@ -171,7 +185,10 @@ impl TurnCalls {
             Some(router) => router.call_all(envelopes).await,
             None => Vec::new(),
         };
-        for ((result, call), (reply, horizon)) in sent.into_iter().zip(replies) {
+        for ((result, call, is_read), (reply, horizon)) in sent.into_iter().zip(replies) {
+            if !is_read {
+                self.overtaking().writes.end(call, &reply.result);
+            }
             self.seen.fetch_max(horizon.0, Ordering::AcqRel);
             *result = Some(self.end_call(call, reply.result));
         }
@@ -180,6 +197,26 @@ impl TurnCalls {
             .into_iter()
             .map(|(result, is_write)| (result.unwrap_or_else(stopped), is_write))
             .collect()
+    }
+
+    /// Interrupts a second run of the turn if these calls could repeat an effect of the first.
+    fn begin_writes(&self, calls: impl Iterator<Item = CallId>) -> Result<(), CallFailure> {
+        let mut overtaking = self.overtaking();
+        let begun = overtaking.writes.begin(calls);
+        begun.inspect_err(|failure| overtaking.interruption = Some(Interruption::Diverged(failure.clone())))
+    }
+
+    /// Why the turn must not commit, whatever its guest has answered.
+    pub(super) fn interruption(&self) -> Option<Interruption> {
+        self.overtaking().interruption.clone()
+    }
+
+    fn overtaking(&self) -> MutexGuard<'_, Overtaking> {
+        self.overtaking.lock().expect("no panic under this lock")
+    }
+
+    fn note_failure(&self, failure: &CallFailure) {
+        self.overtaking().observe(&self.grain, self.running.revision, failure);
     }
 
     /// Returns the result of a call that must not be sent, or else adds to it what its callee needs for a record.
@@ -252,7 +289,7 @@ impl TurnCalls {
             GrainType::new(&call.kind).map_err(bad)?,
             GrainKey::new(&call.key).map_err(bad)?,
         );
-        let revisions = self.grain.parts.modules.find(&grain.kind).await?;
+        let revisions = self.grain.parts.modules.find_for(&self.running, &grain.kind).await?;
         let target = revisions.method_for(Principal::Grain, &call.method)?;
         let chain = self.chain();
         if chain.len() >= CALL_DEPTH_LIMIT {
@@ -327,7 +364,10 @@ impl TurnHost for TurnCalls {
             let for_guest = |(result, is_write): (Result<_, _>, _)| {
                 result.map_err(|failure| self.callee_traps.withhold(failure).for_guest(is_write))
             };
-            let results: Vec<_> = self.call_all(calls).await.into_iter().map(for_guest).collect();
+            let results = self.call_all(calls).await;
+            let failures = results.iter().filter_map(|(result, _)| result.as_ref().err());
+            failures.for_each(|failure| self.note_failure(failure));
+            let results: Vec<_> = results.into_iter().map(for_guest).collect();
             let failures = results.iter().filter_map(|result| result.as_ref().err());
             self.callee_statuses.note(failures.clone());
             if let Some(mut replay) = self.replay() {
@@ -348,6 +388,7 @@ impl TurnHost for TurnCalls {
     fn effect(&self, effect: GuestEffect) -> EffectOutcome<'_> {
         Box::pin(async move {
             let result = self.recorder()?.record(&self.grain, effect).await;
+            let result = result.inspect_err(|failure| self.note_failure(failure));
             self.observed(result, |failure| Some(failure.code))
         })
     }

@@ -70,7 +70,7 @@ impl Share {
     }
 
     /// Returns whether this host is the one that upgrades a grain.
-    pub(super) fn has(&self, grain: &GrainName) -> bool {
+    pub(crate) fn has(&self, grain: &GrainName) -> bool {
         let Some(config) = &self.config else { return true };
         let mut replicas = config.replicas(Slot::of(grain.id())).iter();
         replicas.find(|host| self.division.hosts.contains(host)) == Some(&self.me)

@@ -1,0 +1,292 @@
+//! Deploys and rollbacks. Each type's [`Switch`] is planned first, which compiles its code and changes nothing. Then all
+//! are applied in one step: one edit of the table, one storage batch, and one change of what calls see.
+//!
+//! **Not here:** the checks between planning and applying (`granary_services::deploy`).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use granary_base::clock;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainType, ModuleHash, Revision};
+use granary_schema::compat;
+use granary_storage::ModuleRecord;
+
+use super::table::{EditTarget, Table, TypeEdit};
+use super::{Deployment, Modules, Shared, TypeRevisions, tombstone};
+
+/// How often a deploy is planned again because another one came first.
+pub const DEPLOY_TRIES: usize = 5;
+
+/// A planned change of one type's current revision.
+#[derive(Clone, Debug)]
+pub struct Switch {
+    /// The revision that runs; `None` if the type is new, deleted or broken.
+    pub from: Option<Arc<Deployment>>,
+    /// The revision to run. A new one has no time yet, and its number is provisional.
+    pub to: Arc<Deployment>,
+    /// The module of a deploy; `None` in a rollback.
+    pub module: Option<Bytes>,
+    edit: TypeEdit,
+}
+
+impl Switch {
+    /// False for a deploy of the module that is current already.
+    pub fn is_change(&self) -> bool {
+        self.edit.to != EditTarget::Revision(self.edit.from)
+    }
+
+    /// Refuses a module that offers its callers less than the current one.
+    fn check_interface(&self) -> Result<(), CallFailure> {
+        let Some(from) = &self.from else { return Ok(()) };
+        let differences = compat::differences(&from.contract, &self.to.contract);
+        match differences.is_empty() {
+            true => Ok(()),
+            false => Err(breaking_change(from, &differences)),
+        }
+    }
+}
+
+/// The refusal of a module because of its `differences` from the current revision.
+pub fn breaking_change(current: &Deployment, differences: &[String]) -> CallFailure {
+    let detail = format!(
+        "the module would break callers of revision {} of `{}`: {}",
+        current.revision.0,
+        current.kind,
+        differences.join("; ")
+    );
+    CallFailure {
+        error: serde_json::to_vec(differences).ok(),
+        ..CallFailure::before(Code::BreakingChange, detail)
+    }
+}
+
+/// The failure when a plan is outdated.
+pub fn changed_concurrently() -> CallFailure {
+    let detail =
+        "another deploy or rollback came first, and this one changed nothing: check `granary deploys` and retry";
+    CallFailure::before(Code::Overloaded, detail)
+}
+
+impl Modules {
+    /// Makes `bytes` the type's current module. The flag says whether this is a new revision (`false`: these bytes were
+    /// current already). On an error nothing has changed.
+    ///
+    /// A module that offers less than the current one is refused with [`Code::BreakingChange`] and the list of
+    /// differences, unless `allow_breaking`.
+    pub async fn deploy(
+        &self,
+        kind: GrainType,
+        bytes: Vec<u8>,
+        allow_breaking: bool,
+    ) -> Result<(Arc<Deployment>, bool), CallFailure> {
+        let modules = self.clone();
+        detached(async move {
+            let (_one, bytes) = (modules.shared.deploying.lock().await, Bytes::from(bytes));
+            for _ in 0..DEPLOY_TRIES {
+                let switch = modules.plan_deploy(&kind, bytes.clone()).await?;
+                if !allow_breaking {
+                    switch.check_interface()?;
+                }
+                if let Some(mut made) = modules.shared.apply(std::slice::from_ref(&switch)).await? {
+                    return Ok((made.remove(0), switch.is_change()));
+                }
+            }
+            Err(changed_concurrently())
+        })
+        .await
+    }
+
+    /// Makes the revision that the current one followed current again, without any check.
+    pub async fn rollback(&self, kind: GrainType) -> Result<Arc<Deployment>, CallFailure> {
+        let made = self.apply(vec![self.plan_rollback(&kind).await?]).await?;
+        Ok(made.ok_or_else(changed_concurrently)?.remove(0))
+    }
+
+    /// Marks a type as deleted, unless it already is. Returns the revision that does so.
+    pub async fn mark_deleted(&self, kind: &GrainType) -> Result<Revision, CallFailure> {
+        self.find(kind).await?;
+        let (tombstone, _) = self.deploy(kind.clone(), tombstone::module(), true).await?;
+        Ok(tombstone.revision)
+    }
+
+    /// Validates and compiles a module for a type.
+    pub async fn plan_deploy(&self, kind: &GrainType, bytes: Bytes) -> Result<Switch, CallFailure> {
+        let shared = &self.shared;
+        let module = ModuleHash(*blake3::hash(&bytes).as_bytes());
+        let running = self.current(kind).filter(|current| current.module == module);
+        let candidate = match running {
+            Some(running) => running,
+            None => self.candidate(kind, bytes.to_vec()).await?,
+        };
+        if let Some(by) = shared.agreement.get() {
+            super::agreed::check_format_level(by.format_level(), &candidate)?;
+            shared.meet(by, kind, Some((module, &bytes))).await?;
+        }
+        let current = self.current(kind);
+        let broken = shared.broken().get(kind).map(|broken| broken.current.revision);
+        let from = current
+            .as_ref()
+            .map(|current| current.revision)
+            .or(broken)
+            .unwrap_or(Revision(0));
+        let (to, target) = match current.clone().filter(|current| current.module == module) {
+            Some(current) => (current, EditTarget::Revision(from)),
+            None => {
+                let revision = shared.revisions(kind).map_or(Revision(1), |revisions| revisions.next());
+                let to = Deployment {
+                    revision,
+                    ..Deployment::clone(&candidate)
+                };
+                (Arc::new(to), EditTarget::Module(module))
+            }
+        };
+        Ok(Switch {
+            from: current.filter(|current| !current.is_tombstone()),
+            to,
+            module: Some(bytes),
+            edit: TypeEdit {
+                kind: kind.clone(),
+                from,
+                to: target,
+            },
+        })
+    }
+
+    /// Loads the revision that a type's current one followed. A revision whose module is lost must not become current.
+    pub async fn plan_rollback(&self, kind: &GrainType) -> Result<Switch, CallFailure> {
+        if let Some(by) = self.shared.agreement.get() {
+            self.shared.meet(by, kind, None).await?;
+        }
+        let revisions = self.revisions(kind)?;
+        let current = revisions.deployed()?;
+        let before = revisions.before(current.revision).ok_or_else(|| {
+            let detail = format!(
+                "revision {} of `{kind}` is the first: there is no earlier revision to roll back to",
+                current.revision.0
+            );
+            CallFailure::before(Code::NoRevision, detail)
+        })?;
+        let code = self.revision(&revisions, before.revision, before.module).await?;
+        Ok(Switch {
+            to: code.as_revision(&before),
+            module: None,
+            edit: TypeEdit {
+                kind: kind.clone(),
+                from: current.revision,
+                to: EditTarget::Revision(before.revision),
+            },
+            from: Some(current),
+        })
+    }
+
+    /// Applies all switches or none, and returns their revisions. `None` if a type has changed since its plan.
+    pub async fn apply(&self, switches: Vec<Switch>) -> Result<Option<Vec<Arc<Deployment>>>, CallFailure> {
+        let shared = self.shared.clone();
+        detached(async move {
+            let _one = shared.deploying.lock().await;
+            shared.apply(&switches).await
+        })
+        .await
+    }
+}
+
+/// Runs a change in a task of its own, so that it does not stop half-way when its client hangs up.
+async fn detached<T: Send + 'static>(
+    change: impl Future<Output = Result<T, CallFailure>> + Send + 'static,
+) -> Result<T, CallFailure> {
+    let failed = |_| CallFailure::before(Code::Internal, "the change of revisions failed; see the host's log");
+    tokio::spawn(change).await.map_err(failed)?
+}
+
+impl Shared {
+    /// [`Modules::apply`] under the lock on deploys.
+    async fn apply(self: &Arc<Self>, switches: &[Switch]) -> Result<Option<Vec<Arc<Deployment>>>, CallFailure> {
+        if !switches.iter().any(Switch::is_change) {
+            return Ok(Some(switches.iter().map(|switch| switch.to.clone()).collect()));
+        }
+        for module in switches
+            .iter()
+            .filter(|it| it.is_change())
+            .filter_map(|it| it.module.clone())
+        {
+            self.put_module(module).await?;
+        }
+        let edits: Vec<TypeEdit> = switches.iter().map(|switch| switch.edit.clone()).collect();
+        let deployments = |records: Vec<ModuleRecord>| -> Vec<_> {
+            let made = switches.iter().zip(&records);
+            made.map(|(switch, record)| switch.to.as_revision(record)).collect()
+        };
+        if let Some(by) = self.agreement.get() {
+            return Ok(self.edit_agreed(by, edits).await?.map(deployments));
+        }
+        let table = self.stored_table()?;
+        let at_ms = table.next_time(clock::wall_millis());
+        let Some(table) = table.edited(&edits, at_ms) else {
+            return Ok(None);
+        };
+        let made = deployments(table.results(&edits, at_ms).expect("the edits were just made"));
+        self.install(&table, 0, &made).await?;
+        Ok(Some(made))
+    }
+
+    /// Stores a module, also for the hosts that will ask for it.
+    pub(super) async fn put_module(self: &Arc<Self>, bytes: Bytes) -> Result<(), CallFailure> {
+        if let Some(by) = self.agreement.get() {
+            by.publish(&bytes).await?;
+        }
+        let shared = self.clone();
+        self.store(move || shared.storage.put_module(&bytes).map(drop)).await
+    }
+
+    /// Makes `ready`, which are current in this version of the table, current on this host: first on disk, then for calls.
+    pub(super) async fn install(
+        self: &Arc<Self>,
+        table: &Table,
+        version: u64,
+        ready: &[Arc<Deployment>],
+    ) -> Result<(), CallFailure> {
+        let running = |next: &Deployment| {
+            let current = self.revisions(&next.kind).map(|revisions| revisions.current());
+            current.filter(|current| (current.revision, current.module) == (next.revision, next.module))
+        };
+        let ready: Vec<_> = ready.iter().map(|next| (next, running(next))).collect();
+        let changed = ready.iter().filter(|(_, running)| running.is_none());
+        let changed: Vec<ModuleRecord> = changed.filter_map(|(next, _)| table.current(&next.kind)).collect();
+        if !changed.is_empty() {
+            let (shared, records) = (self.clone(), changed.clone());
+            self.store(move || shared.storage.put_revisions(&records)).await?;
+        }
+        // Every call looks its type up under this lock. So once a turn runs one new revision, it finds all the others.
+        let mut by_type = self.by_type();
+        for (next, running) in ready {
+            let (next, (records, _)) = (running.unwrap_or_else(|| next.clone()), table.row(&next.kind));
+            let first = || Arc::new(TypeRevisions::new(next.clone(), Vec::new()));
+            let revisions = by_type.entry(next.kind.clone()).or_insert_with(first);
+            self.broken().remove(&next.kind);
+            revisions.follow(next, records, version);
+        }
+        drop(by_type);
+        for ModuleRecord {
+            kind, revision, module, ..
+        } in changed
+        {
+            tracing::info!(%kind, revision = revision.0, %module, "switched to a revision");
+        }
+        Ok(())
+    }
+}
+
+impl Deployment {
+    /// The same code as another revision.
+    fn as_revision(self: &Arc<Self>, record: &ModuleRecord) -> Arc<Deployment> {
+        if (self.revision, self.at_ms) == (record.revision, record.at_ms) {
+            return self.clone();
+        }
+        Arc::new(Deployment {
+            revision: record.revision,
+            at_ms: record.at_ms,
+            ..Deployment::clone(self)
+        })
+    }
+}

@@ -1,0 +1,314 @@
+//! A deploy or a rollback of one or more types: checks their interfaces, their pending work and a sample of their grains,
+//! and then switches all of them or none.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use granary_api::modules::{BreakingChange, DryRunReport};
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::{GrainType, Revision};
+use granary_runtime::modules::{DEPLOY_TRIES, Deployment, Switch, breaking_change, changed_concurrently};
+use granary_schema::compat::{self, Difference};
+use memchr::memmem;
+
+use super::pending::Narrowings;
+use super::{DeployService, Deployed};
+use crate::upgrade::{DryRun, DryRunOptions};
+
+/// The grains of each type that a real change tries first: enough to notice a renamed field, and quick.
+const SAMPLE: usize = 20;
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a deploy or a rollback checks, and what it accepts.
+#[derive(Clone, Debug, Default)]
+pub struct ChangeOptions {
+    pub is_dry_run: bool,
+    /// How many grains of each type to try. By default a few, and all in a dry run.
+    pub sample: Option<usize>,
+    /// The time for the grains of each type, and for counting pending work.
+    pub timeout: Option<Duration>,
+    /// The accepted breaking changes, each a type and one of its methods, topics or settings.
+    pub allowed: BTreeSet<(GrainType, String)>,
+    /// Accepts all breaking changes, and the dead letters that follow from them.
+    pub allows_breaking: bool,
+    /// Accepts pending work that no longer fits, or that could not be counted.
+    pub allows_dead_letters: bool,
+    /// Accepts grains that would stay on their revision.
+    pub allows_stuck: bool,
+}
+
+/// The outcome of a deploy or a rollback.
+#[derive(Debug)]
+pub struct Change {
+    pub types: Vec<TypeChange>,
+    /// Why the change was refused, or would be.
+    pub objection: Option<CallFailure>,
+    pub is_applied: bool,
+}
+
+#[derive(Debug)]
+pub struct TypeChange {
+    pub from: Option<Revision>,
+    pub to: Deployed,
+    pub is_changed: bool,
+    pub check: DryRunReport,
+}
+
+impl DeployService {
+    /// Makes these modules the current revisions of their types.
+    pub async fn deploy_all(
+        self: &Arc<Self>,
+        modules: &[(GrainType, Bytes)],
+        options: &ChangeOptions,
+    ) -> Result<Change, CallFailure> {
+        for _ in 0..DEPLOY_TRIES {
+            let mut switches = Vec::new();
+            for (kind, module) in modules {
+                if !options.is_dry_run {
+                    self.finish_deletion(kind).await?;
+                }
+                let planned = self.host.parts.modules.plan_deploy(kind, module.clone()).await;
+                switches.push(planned.map_err(|failure| naming(kind, modules.len(), failure))?);
+            }
+            if let Some(change) = self.change(switches, options).await? {
+                return Ok(change);
+            }
+        }
+        Err(changed_concurrently())
+    }
+
+    /// Returns each type to its previous revision. A type's revision, if given, must be the current one, so that a
+    /// repeated request does not go back further.
+    pub async fn roll_back_all(
+        self: &Arc<Self>,
+        types: &[(GrainType, Option<Revision>)],
+        options: &ChangeOptions,
+    ) -> Result<Change, CallFailure> {
+        let mut switches = Vec::new();
+        for (kind, expected) in types {
+            let switch = self.host.parts.modules.plan_rollback(kind).await?;
+            let current = switch.from.as_ref().map(|from| from.revision);
+            if let Some(expected) = expected.filter(|expected| Some(*expected) != current) {
+                let detail = format!(
+                    "revision {} of `{kind}` is not the current one: see `granary deploys`",
+                    expected.0
+                );
+                return Err(CallFailure::before(Code::NoRevision, detail));
+            }
+            switches.push(switch);
+        }
+        self.change(switches, options).await?.ok_or_else(changed_concurrently)
+    }
+
+    /// Rolls one type back. Like [`DeployService::deploy`] it tries no grains.
+    pub async fn rollback(self: &Arc<Self>, kind: GrainType, allow_breaking: bool) -> Result<Deployed, CallFailure> {
+        let modules = &self.host.parts.modules;
+        let switches = vec![modules.plan_rollback(&kind).await?];
+        if !allow_breaking {
+            let checks = self.check_interfaces(&switches, &ChangeOptions::default()).await?;
+            let objection = interface_objection(&switches, &checks).or_else(|| pending_objection(&checks));
+            objection.map_or(Ok(()), Err)?;
+        }
+        let made = modules.apply(switches).await?;
+        Ok(made.ok_or_else(changed_concurrently)?.remove(0).into())
+    }
+
+    /// Checks and applies a plan. `None` if a type has changed meanwhile.
+    async fn change(
+        self: &Arc<Self>,
+        switches: Vec<Switch>,
+        options: &ChangeOptions,
+    ) -> Result<Option<Change>, CallFailure> {
+        let mut checks: Vec<DryRunReport> = Vec::new();
+        for switch in &switches {
+            // A dry run of the current module shows whether the remaining grains could move to it.
+            let tried = match switch.is_change() || options.is_dry_run {
+                true => self.upgrade.dry_run(switch, options.for_grains()).await?,
+                false => DryRun::default(),
+            };
+            checks.push(tried.into_body(&switch.to.kind));
+        }
+        // After the compilations, so that little work is created between the count and the switch.
+        for (check, found) in checks.iter_mut().zip(self.check_interfaces(&switches, options).await?) {
+            (check.breaking, check.pending) = (found.breaking, found.pending);
+            check.pending_skipped = found.pending_skipped;
+        }
+        let objection = options.objection(&switches, &checks);
+        let is_applied = objection.is_none() && !options.is_dry_run;
+        let made = match is_applied {
+            true => self.host.parts.modules.apply(switches.clone()).await?,
+            false => Some(switches.iter().map(|switch| switch.to.clone()).collect()),
+        };
+        let Some(made) = made else { return Ok(None) };
+        let types = switches
+            .iter()
+            .zip(made)
+            .zip(checks)
+            .map(|((switch, to), check)| TypeChange {
+                from: switch.from.as_ref().map(|from| from.revision),
+                to: to.into(),
+                is_changed: switch.is_change(),
+                check,
+            });
+        Ok(Some(Change {
+            types: types.collect(),
+            objection,
+            is_applied,
+        }))
+    }
+
+    /// Finds what each type's callers and pending work would lose.
+    async fn check_interfaces(
+        self: &Arc<Self>,
+        switches: &[Switch],
+        options: &ChangeOptions,
+    ) -> Result<Vec<DryRunReport>, CallFailure> {
+        let mut narrowings = Narrowings::new();
+        for Switch { from, to, .. } in switches {
+            let narrowed = from
+                .as_ref()
+                .map(|from| compat::narrowings(&from.contract, &to.contract));
+            narrowings.extend(narrowed.filter(|it| !it.is_empty()).map(|it| (to.kind.clone(), it)));
+        }
+        let default = if options.is_dry_run {
+            DRY_RUN_TIMEOUT
+        } else {
+            COUNT_TIMEOUT
+        };
+        let mut misfits = self
+            .count_misfits(narrowings.clone(), options.timeout.unwrap_or(default))
+            .await;
+        let mut checks = Vec::new();
+        for switch in switches {
+            let kind = &switch.to.kind;
+            let skipped = misfits.skipped.iter().filter(|_| narrowings.contains_key(kind));
+            checks.push(DryRunReport {
+                r#type: kind.as_str().into(),
+                breaking: self.breaking_changes(switch, switches, options).await?,
+                pending_skipped: skipped.cloned().collect(),
+                pending: misfits.work.remove(kind).unwrap_or_default().into_values().collect(),
+                ..DryRunReport::default()
+            });
+        }
+        Ok(checks)
+    }
+
+    async fn breaking_changes(
+        &self,
+        switch: &Switch,
+        all: &[Switch],
+        options: &ChangeOptions,
+    ) -> Result<Vec<BreakingChange>, CallFailure> {
+        let Some(from) = &switch.from else {
+            return Ok(Vec::new());
+        };
+        let is_allowed =
+            |name: &str| options.allows_breaking || options.allowed.contains(&(from.kind.clone(), name.into()));
+        let differences = compat::named_differences(&from.contract, &switch.to.contract);
+        let is_rollback = switch.module.is_none();
+        let mut changes: Vec<_> = (differences.into_iter())
+            .map(|Difference { name, detail }| BreakingChange {
+                // A rollback may take back what its deploy has added, unless another type relies on it.
+                allowed: is_rollback || is_allowed(&name),
+                name,
+                detail,
+            })
+            .collect();
+        let is_open =
+            |change: &BreakingChange| !is_allowed(&change.name) && from.contract.method(&change.name).is_some();
+        if !is_rollback || !changes.iter().any(is_open) {
+            return Ok(changes);
+        }
+        let modules = &self.host.parts.modules;
+        let stays = |other: &Arc<Deployment>| all.iter().all(|switch| switch.to.kind != other.kind);
+        for other in modules
+            .all()
+            .into_iter()
+            .filter(|other| other.at_ms >= from.at_ms)
+            .filter(stays)
+        {
+            // Modules do not declare their calls, but one that calls a method contains its name and its type's.
+            let code = modules.any_bytes(other.module).await?;
+            let has = |name: &str| memmem::find(&code, name.as_bytes()).is_some();
+            for change in changes.iter_mut().filter(|change| change.allowed && is_open(change)) {
+                if has(&change.name) && has(from.kind.as_str()) {
+                    change.allowed = false;
+                    change.detail += &format!(", and revision {} of `{}` may use it", other.revision.0, other.kind);
+                }
+            }
+        }
+        Ok(changes)
+    }
+}
+
+impl ChangeOptions {
+    fn for_grains(&self) -> DryRunOptions {
+        let (sample, timeout) = match self.is_dry_run {
+            true => (None, DRY_RUN_TIMEOUT),
+            false => (Some(SAMPLE), SAMPLE_TIMEOUT),
+        };
+        DryRunOptions {
+            allow_breaking: true,
+            sample: self.sample.or(sample),
+            timeout: self.timeout.unwrap_or(timeout),
+        }
+    }
+
+    fn objection(&self, switches: &[Switch], checks: &[DryRunReport]) -> Option<CallFailure> {
+        let pending = || pending_objection(checks).or_else(|| uncounted_objection(checks));
+        interface_objection(switches, checks)
+            .or_else(|| pending().filter(|_| !self.allows_breaking && !self.allows_dead_letters))
+            .or_else(|| stuck_objection(checks).filter(|_| !self.allows_stuck))
+    }
+}
+
+fn interface_objection(switches: &[Switch], checks: &[DryRunReport]) -> Option<CallFailure> {
+    switches.iter().zip(checks).find_map(|(switch, check)| {
+        let refused = check.breaking.iter().filter(|change| !change.allowed);
+        let refused = compat::sentences(refused.map(|change| change.detail.clone()).collect());
+        let from = switch.from.as_ref().filter(|_| !refused.is_empty())?;
+        Some(breaking_change(from, &refused))
+    })
+}
+
+fn pending_objection(checks: &[DryRunReport]) -> Option<CallFailure> {
+    let (check, work) = checks.iter().find_map(|check| Some((check, check.pending.first()?)))?;
+    let count = work.messages + work.schedules + work.callbacks;
+    let detail = format!(
+        "pending work would become dead letters: {count} for `{}` of `{}`",
+        work.method, check.r#type
+    );
+    Some(CallFailure {
+        error: serde_json::to_vec(&[&detail]).ok(),
+        ..CallFailure::before(Code::BreakingChange, detail)
+    })
+}
+
+fn uncounted_objection(checks: &[DryRunReport]) -> Option<CallFailure> {
+    let why = checks.iter().find_map(|check| check.pending_skipped.first())?;
+    let detail = format!("cannot tell whether pending work would become dead letters: {why}");
+    Some(CallFailure::before(Code::BreakingChange, detail))
+}
+
+fn stuck_objection(checks: &[DryRunReport]) -> Option<CallFailure> {
+    let DryRunReport {
+        r#type: kind,
+        failed,
+        checked,
+        ..
+    } = checks.iter().find(|check| check.failed > 0)?;
+    let detail = format!("{failed} of the {checked} grains of `{kind}` that were tried would stay on their revision");
+    Some(CallFailure::before(Code::UpgradeFailed, detail))
+}
+
+/// Says which of several modules a failure is about.
+fn naming(kind: &GrainType, modules: usize, mut failure: CallFailure) -> CallFailure {
+    if modules > 1 {
+        failure.detail = format!("`{kind}`: {}", failure.detail);
+    }
+    failure
+}

@@ -1,0 +1,183 @@
+//! What the checks of a deploy or a rollback have found, in words, with the flags that would accept it.
+
+use std::collections::BTreeSet;
+
+use granary_api::modules::{DroppedField, DryRunReport, PendingWork};
+
+use super::{Changed, Checks, Plan};
+use crate::output::counted;
+use crate::{Failure, escape};
+
+/// Failures that are shown; the host reports more.
+const FAILURES_SHOWN: usize = 10;
+const BREAKING_SHOWN: usize = 100;
+
+/// Whether a change that was made has consequences that its author has to hear of.
+pub(super) fn is_notable(check: &DryRunReport, plan: &Plan) -> bool {
+    let is_rollback = matches!(plan, Plan::Rollback(_));
+    check.failed > 0
+        || has_misfits(check)
+        || check
+            .drops
+            .iter()
+            .flatten()
+            .any(|dropped| is_rollback || !dropped.declared)
+        || (is_rollback && !check.breaking.is_empty())
+}
+
+/// Why the host has refused a change.
+pub(super) fn refusal(types: &[Changed], checks: &Checks, plan: &Plan, code: &str) -> String {
+    let (what, nothing) = words(plan);
+    let mut said = vec![format!("the {what} was refused ({code}):")];
+    let found = types.iter().map(|it| &*it.check);
+    let found = found.filter(|check| is_notable(check, plan) || !check.breaking.is_empty());
+    said.extend(found.flat_map(|check| lines(check, plan)));
+    said.push(format!("Nothing was {nothing}."));
+    // The host does not refuse what `--allow-breaking` covers.
+    said.extend(remedies(types, checks, plan, checks.allow_breaking));
+    said.join("\n")
+}
+
+/// Fails if the change would be refused, would lose work or undeclared data, or if requested grains were not tried.
+pub(super) fn dry_run_verdict(types: &[Changed], checks: &Checks, plan: &Plan) -> Result<(), Failure> {
+    let ((what, nothing), mut said) = (words(plan), remedies(types, checks, plan, false));
+    let drops = types.iter().flat_map(|it| it.check.drops.iter().flatten());
+    // A rollback is expected to drop what its deploy has added.
+    if matches!(plan, Plan::Deploy(_)) && drops.into_iter().any(|dropped| !dropped.declared) {
+        said.push("Undeclared data would be dropped: keep it, or declare it with `drops`.".to_owned());
+    }
+    if !said.is_empty() {
+        let first = format!("the {what} would break callers, leave grains behind or lose data; nothing was {nothing}");
+        return Err(Failure::Refused(format!("{first}\n{}", said.join("\n"))));
+    }
+    if types.iter().any(|it| !it.check.skipped.is_empty()) {
+        let what = "some grains were not checked; retry, raise --timeout or pass --sample";
+        return Err(Failure::Refused(what.to_owned()));
+    }
+    Ok(())
+}
+
+fn words(plan: &Plan) -> (&'static str, &'static str) {
+    match plan {
+        Plan::Deploy(_) => ("deploy", "deployed"),
+        Plan::Rollback(_) => ("rollback", "rolled back"),
+    }
+}
+
+fn has_misfits(check: &DryRunReport) -> bool {
+    !check.pending.is_empty() || !check.pending_skipped.is_empty()
+}
+
+/// A sentence for each kind of finding that the flags do not accept.
+fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bool) -> Vec<String> {
+    let (all, mut said) = (|| types.iter().map(|it| &*it.check), Vec::new());
+    let refused = all().flat_map(|check| {
+        let refused = check.breaking.iter().filter(|change| !change.allowed);
+        refused.map(|change| escape::line(&format!("{}.{}", check.r#type, change.name)))
+    });
+    let names = Vec::from_iter(BTreeSet::from_iter(refused)).join(",");
+    if !names.is_empty() {
+        let instead = match plan {
+            Plan::Deploy(_) => "A renamed method can declare its old name with `formerly`.",
+            Plan::Rollback(_) => "Roll back the types that may use these methods too, or first.",
+        };
+        said.push(format!(
+            "{instead} To break callers anyway, pass `--allow {names}`, or `--allow-breaking` for all changes."
+        ));
+    }
+    if !checks.allow_dead_letters && !accepts_misfits {
+        if all().any(|check| !check.pending.is_empty()) {
+            said.push("Keep the methods until their pending work has run, or pass `--allow-dead-letters`.".to_owned());
+        } else if all().any(has_misfits) {
+            said.push("Retry, raise `--timeout`, or pass `--allow-dead-letters` to do without the count.".to_owned());
+        }
+    }
+    if !checks.allow_stuck && all().any(|check| check.failed > 0) {
+        said.push("To change the other grains and leave these on their revision, pass `--allow-stuck`.".to_owned());
+    }
+    said
+}
+
+/// One type's findings.
+pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
+    let DryRunReport {
+        r#type: kind,
+        checked,
+        failed,
+        ..
+    } = check;
+    let verb = if matches!(plan, Plan::Deploy(_)) {
+        "upgrade"
+    } else {
+        "roll back"
+    };
+    let mut lines = vec![format!("{kind}: checked {checked}, {failed} would fail to {verb}")];
+    if *checked == 0 {
+        lines[0] += " (no grain has a state on another module)";
+    }
+    for change in check.breaking.iter().take(BREAKING_SHOWN) {
+        let allowed = if change.allowed { " (allowed)" } else { "" };
+        lines.push(format!("  {}{allowed}", escape::line(&change.detail)));
+    }
+    lines.extend(more(check.breaking.len().saturating_sub(BREAKING_SHOWN) as u64));
+    lines.extend(check.pending.iter().map(|work| pending_line(kind, work)));
+    let uncounted = check.pending_skipped.iter();
+    lines.extend(uncounted.map(|why| format!("  not all pending work was counted: {}", escape::line(why))));
+    let shown = check.failures.iter().take(FAILURES_SHOWN);
+    let hidden = failed.saturating_sub(shown.len() as u64);
+    for failure in shown {
+        let (key, reason) = (escape::key(&failure.key), escape::indented(&failure.reason));
+        let (revision, code) = (failure.revision, &failure.code);
+        lines.push(format!(
+            "  {kind}/{key} would stay on revision {revision}: {code}: {reason}"
+        ));
+    }
+    lines.extend(more(hidden));
+    for DroppedField {
+        field,
+        declared,
+        grains,
+        example,
+    } in check.drops.iter().flatten()
+    {
+        let declared = if *declared && matches!(plan, Plan::Deploy(_)) {
+            " (declared)"
+        } else {
+            ""
+        };
+        lines.push(format!(
+            "  the data in `{}` would be dropped{declared} from {grains} of {checked}, such as {kind}/{}",
+            escape::line(field),
+            escape::key(example)
+        ));
+    }
+    if check.drops.is_none() {
+        lines.push("  dropped fields are unknown: the module's SDK does not report them".to_owned());
+    }
+    lines.extend(
+        check
+            .skipped
+            .iter()
+            .map(|why| format!("  not all grains were checked: {why}")),
+    );
+    lines
+}
+
+fn more(count: u64) -> Option<String> {
+    (count > 0).then(|| format!("  and {count} more"))
+}
+
+fn pending_line(kind: &str, work: &PendingWork) -> String {
+    let counts = [
+        (work.messages, "message"),
+        (work.schedules, "schedule"),
+        (work.callbacks, "callback"),
+    ];
+    let counts = counts.iter().filter(|(count, _)| *count > 0);
+    format!(
+        "  pending work for `{}` would no longer fit: {}, such as for {kind}/{}",
+        escape::line(&work.method),
+        Vec::from_iter(counts.map(|(count, noun)| counted(*count, noun))).join(", "),
+        escape::key(&work.example)
+    )
+}

@@ -1,0 +1,42 @@
+//! `granary deploys`: the history of deploys.
+
+use clap::Args;
+use granary_api::deploys::Deploy;
+use granary_host::archive::format_time;
+
+use crate::client::Client;
+use crate::output::Format;
+use crate::{Failure, Target, change};
+
+/// List the deploys, newest first, with the revisions that each has made
+#[derive(Args, Debug)]
+pub(crate) struct Deploys {
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Deploys {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let older = || Failure::Refused("the host's release keeps no history of deploys".to_owned());
+        let history = change::history(&Client::new(&self.target))?.ok_or_else(older)?;
+        self.format.print(&history, || match history.deploys.is_empty() {
+            true => "nothing is deployed".to_owned(),
+            false => Vec::from_iter(history.deploys.iter().flat_map(lines)).join("\n"),
+        });
+        Ok(())
+    }
+}
+
+fn lines(deploy: &Deploy) -> Vec<String> {
+    let id = deploy.deployed_at_ms;
+    let revisions = deploy.revisions.iter().map(|it| {
+        let (hash, state) = (it.blake3.get(..12).unwrap_or(&it.blake3), it.state.replace('_', " "));
+        format!("  {} revision {} ({hash}): {state}", it.r#type, it.revision)
+    });
+    [format!("deploy {id} at {}", format_time(id))]
+        .into_iter()
+        .chain(revisions)
+        .collect()
+}
