@@ -123,8 +123,9 @@ pub fn load<G: Grain>(
 #[doc(hidden)]
 pub fn check<G: Grain>(instance: Cell<G>, context: &types::Context) -> Result<(), types::Fault> {
     instance.with_borrow(|instance| match context.request_id.as_str() {
-        // A dry run asks this after the real check; see docs/reference/states.md.
+        // Reports that the host asks for; see docs/reference/states.md.
         "dropped-fields" => Err(instance.dropped_fields().into()),
+        "omitted-fields" => Err(instance.omitted_fields().into()),
         _ => Ok(instance.check()?),
     })
 }

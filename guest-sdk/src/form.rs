@@ -35,16 +35,19 @@ mod tests;
 mod writer;
 
 use std::fmt::{self, Display};
+use std::rc::Rc;
 
 use serde::{Serialize, de::DeserializeOwned};
 
 pub(crate) use self::choice::{read_changed, read_changed_noting};
 #[cfg(test)]
 use self::digest::digest;
+pub(crate) use self::digest::omitted;
 pub(crate) use self::from_json::from_json;
 use self::reader::{Reader, Way};
 pub(crate) use self::reader::{Unread, all_keys, dropped, to_json};
 pub(crate) use self::round_trip::{RoundTrip, round_trip};
+pub(crate) use self::writer::Omitted;
 use self::writer::Writer;
 
 /// The bytes that a state begins with: the mark and the form's number.
@@ -88,6 +91,11 @@ mod tag {
 pub(crate) struct FormError(String);
 
 impl FormError {
+    /// Ends a comparison.
+    fn differs() -> Self {
+        Self(String::new())
+    }
+
     fn too_deep() -> Self {
         Self(format!("nested deeper than {MAX_DEPTH} levels"))
     }
@@ -126,6 +134,11 @@ pub(crate) fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, FormError> {
     let mut writer = Writer::new(HEAD.to_vec());
     value.serialize(&mut writer)?;
     Ok(writer.into_bytes())
+}
+
+/// Whether a state is certain to be written as `form`. Much cheaper than a digest, but sensitive to the order of hash maps.
+fn writes<T: Serialize>(value: &T, form: &Rc<Vec<u8>>) -> bool {
+    Writer::writes(value, form)
 }
 
 /// Reads a state as the type that wrote it, and adds the keys that the type may not have kept to `unread`.

@@ -110,6 +110,18 @@ impl<G: Grain> Instance<G> {
         self.drops.report()
     }
 
+    /// The fields that the state does not serialize at the moment, as a host's rollback expects them.
+    pub fn omitted_fields(&self) -> Fault {
+        match self.state.as_ref().map_or(Ok(Vec::new()), G::passage().omitted) {
+            Ok(omitted) => Fault {
+                error: serde_json::to_vec(&omitted).ok(),
+                code: Some("omitted_fields".to_owned()),
+                ..Fault::state(String::new())
+            },
+            Err(error) => Fault::state(error.to_string()),
+        }
+    }
+
     /// Asks the grain whether it can go on with the state that it loaded.
     ///
     /// # Errors

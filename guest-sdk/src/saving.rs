@@ -6,6 +6,7 @@
 //! **Not here:** which form the other revision reads (the host knows), the way in (`saved`).
 
 use std::fmt::{self, Display};
+use std::rc::Rc;
 
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error};
@@ -26,6 +27,8 @@ pub struct Passage<G> {
     pub(crate) json: fn(&G) -> Result<Vec<u8>, Fault>,
     /// Writes the state without verifying it.
     pub(crate) copy: fn(&G) -> Result<Vec<u8>, FormError>,
+    /// Finds the fields that the state leaves out when it is written.
+    pub(crate) omitted: fn(&G) -> Result<form::Omitted, FormError>,
     /// Reads a state that another revision saved.
     pub(crate) read: fn(&SavedState) -> Result<G, String>,
 }
@@ -42,6 +45,7 @@ impl<G: Grain + Serialize + DeserializeOwned> Passage<G> {
             form,
             json,
             copy: form::write,
+            omitted: form::omitted,
             read: |saved| saved.read(form::read_changed_noting),
         }
     }
@@ -55,7 +59,11 @@ fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
     let mut bytes = form::write(state).map_err(|error| unwritten::<G>("cannot be serialized", &error))?;
     // The state that is read back needs the spare room.
     bytes.shrink_to_fit();
-    match round_trip(state, &bytes, &|| form::read_changed(&bytes), "its serialized form")? {
+    let shared = Rc::new(bytes);
+    let decode = || form::read_changed(&shared);
+    let outcome = round_trip(state, (shared.len(), Some(&shared)), &decode, "its serialized form")?;
+    let bytes = Rc::unwrap_or_clone(shared);
+    match outcome {
         RoundTrip::Same => Ok(bytes),
         RoundTrip::Changed(field) => {
             let why = "its serialized form: `Serialize` and `Deserialize` disagree. To accept what is serialized, \
@@ -76,7 +84,7 @@ fn form<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
 fn json<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, Fault> {
     let json = serde_json::to_vec(state).map_err(|error| unwritten::<G>("cannot be serialized as JSON", &error))?;
     let decode = || serde_json::from_slice(&json).map_err(FormError::custom);
-    let RoundTrip::Changed(field) = round_trip(state, &json, &decode, "its JSON")? else {
+    let RoundTrip::Changed(field) = round_trip(state, (json.len(), None), &decode, "its JSON")? else {
         return Ok(json);
     };
     // JSON is to blame only if the lossless format passes.
@@ -91,11 +99,11 @@ fn json<G: Grain + Serialize + DeserializeOwned>(state: &G) -> Result<Vec<u8>, F
 
 fn round_trip<G: Grain + Serialize>(
     state: &G,
-    encoded: &[u8],
+    (len, form): (usize, Option<&Rc<Vec<u8>>>),
     decode: &dyn Fn() -> Result<G, FormError>,
     what: &str,
 ) -> Result<RoundTrip, Fault> {
-    form::round_trip(state, encoded.len(), decode)
+    form::round_trip(state, len, form, decode)
         .map_err(|error| unwritten::<G>(&format!("cannot be deserialized from {what}"), &error))
 }
 

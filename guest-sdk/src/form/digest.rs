@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::FormError;
-use super::writer::Writer;
+use super::writer::{Omitted, Writer};
 
 /// A digest of a value. Equal values have equal digests, in whatever order a hash map or hash set gives its elements.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,6 +41,22 @@ pub(crate) fn digest<T: Serialize + ?Sized>(value: &T) -> Result<Digest, FormErr
     Ok(writer.into_digest())
 }
 
+/// Takes a digest that is much cheaper than [`digest`], but may tell equal values apart: names count by their addresses,
+/// and fields by their order.
+pub(super) fn quick_digest<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, FormError> {
+    let mut writer = Writer::of_quick_digest();
+    value.serialize(&mut writer)?;
+    Ok(writer.into_bytes())
+}
+
+/// The fields that a value leaves out, as with `skip_serializing_if`.
+pub(crate) fn omitted<T: Serialize>(value: &T) -> Result<Omitted, FormError> {
+    let mut writer = Writer::of_quick_digest();
+    writer.omitted = Some(Vec::new());
+    value.serialize(&mut writer)?;
+    Ok(writer.omitted.unwrap_or_default())
+}
+
 /// Hashes bytes. One accident in 2^64 goes unseen, and nobody chooses a state to deceive his own grain.
 pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
     let mix = |mut bits: u64| {
@@ -50,13 +66,15 @@ pub(super) fn hash(seed: u64, bytes: &[u8]) -> u64 {
         bits ^ bits >> 31
     };
     let mut hash = mix(seed ^ (bytes.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-    for chunk in bytes.chunks(8) {
-        // A call that copies the bytes would take longer: most elements are short.
-        let word = chunk
-            .iter()
-            .rev()
-            .fold(0_u64, |word, byte| word << 8 | u64::from(*byte));
-        hash = mix(hash ^ word);
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        hash = mix(hash ^ u64::from_le_bytes(*word));
     }
-    hash
+    // A call that copies the bytes would take longer. The length is in the hash, so bytes may count twice.
+    let last = match bytes.last_chunk() {
+        _ if rest.is_empty() => return hash,
+        Some(word) => u64::from_le_bytes(*word),
+        None => rest.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
+    };
+    mix(hash ^ last)
 }

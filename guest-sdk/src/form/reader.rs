@@ -10,6 +10,8 @@ mod dropped;
 mod found;
 mod json;
 mod parts;
+mod shortcuts;
+mod skip;
 mod values;
 
 use serde::de::{Deserializer, Error, Expected, IntoDeserializer, Unexpected, Visitor};
@@ -89,12 +91,17 @@ impl<'de> Reader<'de> {
         Ok(byte)
     }
 
+    #[inline]
     fn peek(&self) -> u8 {
         // A missing byte is an error once the value is read.
         self.rest.first().copied().unwrap_or(tag::UNIT)
     }
 
     fn varint(&mut self) -> Result<u64, FormError> {
+        if let Some((number, rest)) = shortcuts::varint(self.rest) {
+            self.rest = rest;
+            return Ok(number);
+        }
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
@@ -140,6 +147,7 @@ impl<'de> Reader<'de> {
     }
 
     /// Goes past `Some`, for types that aren't optional. Returns the next tag.
+    #[inline]
     fn unwrap_some(&mut self) -> u8 {
         self.is_key = false;
         while let [tag::SOME, rest @ ..] = self.rest {
@@ -281,7 +289,18 @@ impl<'de> Reader<'de> {
     }
 
     /// Goes past a container's header, one level down. The caller goes up again.
+    #[inline]
     fn begin(&mut self) -> Result<usize, FormError> {
+        if let [_, count @ ..0x80, rest @ ..] = self.rest
+            && self.depth < MAX_DEPTH
+        {
+            (self.rest, self.depth) = (rest, self.depth + 1);
+            return Ok(usize::from(*count));
+        }
+        self.begin_long()
+    }
+
+    fn begin_long(&mut self) -> Result<usize, FormError> {
         self.byte()?;
         self.deeper()?;
         self.length()
@@ -334,42 +353,6 @@ impl<'de> Reader<'de> {
             other => return Err(unknown(other)),
         })
     }
-
-    /// Goes past one value, and learns the names in it.
-    fn skip(&mut self) -> Result<(), FormError> {
-        let mut left = 1_u64;
-        while left > 0 {
-            left -= 1;
-            match self.byte()? {
-                tag::UNIT | tag::NONE | tag::FALSE | tag::TRUE => {}
-                tag::SOME => left += 1,
-                tag::U8 => drop(self.byte()?),
-                tag::U16 | tag::U32 | tag::U64 | tag::I8 | tag::I16 | tag::I32 | tag::I64 | tag::CHAR => {
-                    self.varint()?;
-                }
-                tag::U128 | tag::I128 => drop(self.array::<16>()?),
-                tag::F32 => drop(self.array::<4>()?),
-                tag::F64 => drop(self.array::<8>()?),
-                tag::STR | tag::BYTES | tag::PACKED => {
-                    let len = self.length()?;
-                    self.bytes(len)?;
-                }
-                tag::NAME | tag::WORD => drop(self.name()?),
-                tag::VARIANT => {
-                    self.name()?;
-                    left += 1;
-                }
-                tag::SEQ => left = left.checked_add(self.varint()?).ok_or_else(ends_too_early)?,
-                tag::MAP => {
-                    let count = self.varint()?.checked_mul(2);
-                    let more = count.and_then(|count| left.checked_add(count));
-                    left = more.ok_or_else(ends_too_early)?;
-                }
-                other => return Err(unknown(other)),
-            }
-        }
-        Ok(())
-    }
 }
 
 fn ends_too_early() -> FormError {
@@ -383,7 +366,9 @@ fn unknown(tag: u8) -> FormError {
 /// If the next value is a `RawValue`, returns the result of deserializing its JSON text.
 macro_rules! return_if_raw {
     ($reader:ident.$method:ident($($argument:expr),*)) => {
-        if let Some(text) = $reader.raw_value()? {
+        if $reader.may_be_raw()
+            && let Some(text) = $reader.raw_value()?
+        {
             let mut json = serde_json::Deserializer::from_slice(text.as_bytes());
             return json.$method($($argument),*).map_err(Error::custom);
         }
@@ -392,8 +377,11 @@ macro_rules! return_if_raw {
 
 /// Finds what a type asks for by a method of the reader's. Fails when something else comes.
 macro_rules! by {
-    ($find:ident: $($method:ident)*) => {$(
+    ($common:ident, $find:ident: $($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
+            if let Some(found) = self.$common() {
+                return found.visit(visitor);
+            }
             return_if_raw!(self.$method(visitor));
             match self.$find()? {
                 Some(found) => found.visit(visitor),
@@ -435,13 +423,13 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    by! { number:
+    by! { common_number, number:
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
         deserialize_f32 deserialize_f64
     }
 
-    by! { text_hint: deserialize_char deserialize_str deserialize_string deserialize_identifier }
+    by! { known_name, text_hint: deserialize_char deserialize_str deserialize_string deserialize_identifier }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
         return_if_raw!(self.deserialize_bool(visitor));

@@ -11,11 +11,12 @@
 //! **Not here:** error messages and the choice of format (`saving`).
 
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use serde::Serialize;
 
 use super::FormError;
-use super::digest::{digest, hash};
+use super::digest::{digest, hash, quick_digest};
 use super::writer::Writer;
 
 /// The most copies to decode. A map of two entries keeps its order in each with a probability of one half.
@@ -48,13 +49,15 @@ impl Anagrams {
     }
 }
 
-/// Compares `state` with the copies that `decode` makes from its encoding of `len` bytes.
+/// Compares `state` with the copies that `decode` makes from its encoding of `len` bytes. `form` is that
+/// encoding, unless it is JSON.
 ///
 /// # Errors
 /// When a copy cannot be decoded or serialized.
 pub(crate) fn round_trip<T: Serialize>(
     state: &T,
     len: usize,
+    form: Option<&Rc<Vec<u8>>>,
     decode: &dyn Fn() -> Result<T, FormError>,
 ) -> Result<RoundTrip, FormError> {
     let unordered = |value: &T| {
@@ -63,6 +66,9 @@ pub(crate) fn round_trip<T: Serialize>(
         Ok::<_, FormError>(writer.into_unordered_digest())
     };
     let copy = decode()?;
+    if form.is_some_and(|form| super::writes(&copy, form)) || quick_digest(state)? == quick_digest(&copy)? {
+        return Ok(RoundTrip::Same);
+    }
     let (original, first) = (digest(state)?, digest(&copy)?);
     if original == first {
         return Ok(RoundTrip::Same);

@@ -419,6 +419,10 @@ fn a_digest_knows_values_and_not_the_order_of_a_set() {
     let differ = |one: &State, change: fn(&mut State), field: &str| {
         let mut other = one.clone();
         change(&mut other);
+        assert_ne!(
+            digest::quick_digest(one).unwrap(),
+            digest::quick_digest(&other).unwrap()
+        );
         let (one, other) = (digest(one).unwrap(), digest(&other).unwrap());
         assert_ne!(one, other);
         assert_eq!(one.difference(&other), Some(field));
@@ -439,4 +443,68 @@ fn a_digest_knows_values_and_not_the_order_of_a_set() {
         "set",
     );
     assert_ne!(digest(&1_u8).unwrap(), digest(&1_u16).unwrap());
+}
+
+#[test]
+fn varints_of_every_length_are_leb128() {
+    let numbers = (0..64).flat_map(|bit| {
+        [
+            1_u64 << bit,
+            (1 << bit) - 1,
+            u64::MAX >> bit,
+            0x1234_5678_9abc_def1 >> bit,
+        ]
+    });
+    for number in numbers {
+        let (mut expected, mut left) = (vec![0xff, 1, tag::U64], number);
+        while left >= 0x80 {
+            expected.push(left as u8 | 0x80);
+            left >>= 7;
+        }
+        expected.push(left as u8);
+        assert_eq!(write(&number).unwrap(), expected);
+        // The reader takes a shortcut unless the number is near the end.
+        let followed = (number, number.cast_signed(), "a text of sixteen".to_owned());
+        assert_eq!(
+            read::<(u64, i64, String)>(&write(&followed).unwrap()).unwrap(),
+            followed
+        );
+    }
+    for text in (0..20).map(|len| &"abcdefghijklmnopqrst"[..len]) {
+        assert_eq!(read::<String>(&write(&text).unwrap()).unwrap(), text);
+    }
+}
+
+#[test]
+fn a_sequence_of_unknown_length_is_written_like_any_other() {
+    struct Filtered<T>(Vec<T>);
+    impl<T: Serialize> Serialize for Filtered<T> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(self.0.iter().filter(|_| true))
+        }
+    }
+    for len in [0, 1, 127, 128, 20_000] {
+        assert_eq!(
+            write(&Filtered(vec![7_u8; len])).unwrap(),
+            write(&vec![7_u8; len]).unwrap()
+        );
+        assert_eq!(
+            write(&Filtered(vec![true; len])).unwrap(),
+            write(&vec![true; len]).unwrap()
+        );
+    }
+}
+
+#[test]
+fn a_comparison_finds_a_difference_anywhere_in_a_long_form() {
+    let rows: Vec<(u64, Vec<u8>, Option<String>)> = (0..20_000).map(|n| (n << 20, vec![n as u8; 3], None)).collect();
+    let form = Rc::new(write(&rows).unwrap());
+    assert!(writes(&rows, &form));
+    for at in [0, 7_000, 19_999] {
+        let mut other = rows.clone();
+        other[at].1[2] ^= 1;
+        assert!(!writes(&other, &form), "{at}");
+    }
+    assert!(!writes(&&rows[1..], &form));
+    assert!(!writes(&rows, &Rc::new([&form[..], &[0]].concat())));
 }

@@ -14,6 +14,7 @@ pub(super) enum Text<'de> {
 }
 
 impl<'de> Text<'de> {
+    #[inline(always)]
     pub(super) fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
         match self {
             Text::Borrowed(text) => visitor.visit_borrowed_str(text),
@@ -72,6 +73,7 @@ impl Number {
         }
     }
 
+    #[inline(always)]
     pub(super) fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormError> {
         match self {
             Number::Unsigned(number) => visitor.visit_u64(number),

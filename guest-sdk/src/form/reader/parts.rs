@@ -34,6 +34,7 @@ impl<'a, 'de> Items<'a, 'de> {
         self.left
     }
 
+    #[inline]
     fn next(&mut self) -> bool {
         let left = self.left.checked_sub(1);
         self.left = left.unwrap_or(0);
