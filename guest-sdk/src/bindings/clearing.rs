@@ -27,6 +27,10 @@ const HEADER: usize = 2 * WORD;
 const LINKS_END: usize = 32;
 /// Up to this length a loop is faster than `memory.fill`, which calls the host.
 const SHORT: usize = 128;
+/// From this length on, a block at the end of the heap grows in place.
+const LONG: usize = 64 << 10;
+/// The most bytes that the allocator keeps behind its last chunk.
+const HEAP_FOOTER: usize = 64;
 
 unsafe extern "C" {
     fn malloc(len: usize) -> *mut c_void;
@@ -68,6 +72,12 @@ impl Chunk {
                 free_to: end + if next & IN_USE == 0 { next & !FLAGS } else { 0 },
             })
         }
+    }
+
+    /// Whether only free memory follows this chunk.
+    #[inline(always)]
+    fn is_last(self) -> bool {
+        (self.free_to as u64 + HEAP_FOOTER as u64) >> 16 >= std::arch::wasm32::memory_size::<0>() as u64
     }
 
     /// Clears the header and links of the free chunk behind this one, once it is part of a free chunk at `merged`.
@@ -114,12 +124,17 @@ unsafe extern "C" fn clearing_free(block: *mut c_void) {
 unsafe extern "C" fn clearing_realloc(block: *mut c_void, len: usize) -> *mut c_void {
     // SAFETY: the caller's duties are those of `realloc`. A block that shrinks stays where it is, so its tail is garbage.
     unsafe {
-        let Some(chunk) = Chunk::of(block).filter(|_| len > 0) else {
+        let Some(mut chunk) = Chunk::of(block).filter(|_| len > 0) else {
             return realloc(block, len);
         };
         let (first, usable) = (chunk.start + HEADER, chunk.end - chunk.start - WORD);
+        let lacks_room = |chunk: Chunk| len > usable && len.saturating_add(LINKS_END) > chunk.free_to - chunk.start;
+        if lacks_room(chunk) && usable >= LONG && chunk.is_last() {
+            extend_heap((len - usable).saturating_add(2 * LINKS_END));
+            chunk = Chunk::of(block).unwrap_or(chunk);
+        }
         // libc would move a block that cannot grow in place, and free the old one without clearing it.
-        if len > usable && len.saturating_add(LINKS_END) > chunk.free_to - chunk.start {
+        if lacks_room(chunk) {
             let moved = malloc(len);
             if !moved.is_null() {
                 moved.cast::<u8>().copy_from_nonoverlapping(block.cast(), usable);
@@ -136,6 +151,25 @@ unsafe extern "C" fn clearing_realloc(block: *mut c_void, len: usize) -> *mut c_
             }
         }
         resized
+    }
+}
+
+/// Has libc grow the memory until `len` bytes are free at its end, unless they are free elsewhere or the host refuses.
+///
+/// `realloc` never grows the memory behind a block. It moves the block, and a vector that doubles then leaves holes as
+/// large as itself, which it can never use again.
+#[inline(always)]
+unsafe fn extend_heap(len: usize) {
+    // SAFETY: the block is this function's own. It is shrunk before it is freed, because clearing it would touch all its
+    // pages. That merges its tail with the free chunk behind it, whose old header is garbage then.
+    unsafe {
+        let block = black_box(malloc(len));
+        let Some(chunk) = Chunk::of(block) else {
+            return free(block);
+        };
+        let shrunk = black_box(realloc(block, 1));
+        chunk.clear_next(chunk.start + LINKS_END);
+        free(shrunk);
     }
 }
 
