@@ -220,6 +220,40 @@ pub use granary_sdk_macros::on_join;
 #[doc(inline)]
 pub use granary_sdk_macros::on_leave;
 
+/// Lists the names that a method had in earlier revisions.
+///
+/// Calls, messages, schedules and callbacks that use a former name run this method, so renaming it breaks neither
+/// clients nor pending work. Keep the attribute until none of them is left. A former name cannot be the name of a
+/// current method, or belong to two methods.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use granary_sdk::prelude::*;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Job {
+///     done: u32,
+/// }
+///
+/// #[grain]
+/// impl Job {
+///     pub fn start(&mut self, ctx: &Context) -> Result<(), EffectError> {
+///         ctx.schedule::<Self>("end").after(Duration::from_secs(60)).complete()
+///     }
+///
+///     #[formerly("finish")]
+///     pub fn complete(&mut self) {
+///         self.done += 1;
+///     }
+/// }
+///
+/// assert_eq!(Job::FORMER_NAMES, [("finish", "complete")]);
+/// ```
+///
+#[doc(inline)]
+pub use granary_sdk_macros::formerly;
+
 /// Marks the function that validates a state loaded from another revision.
 ///
 /// It takes only `&self` and returns `Result<(), E>`. If it fails, the grain stays on its old revision. A type can have

@@ -21,14 +21,17 @@
 //! The description must be deterministic. A hand-written `JsonSchema` implementation must not use the clock or random
 //! numbers, which also rules out a `HashMap` with the default hasher.
 
+use std::collections::BTreeMap;
+
 use schemars::generate::{Contract, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::{CalleeError, Durability, Grain, Placement};
 
-/// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with [`Grain::EDITION`] and
-/// [`Grain::RETRY_FOR`] from edition 2 on.
+/// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with
+/// [`Grain::FORMER_NAMES`], and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`] from edition 2 on.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -58,15 +61,38 @@ pub fn json<G: Grain>() -> Vec<u8> {
         description: Description,
     }
 
-    if G::EDITION < 2 {
-        return G::describe().to_json();
-    }
-    let described = WithEdition {
-        edition: G::EDITION,
-        retry_for: G::RETRY_FOR,
-        description: G::describe(),
+    let json = if G::EDITION < 2 {
+        G::describe().to_json()
+    } else {
+        let described = WithEdition {
+            edition: G::EDITION,
+            retry_for: G::RETRY_FOR,
+            description: G::describe(),
+        };
+        serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
     };
-    serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
+    if G::FORMER_NAMES.is_empty() {
+        return json;
+    }
+    with_former_names(&json, G::FORMER_NAMES).expect("a description is a JSON object with methods")
+}
+
+/// Adds `formerly` to the methods of a description, because [`Method`] cannot get more fields either.
+fn with_former_names(json: &[u8], names: &[(&str, &str)]) -> serde_json::Result<Vec<u8>> {
+    // Raw values keep the schemas exactly as they are.
+    type Object = BTreeMap<String, Box<RawValue>>;
+    let mut description: Object = serde_json::from_slice(json)?;
+    let mut methods: Vec<Object> = serde_json::from_str(description["methods"].get())?;
+    for method in &mut methods {
+        let name: String = serde_json::from_str(method["name"].get())?;
+        let own = names.iter().filter(|(_, current)| *current == name);
+        let former: Vec<&str> = own.map(|(former, _)| *former).collect();
+        if !former.is_empty() {
+            method.insert("formerly".to_owned(), to_raw_value(&former)?);
+        }
+    }
+    description.insert("methods".to_owned(), to_raw_value(&methods)?);
+    serde_json::to_vec(&description)
 }
 
 /// The description of a grain type, as returned by [`Grain::describe`].

@@ -129,6 +129,8 @@ pub trait Grain: Sized + 'static {
     const DROPS: &'static [&'static str] = &[];
     /// Whether this type accepts a state that failed the previous revision's round-trip check.
     const SKIP_SAVE_CHECK: bool = false;
+    /// Each name in a [`#[formerly]`](macro@crate::formerly) attribute, with the method's current name.
+    const FORMER_NAMES: &'static [(&'static str, &'static str)] = &[];
     /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
 

@@ -239,7 +239,7 @@ pub use grain::{Durability, Grain, Placement};
 pub use saved::{SavedState, StateError};
 
 #[cfg(doc)]
-pub use attributes::{callback, check, internal, on_join, on_leave, topic, users};
+pub use attributes::{callback, check, formerly, internal, on_join, on_leave, topic, users};
 /// Defines a grain type from an `impl` block of a non-generic struct or enum.
 ///
 /// ```
@@ -289,6 +289,7 @@ pub use attributes::{callback, check, internal, on_join, on_leave, topic, users}
 /// | [`#[internal]`](macro@internal) | Clients may not call the method |
 /// | [`#[callback]`](macro@callback) | The method receives the result of an HTTP request |
 /// | [`#[on_join]`](macro@on_join), [`#[on_leave]`](macro@on_leave) | A user connected or disconnected |
+/// | [`#[formerly]`](macro@formerly) | Calls and pending work under an earlier name reach the method |
 /// | [`#[check]`](macro@check) | The function validates the state after an upgrade |
 /// | [`#[topic]`](macro@topic), on the block | Declares a stream of events |
 ///

@@ -163,8 +163,10 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     });
     let migrate = grain.options.migrate.as_ref().map(migrate);
     let upgrade = &grain.options.upgrade;
+    let former_names = crate::formerly::constant(&grain.methods);
     quote! {
         #upgrade
+        #former_names
         #describe
         #activate
         #dispatch

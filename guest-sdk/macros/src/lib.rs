@@ -12,6 +12,7 @@ mod docs;
 mod effects;
 mod error;
 mod expand;
+mod formerly;
 mod log_write;
 mod options;
 mod own_errors;
@@ -120,4 +121,4 @@ macro_rules! inert_attributes {
     )+};
 }
 
-inert_attributes!(callback, check, internal, on_join, on_leave, topic, users);
+inert_attributes!(callback, check, formerly, internal, on_join, on_leave, topic, users);

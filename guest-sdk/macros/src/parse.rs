@@ -7,6 +7,7 @@ use syn::{Attribute, Error, Ident, ImplItem, ImplItemFn, ItemImpl, Meta, Path, R
 
 use crate::docs;
 use crate::effects::restrict;
+use crate::formerly;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::presence;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
@@ -46,7 +47,7 @@ impl Mistakes {
         self.found
     }
 
-    fn add(&mut self, mistake: Error) {
+    pub(crate) fn add(&mut self, mistake: Error) {
         match &mut self.found {
             Some(first) => first.combine(mistake),
             none => *none = Some(mistake),
@@ -94,6 +95,7 @@ impl GrainBlock {
                     let method = method.and_then(|method| restrict(method, marks.internal, marks.callback));
                     let method = method.and_then(|method| users::open(method, marks.users));
                     let method = method.and_then(|method| presence::hook(method, marks.presence, &methods));
+                    let method = method.and_then(|method| formerly::rename(method, &marks.formerly));
                     let method = mistakes.keep(method);
                     let is_second = method.as_ref().is_some_and(|method| has_namesake(method, &methods));
                     mistakes.plain |= is_second;
@@ -109,6 +111,7 @@ impl GrainBlock {
                 }
             }
         }
+        formerly::check(&methods, mistakes);
         if methods.is_empty() && !mistakes.any() {
             mistakes.add(Error::new_spanned(
                 &ident,
@@ -160,6 +163,7 @@ pub(crate) struct Marks {
     callback: Option<Attribute>,
     users: Option<Attribute>,
     presence: [Option<Attribute>; 2],
+    formerly: Vec<Attribute>,
     /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
 }
@@ -167,6 +171,7 @@ pub(crate) struct Marks {
 impl Marks {
     /// Takes the marks off a function: outside of this macro they are mistakes.
     pub(crate) fn take(attrs: &mut Vec<Attribute>) -> Self {
+        let formerly = attrs.extract_if(.., |attr| is_mark(attr.path(), "formerly")).collect();
         let mut take = |is_it: fn(&Attribute) -> bool| {
             let place = attrs.iter().position(is_it)?;
             Some(attrs.remove(place))
@@ -181,6 +186,7 @@ impl Marks {
                 take(|attr| is_mark(attr.path(), "on_join")),
                 take(|attr| is_mark(attr.path(), "on_leave")),
             ],
+            formerly,
             conditional: take(is_conditional_mark),
         }
     }
@@ -199,6 +205,14 @@ impl Marks {
             .filter(|_| !matches!(role(function, self), Role::Method))
         {
             let why = "`#[users]` must be on a `pub fn` that takes `&self` or `&mut self`";
+            return Err(Error::new_spanned(mark, why));
+        }
+        if let Some(mark) = self
+            .formerly
+            .first()
+            .filter(|_| !matches!(role(function, self), Role::Method))
+        {
+            let why = "`#[formerly]` must be on a `pub fn` that takes `&self` or `&mut self`";
             return Err(Error::new_spanned(mark, why));
         }
         let hook = self.presence.iter().flatten().next();

@@ -27,6 +27,8 @@ pub(crate) struct Method {
     pub(crate) users: Option<UserRule>,
     /// `join` or `leave` for a presence hook.
     pub(crate) presence: Option<&'static str>,
+    /// The names in `#[formerly]`.
+    pub(crate) formerly: Vec<syn::LitStr>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -95,6 +97,7 @@ pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, gra
         access: Access::Public,
         users: None,
         presence: None,
+        formerly: Vec::new(),
         takes_context,
         params,
         value,

@@ -215,7 +215,8 @@ impl Caller {
         }
     }
 
-    fn request(&self, id: &str, call: RawCall) -> Request {
+    fn request(&self, id: &str, mut call: RawCall) -> Request {
+        call.method = self.place.catalog.current_name(&GrainName::from(&call), &call.method);
         Request {
             id: id.to_owned(),
             once: self.once.as_ref().map(|once| self.key_of(once, &call)),

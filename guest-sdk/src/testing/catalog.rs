@@ -85,6 +85,13 @@ impl Catalog {
         own.or_else(|| known.types.get(&name.grain_type).copied())
     }
 
+    /// The name that a method has in the revision that answers for a grain, given that or a former one.
+    pub(super) fn current_name(&self, grain: &GrainName, method: &str) -> String {
+        let names = self.kind(grain).map_or(&[][..], |kind| kind.former_names);
+        let renamed = names.iter().find(|(former, _)| *former == method);
+        renamed.map_or(method, |(_, current)| current).to_owned()
+    }
+
     /// The grain as it is kept, or a new one of this revision.
     pub(super) fn grain(&self, name: &GrainName, kind: GrainKind) -> Kept {
         let kept = self.known().grains.get(name).cloned();

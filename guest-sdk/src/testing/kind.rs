@@ -17,6 +17,7 @@ pub(super) struct GrainKind {
     pub(super) is_read: fn(&str) -> bool,
     /// The version of its states.
     pub(super) version: u32,
+    pub(super) former_names: &'static [(&'static str, &'static str)],
     pub(super) type_id: TypeId,
     pub(super) describe: fn() -> Description,
 }
@@ -33,6 +34,7 @@ impl GrainKind {
                 methods.any(|method| method.name == name && method.kind == Kind::Read)
             },
             version: G::VERSION,
+            former_names: G::FORMER_NAMES,
             type_id: TypeId::of::<G>(),
             describe: G::describe,
         }

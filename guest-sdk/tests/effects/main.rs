@@ -5,6 +5,7 @@
 #![allow(missing_docs, unreachable_pub, unnameable_types, reason = "test grains")]
 
 mod events;
+mod former_names;
 mod messages;
 mod names;
 mod requests;

@@ -269,8 +269,12 @@ impl Catalog {
             let why = format!("`{}` is stateless, so it cannot receive messages", description.name);
             return Err(EffectError::new("effect_not_allowed", why));
         }
+        let call = RawCall {
+            method: self.current_name(&to, &call.method),
+            ..call.clone()
+        };
         Ok(Message {
-            call: StoredCall::new(&description, call, 0)?,
+            call: StoredCall::new(&description, &call, 0)?,
             due_ms: self.known().now_ms().saturating_add(delay_ms),
             to,
         })

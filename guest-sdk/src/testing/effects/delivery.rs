@@ -215,14 +215,16 @@ impl Place {
 
     fn request(&self, due: &Due, item: &Item, is_background: bool) -> Result<turn::Request, EffectError> {
         let description = self.catalog.description(&item.grain)?;
+        let mut call = item.call.clone();
+        call.method = self.catalog.current_name(&item.grain, &call.method);
         let (due_ms, number) = item.rank;
         let id = format!("effect-{number}-{due_ms}");
         Ok(turn::Request {
             call: RawCall {
                 grain_type: item.grain.grain_type.clone(),
                 key: item.grain.key.clone(),
-                method: item.call.method.clone(),
-                args: item.call.positional(&description, item.result.as_deref())?,
+                args: call.positional(&description, item.result.as_deref())?,
+                method: call.method,
             },
             // Deduplicates the calls that an earlier attempt made.
             once: Some(id.clone()),
