@@ -25,8 +25,8 @@ pub struct HostConfig {
     pub listen: SocketAddr,
     /// A grain that nobody has called for this long leaves memory.
     pub idle_timeout: Duration,
-    /// How long moving one grain to another revision may take, all of its steps; each of them has the limits of a turn,
-    /// too. Stops a guest that waits in `load` from keeping its grain's callers waiting.
+    /// The CPU time of each `save`, `load` and `check`, for every 4 MiB of the grain's memory. Stops an endless loop from
+    /// keeping the grain's callers waiting.
     pub upgrade_timeout: Duration,
     /// How changed pages are found.
     pub snapshot: SnapshotConfig,
@@ -100,7 +100,7 @@ impl HostConfig {
             data: data.into(),
             listen: SocketAddr::from(([127, 0, 0, 1], 7777)),
             idle_timeout: Duration::from_secs(300),
-            upgrade_timeout: Duration::from_secs(10),
+            upgrade_timeout: WasmConfig::default().turn_cpu,
             snapshot: SnapshotConfig::default(),
             limits: Limits::default(),
             http: HttpConfig::default(),

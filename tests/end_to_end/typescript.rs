@@ -168,7 +168,7 @@ fn machine_code(project: &Path) -> Vec<u64> {
 }
 
 /// Gives a project its packages, which are installed once below the target directory.
-fn link_packages(project: &Path, name: &str, manifests: &[&str]) {
+pub(crate) fn link_packages(project: &Path, name: &str, manifests: &[&str]) {
     let kept = built::granary().with_file_name("typescript-packages").join(name);
     let read = |file: &&str| fs::read(project.join(file)).unwrap();
     let (mark, wanted) = (
@@ -196,7 +196,7 @@ fn sdk() -> PathBuf {
     built::repository().join("guest-sdk/typescript")
 }
 
-fn has_tools(test: &str) -> bool {
+pub(crate) fn has_tools(test: &str) -> bool {
     ["node", "npm"].iter().all(|name| tool::is_there(test, name))
 }
 

@@ -32,6 +32,7 @@ pub mod procfs;
 pub mod query;
 pub mod recovery;
 pub mod releases;
+pub mod rows;
 pub mod secrets;
 pub mod seed;
 pub mod soak;

@@ -53,6 +53,8 @@ metrics! {
     budget_refusals: IntCounter = "granary_memory_refusals_total";
     /// Guests that were refused memory, or stopped, since the memory budget had no more.
     growth_refusals: IntCounter = "granary_memory_growth_refusals_total";
+    /// Times that a grain's memory grew past 75 % or 90 % of the memory limit.
+    memory_limit_warnings: IntCounter = "granary_memory_limit_warnings_total";
     /// Requests refused since too many, or too large ones, waited on this host.
     backlog_refusals: IntCounter = "granary_backlog_refusals_total";
     /// Turns that had to wait for room in the commit log.

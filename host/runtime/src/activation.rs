@@ -53,6 +53,9 @@ pub use jobs::unrepresentable::fuzz_unrepresentable;
 #[doc(hidden)]
 pub use jobs::upgrade::floats::fuzz_floats;
 pub use jobs::upgrade::imported::{load_image, upgrade_image};
+pub use jobs::upgrade::limits::upgrade_wait;
+#[doc(hidden)]
+pub use jobs::upgrade::strip::fuzz_strip;
 pub use jobs::upgrade::trial::{Trial, try_upgrade};
 pub use memory::budget::machine_memory;
 pub use memory::budget::{Budget, BudgetLimits, BudgetView, Charge, MemoryUsage, Meter, default_budget};

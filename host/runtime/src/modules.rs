@@ -6,6 +6,7 @@
 mod agreed;
 #[cfg(test)]
 mod agreed_tests;
+mod ancestry;
 mod departures;
 mod deploys;
 mod failed_upgrades;

@@ -88,7 +88,7 @@ impl ModuleLimits {
 impl WasmConfig {
     /// How far `load` and `check` may grow a memory. They hold the encoded state next to the decoded one, whose
     /// collections double as they fill. A memory cannot shrink, so the grain keeps this size and reuses what was freed.
-    pub(super) fn load_memory_limit(&self) -> usize {
+    pub fn load_memory_limit(&self) -> usize {
         self.memory_limit.saturating_mul(3).min(1 << 32)
     }
 
@@ -96,6 +96,11 @@ impl WasmConfig {
     /// copy that verifies the encoding.
     pub fn slot_bytes(&self) -> usize {
         self.memory_limit.saturating_mul(4).min(1 << 32)
+    }
+
+    /// The address space of a [scratch instance](super::Instance::into_scratch).
+    pub fn scratch_bytes(&self) -> usize {
+        self.memory_limit.saturating_mul(16).min(1 << 32)
     }
 }
 

@@ -58,7 +58,11 @@ pub enum TurnFailure {
         limit_ms: u64,
     },
     /// The guest trapped after it had been refused memory.
-    #[error("the grain reached its memory limit of {limit} bytes (--memory-limit): {message}")]
+    #[error(
+        "the grain reached its memory limit of {limit} bytes (--memory-limit): {message}. An array or hash table \
+         that doubles can reach the limit while it holds a third of it: split it into smaller ones or over more \
+         grains, or raise the limit"
+    )]
     MemoryLimit {
         /// The limit in bytes.
         limit: usize,

@@ -150,6 +150,10 @@ pub(super) struct GuestState {
     /// CPU time that the turn has taken so far, as far as it was measured.
     pub(super) cpu: Duration,
     pub(super) cpu_limit: Duration,
+    /// Replaces `cpu_limit` in `save`, `load` and `check`.
+    pub(super) state_cpu_limit: Duration,
+    /// The length of a scratch instance's slot.
+    pub(super) scratch_bytes: Option<usize>,
     /// The limit that all guests' log records share.
     log_rate: Arc<LogRate>,
     /// Decides whether the host has memory for a guest.
@@ -192,12 +196,17 @@ pub(super) enum TurnKind {
 
 impl TurnKind {
     /// How far such a turn may grow the memory, in bytes.
-    pub(super) fn memory_limit(self, config: &WasmConfig) -> usize {
+    pub(super) fn memory_limit(self, config: &WasmConfig, scratch_bytes: Option<usize>) -> usize {
         match self {
-            TurnKind::State => config.slot_bytes(),
-            TurnKind::Empty => config.load_memory_limit(),
+            TurnKind::State => scratch_bytes.unwrap_or(config.slot_bytes()),
+            TurnKind::Empty => scratch_bytes.unwrap_or(config.load_memory_limit()),
             TurnKind::Construct | TurnKind::Describe | TurnKind::Value => config.memory_limit,
         }
+    }
+
+    /// Whether the turn saves, loads or checks a state.
+    pub(super) fn transfers_state(self) -> bool {
+        matches!(self, TurnKind::State | TurnKind::Empty)
     }
 }
 
@@ -235,8 +244,18 @@ impl GuestState {
             wasi: None,
             cpu: Duration::ZERO,
             cpu_limit: config.turn_cpu,
+            state_cpu_limit: config.turn_cpu,
+            scratch_bytes: None,
             log_rate: Arc::clone(log_rate),
             gate: gate.cloned(),
+        }
+    }
+
+    /// The CPU time that the running turn may take.
+    pub(super) fn turn_cpu_limit(&self) -> Duration {
+        match &self.turn {
+            Some(turn) if turn.kind.transfers_state() => self.state_cpu_limit,
+            _ => self.cpu_limit,
         }
     }
 
@@ -289,7 +308,7 @@ impl ResourceLimiterAsync for GuestState {
             let Some(turn) = &mut self.turn else {
                 return Ok(desired <= self.config.memory_limit);
             };
-            if desired > turn.kind.memory_limit(&self.config) {
+            if desired > turn.kind.memory_limit(&self.config, self.scratch_bytes) {
                 turn.refused = Refused::ByLimit;
                 return Ok(false);
             }
@@ -378,7 +397,8 @@ fn put_buffer(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result
 fn take_result(caller: &mut Caller<'_, GuestState>, ptr: u32) -> wasmtime::Result<()> {
     let (memory, state) = memory_and_state(caller)?;
     let config = &state.config;
-    let (reply_limit, save_limit, describe_limit) = (config.reply_limit, config.slot_bytes(), config.describe_limit);
+    let (reply_limit, describe_limit) = (config.reply_limit, config.describe_limit);
+    let save_limit = TurnKind::State.memory_limit(config, state.scratch_bytes);
     let turn = state.turn()?;
     let view = GuestMemory::new(memory);
     let outcome = match turn.kind {

@@ -6,11 +6,14 @@
 //!
 //! **Not here:** which turn is next (the activation), what changed in the memory (`snapshot`).
 
+pub(super) mod scratch;
+
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
 use granary_core::commit::Delta;
 use granary_core::page::PAGE_SIZE;
 use wasmparser::ValType;
@@ -20,7 +23,7 @@ use super::engine::Engine;
 use super::failure::{Circumstances, Fault, StartError, TurnFailure, UsedUp};
 use super::imports::{Arguments, GuestState, Turn, TurnHost, TurnKind};
 use super::module::{Entry, INIT_HOOK, Module};
-use super::slab::{KeptMemory, Slot, punch_hole};
+use super::slab::{KeptMemory, Slab, Slot, punch_hole};
 use super::stacks::Stacks;
 use super::ticker::on_tick;
 use crate::snapshot::Span;
@@ -34,7 +37,11 @@ pub struct Instance {
     memory: Memory,
     globals: Vec<Global>,
     call: TypedFunc<(u32, u32, u32, u32), ()>,
-    /// Where the memory begins in the memory file.
+    /// The engine's slab, or a scratch instance's own.
+    slab: Arc<Slab>,
+    /// A scratch instance's unused slot in the engine's slab. There are only as many stacks as such slots.
+    place: Option<Slot>,
+    /// Where the memory begins in the slab's file.
     offset: u64,
     /// The stack that the engine keeps for this instance between turns.
     stack: Option<usize>,
@@ -56,7 +63,7 @@ impl Instance {
     /// Makes an instance with the base image and `parts` applied over it in order. With no parts it's a fresh grain.
     pub fn start(engine: &Arc<Engine>, module: &Arc<Module>, parts: &[Delta]) -> Result<Instance, StartError> {
         let len = match parts.last() {
-            Some(last) => checked_len(engine, module, last.memory_len, last.globals.len())?,
+            Some(last) => checked_len(&engine.slab, module, last.memory_len, last.globals.len())?,
             None => module.facts.memory_minimum as usize,
         };
         let mut instance = Instance::of_base(engine, module, len)?;
@@ -105,16 +112,27 @@ impl Instance {
         memory: KeptMemory,
         globals: &[u128],
     ) -> Result<Instance, StartError> {
-        let len = checked_len(engine, module, memory.0.used() as u64, globals.len())?;
+        let len = checked_len(memory.0.slab(), module, memory.0.used() as u64, globals.len())?;
         let mut instance = Instance::on(engine, module, memory.0, len)?;
         instance.set_globals(globals)?;
         Ok(instance)
     }
 
+    /// Goes on with the same memory and limits under a variant of the module.
+    pub fn with_module(mut self, module: &Arc<Module>) -> Result<Instance, StartError> {
+        let (engine, globals, place) = (Arc::clone(&self.engine), self.globals(), self.place.take());
+        let cpu = self.store.data().state_cpu_limit;
+        let mut instance = Instance::resume(&engine, module, self.leave(), &globals)?;
+        instance.limit_state_cpu(cpu);
+        instance.place = place;
+        Ok(instance)
+    }
+
     /// Makes an instance whose memory is the `len` first bytes of `slot`, as they are.
     fn on(engine: &Arc<Engine>, module: &Arc<Module>, slot: Slot, len: usize) -> Result<Instance, StartError> {
-        let offset = slot.offset();
-        let state = GuestState::new(&engine.config, &engine.log_rate, engine.gate.get());
+        let (offset, slab) = (slot.offset(), Arc::clone(slot.slab()));
+        let mut state = GuestState::new(&engine.config, &engine.log_rate, engine.gate.get());
+        state.scratch_bytes = (!Arc::ptr_eq(&slab, &engine.slab)).then(|| slab.stride());
         let mut store = Store::new(&engine.wasmtime, state);
         store.limiter_async(|state| state);
         store.set_hostcall_fuel(engine.config.wasi_bytes);
@@ -151,6 +169,8 @@ impl Instance {
             memory,
             globals,
             call,
+            slab,
+            place: None,
             offset,
             stack,
             fresh: false,
@@ -205,8 +225,9 @@ impl Instance {
         key: &str,
         request_id: &str,
         version: u32,
-        state: Vec<u8>,
+        state: impl Into<Bytes>,
     ) -> Result<Result<(), Fault>, TurnFailure> {
+        let state = state.into();
         self.construct(&host).await?;
         let lengths = [key.len(), request_id.len(), state.len()].map(|len| len as u32);
         let arguments = Arguments::ending_with(&[key.as_bytes(), request_id.as_bytes()], state);
@@ -234,9 +255,9 @@ impl Instance {
         Ok(answer.map(drop))
     }
 
-    /// Gives each later step so many times the CPU time of a turn. For instances that no grain's callers wait for.
-    pub fn extend_cpu_limit(&mut self, turns: u32) {
-        self.store.data_mut().cpu_limit = self.engine.config.turn_cpu.saturating_mul(turns);
+    /// Sets the CPU time of each later `save`, `load` and `check`. Methods keep that of a turn.
+    pub fn limit_state_cpu(&mut self, limit: std::time::Duration) {
+        self.store.data_mut().state_cpu_limit = limit;
     }
 
     pub(super) async fn describe(&mut self, host: Arc<dyn TurnHost>) -> Result<Vec<u8>, TurnFailure> {
@@ -280,7 +301,7 @@ impl Instance {
 
     /// Gives whole pages of the memory back to the system. They read as zeros afterwards.
     pub(super) fn discard(&self, bytes: std::ops::Range<usize>) -> std::io::Result<()> {
-        punch_hole(self.engine.memory_file(), self.offset + bytes.start as u64, bytes.len())
+        punch_hole(self.slab.file(), self.offset + bytes.start as u64, bytes.len())
     }
 
     pub(super) fn memory_mut(&mut self) -> &mut [u8] {
@@ -307,7 +328,7 @@ impl Instance {
         let dead = self.dead_stack();
         Span {
             bytes: self.memory.data(&self.store),
-            file: self.engine.memory_file(),
+            file: self.slab.file(),
             offset: self.offset,
             dead,
         }
@@ -337,21 +358,19 @@ impl Instance {
     /// Drops the memory's page-table entries, which the end of this program would have to do. The next turn finds its
     /// pages again, one fault each.
     pub fn unmap(&self) {
-        self.engine
-            .slab()
-            .unmap(self.offset as usize, self.memory_len() as usize);
+        self.slab.unmap(self.offset as usize, self.memory_len() as usize);
     }
 
     /// Ends the instance between two turns. Its memory stays, for [`Instance::resume`].
     pub fn leave(self) -> KeptMemory {
         assert!(!self.spent, "after a failed turn the memory is no grain's state");
-        let (slab, slot, len) = (Arc::clone(self.engine.slab()), self.slot(), self.memory_len());
+        let (slab, slot, len) = (Arc::clone(&self.slab), self.slot(), self.memory_len());
         slab.keep(slot as usize, len as usize, || drop(self))
     }
 
     /// The memory's slot in the memory file.
     pub fn slot(&self) -> u32 {
-        (self.offset / self.engine.config.slot_bytes() as u64) as u32
+        (self.offset / self.slab.stride() as u64) as u32
     }
 
     /// The instance's module.
@@ -450,8 +469,10 @@ impl Instance {
         Circumstances {
             used_up: used_up.map(|stack| UsedUp { bytes: stack.bytes() }),
             refused: turn.refused,
-            memory_limit: turn.kind.memory_limit(&self.engine.config),
-            transfers_state: matches!(turn.kind, TurnKind::State | TurnKind::Empty),
+            memory_limit: turn
+                .kind
+                .memory_limit(&self.engine.config, self.store.data().scratch_bytes),
+            transfers_state: turn.kind.transfers_state(),
             words: turn.last_words(),
         }
     }
@@ -462,12 +483,9 @@ fn missing(what: &str) -> StartError {
 }
 
 /// The length that a memory of `len` bytes is born with, if it's one of the module's and has as many globals.
-pub(super) fn checked_len(engine: &Engine, module: &Module, len: u64, globals: usize) -> Result<usize, StartError> {
+pub(super) fn checked_len(slab: &Slab, module: &Module, len: u64, globals: usize) -> Result<usize, StartError> {
     let facts = &module.facts;
-    let most = facts
-        .memory_maximum
-        .unwrap_or(u64::MAX)
-        .min(engine.config.slot_bytes() as u64);
+    let most = facts.memory_maximum.unwrap_or(u64::MAX).min(slab.stride() as u64);
     if globals != facts.globals.len() {
         let expected = facts.globals.len();
         return Err(StartError::State(format!(

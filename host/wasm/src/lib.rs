@@ -38,6 +38,7 @@ pub use self::imports::{
     EffectOutcome, GuestEffect, GuestEvent, GuestFetch, LogLevel, LogSource, Refusal, Replies, TurnHost,
 };
 pub use self::initialize::{InitError, initialize};
+pub use self::instance::scratch::scratch_memory_bytes;
 pub use self::instance::{Answer, Instance};
 pub use self::module::{
     CheckedModule, FAILED_SAVE_CHECK, Module, ModuleError, debug_bytes, debug_remedy, has_init_hook, without_save_check,

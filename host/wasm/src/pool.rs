@@ -114,7 +114,7 @@ impl Pool {
 
     /// Makes an instance that fits the grain.
     pub fn make(&self, module: &Arc<Module>, parked: &Parked) -> Result<Vacant, StartError> {
-        let len = checked_len(&self.engine, module, parked.memory_len, module.globals.len())?;
+        let len = checked_len(&self.engine.slab, module, parked.memory_len, module.globals.len())?;
         let mut instance = match self.remove(module, |all| (all.len() >= LENGTHS).then_some(0)) {
             Some(other) => other.instance.resize(len)?,
             None => Instance::of_base(&self.engine, module, len)?,
@@ -140,7 +140,7 @@ impl Pool {
         let applied = parked.pages.apply(instance.memory_mut());
         applied.map_err(|error| StartError::State(error.to_string()))?;
         if let Some(globals) = &parked.globals {
-            checked_len(&self.engine, instance.module(), parked.memory_len, globals.len())?;
+            checked_len(&self.engine.slab, instance.module(), parked.memory_len, globals.len())?;
             instance.set_globals(globals)?;
         }
         instance.set_fresh(parked.globals.is_none());

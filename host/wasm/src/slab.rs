@@ -229,6 +229,11 @@ impl Slab {
         self.slots
     }
 
+    /// The length of a slot in bytes.
+    pub(super) fn stride(&self) -> usize {
+        self.stride
+    }
+
     /// How many slots are taken.
     pub fn taken(&self) -> usize {
         let free = self.lock();
@@ -281,6 +286,10 @@ impl Drop for Slab {
 }
 
 impl Slot {
+    pub(super) fn slab(&self) -> &Arc<Slab> {
+        &self.slab
+    }
+
     /// The bytes that may be in use.
     pub(super) fn used(&self) -> usize {
         self.used

@@ -36,3 +36,10 @@ pub struct Span<'a> {
     /// Dead stack: a part that nobody will read before writing it. Its pages needn't be saved.
     pub dead: Range<usize>,
 }
+
+/// The pages of a memory that were ever written, in rising order. All others are zeros.
+pub(crate) fn written_pages(span: &Span<'_>) -> std::io::Result<Vec<u32>> {
+    let mut pages = Vec::new();
+    dirty::written_ever(span, 0..span.bytes.len() / granary_core::page::PAGE_SIZE, &mut pages)?;
+    Ok(pages)
+}

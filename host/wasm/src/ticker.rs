@@ -184,8 +184,8 @@ pub(super) fn on_tick(mut store: StoreContextMut<'_, GuestState>, ticks: &Ticks)
     slice.cpu = Some(now);
     slice.tick = tick;
     SLICE.set(slice);
-    if state.cpu > state.cpu_limit {
-        let limit_ms = state.cpu_limit.as_millis() as u64;
+    if state.cpu > state.turn_cpu_limit() {
+        let limit_ms = state.turn_cpu_limit().as_millis() as u64;
         return Err(raise(TurnFailure::CpuLimit { limit_ms }));
     }
     stop_for_memory(&store)?;

@@ -36,6 +36,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("settings", fuzzing::settings),
     ("socket", fuzzing::socket_message),
     ("state", fuzzing::fuzz_unrepresentable),
+    ("strip", fuzzing::fuzz_strip),
     ("url", fuzzing::fuzz_url),
 ];
 

@@ -113,6 +113,7 @@ replays! {
     settings: "settings";
     socket_messages: "socket";
     binary_states: "state";
+    stripped_states: "strip";
     database_urls: "url";
 }
 

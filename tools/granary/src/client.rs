@@ -22,6 +22,8 @@ use crate::{Failure, Target, owner, tls};
 const TIME_LIMIT: Duration = Duration::from_secs(90);
 /// How long a host with the default `--compile-deadline` lets a compilation take while other work has the CPUs.
 pub(crate) const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(600);
+/// How long a host may take to save or load states. That follows their size, and they wait for each other.
+const STATE_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// The longest answer that is read.
 const ANSWER_LIMIT: u64 = 64 << 20;
 /// The longest stream that is read before the next one is begun.
@@ -68,6 +70,11 @@ impl Client {
     pub(crate) fn waiting_longer(mut self, extra: Duration) -> Client {
         self.time_limit = self.time_limit.map(|limit| limit.saturating_add(extra));
         self
+    }
+
+    /// For requests that save or load whole states.
+    pub(crate) fn for_states(target: &Target) -> Client {
+        Client::new(target).waiting_longer(STATE_TIME_LIMIT)
     }
 
     /// Sends one request. An error of the host's is a [`Failure::Refused`] or [`Failure::NotNow`] in the host's own

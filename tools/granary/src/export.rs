@@ -74,6 +74,7 @@ impl Export {
     ) -> Result<(), Failure> {
         let is_terminal = to.is_terminal();
         let (client, mut lines, mut refused) = (Client::new(&self.target), Lines::new(to), 0_u64);
+        let mut blames_json = false;
         let consume = |(key, fetched): (String, Result<Fetched, Failure>)| {
             match fetched? {
                 // Deleted since it was listed.
@@ -85,6 +86,7 @@ impl Export {
                 Ok(line) => lines.add(&line).map_err(&unwritable)?,
                 Err(why) => {
                     refused += 1;
+                    blames_json |= why.contains("JSON");
                     let why = why.lines().next().unwrap_or_default();
                     progress.note(format_args!("granary: key {}: {why}", Value::from(key)));
                 }
@@ -103,7 +105,7 @@ impl Export {
         lines.end(ended.is_ok() && refused == 0).map_err(unwritable)?;
         ended?;
         if refused > 0 {
-            let hint = if self.binary {
+            let hint = if self.binary || !blames_json {
                 ""
             } else {
                 ". `--binary` exports states that JSON cannot represent"

@@ -42,6 +42,7 @@ pub(crate) struct File {
     pub(crate) memory_budget: Option<String>,
     pub(crate) max_resident: Option<usize>,
     pub(crate) turn_limit: Option<String>,
+    pub(crate) upgrade_timeout: Option<String>,
     pub(crate) idle_timeout: Option<String>,
     pub(crate) mailbox_messages: Option<usize>,
     pub(crate) mailbox_bytes: Option<String>,

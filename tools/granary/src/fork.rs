@@ -38,7 +38,7 @@ pub(crate) struct Fork {
 
 impl Fork {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (client, (kind, key)) = (Client::new(&self.target), self.grain.parts());
+        let (client, (kind, key)) = (Client::for_states(&self.target), self.grain.parts());
         let (from, when) = (format!("/v1/states/{}", self.grain.segments()), self.when.query());
         let (key, overwrite) = (self.new_key.as_deref().unwrap_or(key), self.overwrite);
         if let Some(bare) = self
@@ -66,7 +66,7 @@ impl Fork {
                     segment(kind),
                     segment(key)
                 );
-                Client::new(&to).answer(Method::PUT, &path, image)?
+                Client::for_states(&to).answer(Method::PUT, &path, image)?
             }
         };
         if answer.code() == "precondition_failed" {

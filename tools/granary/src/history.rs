@@ -46,7 +46,7 @@ pub(crate) fn patiently(client: &Client, method: &Method, path: &str, body: &[u8
 
 impl History {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (client, grain) = (Client::new(&self.target), self.grain.segments());
+        let (client, grain) = (Client::for_states(&self.target), self.grain.segments());
         let (mut cursor, mut left) = (self.before, self.limit);
         while left > 0 {
             let from = cursor.map(|cursor| format!("&cursor={cursor}")).unwrap_or_default();

@@ -47,30 +47,23 @@ struct Shown<'a> {
 
 impl Inspect {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let client = Client::new(&self.target);
         if self.when.is_given() {
-            let path = format!(
-                "/v1/states/{}?format=readable{}",
-                self.grain.segments(),
-                self.when.query()
-            );
-            let line = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
-            // As for a grain that does not exist now.
-            let shown = serde_json::from_slice::<Shown<'_>>(if line.is_empty() { br#"{"state":null}"# } else { &line });
-            out!(
-                "{}",
-                shown
-                    .map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))?
-                    .state
-            );
-            return Ok(());
+            return self.print_whole_state(&Client::for_states(&self.target));
         }
         if self.state {
-            let answer = client.send(Method::GET, &format!("{}?state=true", self.grain.path()), Vec::new())?;
-            let shown: Shown<'_> = answer.read()?;
-            out!("{}", shown.state);
-            return Ok(());
+            let client = Client::for_states(&self.target);
+            let answer = client.answer(Method::GET, &format!("{}?state=true", self.grain.path()), Vec::new())?;
+            return match answer.status.as_u16() {
+                200 => {
+                    out!("{}", answer.read::<Shown<'_>>()?.state);
+                    Ok(())
+                }
+                // A status holds only a small state, and waits only briefly for the grain's host to save it.
+                413 | 503 | 504 => self.print_whole_state(&client),
+                _ => Err(answer.refusal()),
+            };
         }
+        let client = Client::new(&self.target);
         if self.effects {
             let status: GrainStatus = client.get(&format!("{}?effects=true", self.grain.path()))?;
             let missing = || Failure::Refused("the host's response has no `effects`".to_owned());
@@ -81,6 +74,21 @@ impl Inspect {
         }
         let status = client.get(&self.grain.path())?;
         self.format.print(&status, || lines(&status));
+        Ok(())
+    }
+
+    /// Prints a state of any size, now or in the past.
+    fn print_whole_state(&self, client: &Client) -> Result<(), Failure> {
+        let path = format!(
+            "/v1/states/{}?format=readable{}",
+            self.grain.segments(),
+            self.when.query()
+        );
+        let line = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
+        // As for a grain that does not exist now.
+        let shown = serde_json::from_slice::<Shown<'_>>(if line.is_empty() { br#"{"state":null}"# } else { &line });
+        let shown = shown.map_err(|error| Failure::Refused(format!("invalid JSON in the host's response: {error}")))?;
+        out!("{}", shown.state);
         Ok(())
     }
 }

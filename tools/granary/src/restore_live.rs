@@ -43,7 +43,7 @@ pub(crate) struct Live {
 
 impl Live {
     pub(crate) fn run(self, at_ms: Option<u64>, target: &Target, format: Format) -> Result<(), Failure> {
-        let (client, when) = (Client::new(target), moment(at_ms, self.commit.as_deref()));
+        let (client, when) = (Client::for_states(target), moment(at_ms, self.commit.as_deref()));
         if when.is_empty() {
             return Err(Failure::Usage("--grain needs --at TIME or --commit COMMIT".to_owned()));
         }

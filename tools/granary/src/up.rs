@@ -81,6 +81,9 @@ pub(crate) struct Up {
     /// Maximum CPU time per turn [default: 5s]
     #[arg(long, env = "GRANARY_TURN_LIMIT", value_name = "DURATION")]
     turn_limit: Option<String>,
+    /// Maximum CPU time to save or load a state, per 4MiB of the grain's memory [default: --turn-limit]
+    #[arg(long, env = "GRANARY_UPGRADE_TIMEOUT", value_name = "DURATION")]
+    upgrade_timeout: Option<String>,
     /// Evict a grain from memory after it has been idle this long [default: 5m]
     #[arg(long, env = "GRANARY_IDLE_TIMEOUT", value_name = "DURATION")]
     idle_timeout: Option<String>,
@@ -249,6 +252,10 @@ impl Up {
         if let Some(limit) = self.turn_limit.or(file.turn_limit) {
             config.wasm.turn_cpu = units::timeout_of("--turn-limit", &limit)?;
         }
+        config.upgrade_timeout = match self.upgrade_timeout.or(file.upgrade_timeout) {
+            Some(timeout) => units::timeout_of("--upgrade-timeout", &timeout)?,
+            None => config.wasm.turn_cpu,
+        };
         if let Some(timeout) = self.idle_timeout.or(file.idle_timeout) {
             config.idle_timeout = units::timeout_of("--idle-timeout", &timeout)?;
         }

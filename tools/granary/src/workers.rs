@@ -30,7 +30,7 @@ pub(crate) fn in_order<I: Send, O: Send>(
         let queue = queue;
         for _ in 0..jobs {
             scope.spawn(|| {
-                let client = Client::new(target);
+                let client = Client::for_states(target);
                 while let Some((item, done)) = next() {
                     let _ = done.send(work(&client, item));
                 }

@@ -10,5 +10,6 @@ pub(super) mod budget;
 pub(super) mod eviction;
 pub(super) mod growth;
 pub(super) mod monitor;
+pub(super) mod near_limit;
 pub(super) mod reservation;
 pub(super) mod resident_limit;

@@ -186,7 +186,7 @@ pub(super) fn start_copy(
 }
 
 /// The failure that a caller gets when no instance could be made.
-fn start_failure(grain: &GrainName, error: &StartError) -> CallFailure {
+pub(super) fn start_failure(grain: &GrainName, error: &StartError) -> CallFailure {
     match error {
         StartError::Overloaded { .. } => CallFailure::before(Code::Overloaded, error.to_string()),
         StartError::State(_) | StartError::Host(_) => {

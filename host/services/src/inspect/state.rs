@@ -46,8 +46,8 @@ impl InspectService {
             && state.len() > STATE_LIMIT
         {
             let detail = format!(
-                "the saved state is {} bytes, above the display limit of {STATE_LIMIT}: use the grain's \
-                 read methods instead",
+                "the saved state is {} bytes, above the display limit of {STATE_LIMIT}: use \
+                 `granary inspect --state` or GET /v1/states/{grain}?format=readable",
                 state.len()
             );
             return Err(CallFailure::before(Code::TooLarge, detail));

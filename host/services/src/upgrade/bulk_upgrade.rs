@@ -324,6 +324,6 @@ async fn ask(service: &UpgradeService, revisions: &TypeRevisions, grain: &GrainN
             return Ok(());
         }
     }
-    let timeout = parts.upgrade_timeout * 2;
+    let timeout = granary_runtime::activation::upgrade_wait(parts);
     service.host.calls.ask(grain, Work::Upgrade, timeout).await
 }

@@ -1,5 +1,7 @@
 //! The arguments of a turn on their way into the guest's memory, all in one allocation.
 
+use bytes::Bytes;
+
 /// The most buffers that an entry function takes: key, request id, method, arguments.
 const MOST: usize = 4;
 
@@ -9,6 +11,8 @@ pub(crate) struct Arguments {
     bytes: Vec<u8>,
     starts: [usize; MOST],
     count: usize,
+    /// Comes after all others.
+    last: Option<Bytes>,
 }
 
 impl Arguments {
@@ -18,18 +22,19 @@ impl Arguments {
     }
 
     /// Like [`Arguments::new`] with one more buffer, which may be long and so isn't copied.
-    pub(crate) fn ending_with(buffers: &[&[u8]], last: Vec<u8>) -> Arguments {
-        let last = Arguments {
-            bytes: last,
-            starts: [0; MOST],
-            count: 1,
-        };
-        last.behind(buffers)
+    pub(crate) fn ending_with(buffers: &[&[u8]], last: Bytes) -> Arguments {
+        Arguments {
+            last: Some(last),
+            ..Arguments::new(buffers)
+        }
     }
 
     /// Removes the next buffer and returns what `take` makes of it.
     pub(super) fn pop<T>(&mut self, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        self.count = self.count.checked_sub(1)?;
+        if self.count == 0 {
+            return self.last.take().map(|last| take(&last));
+        }
+        self.count -= 1;
         let start = self.starts[self.count];
         let taken = take(&self.bytes[start..]);
         match self.count {
@@ -41,7 +46,7 @@ impl Arguments {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.count == 0
+        self.count == 0 && self.last.is_none()
     }
 
     fn behind(mut self, buffers: &[&[u8]]) -> Arguments {
@@ -62,7 +67,7 @@ mod tests {
 
     #[test]
     fn buffers_come_in_their_order_and_empty_ones_too() {
-        let mut arguments = Arguments::ending_with(&[b"key", b""], b"state".to_vec());
+        let mut arguments = Arguments::ending_with(&[b"key", b""], Bytes::from_static(b"state"));
         let all: Vec<_> = std::iter::from_fn(|| arguments.pop(<[u8]>::to_vec)).collect();
         assert_eq!(all, [&b"key"[..], b"", b"state"]);
         assert!(arguments.is_empty());

@@ -13,6 +13,10 @@ use crate::abi::GuestMemory;
 use crate::config::WasmConfig;
 use crate::failure::{TurnFailure, raise};
 
+/// Rust's runtime writes this after a panic or a failed allocation. A guest has no environment to set it in, and its
+/// error already holds a backtrace.
+const BACKTRACE_ADVICE: &str = "note: run with `RUST_BACKTRACE=1`";
+
 /// Lets a turn's first records through, cut to their limit.
 pub(super) struct LogGate {
     host: Arc<dyn TurnHost>,
@@ -51,6 +55,9 @@ impl LogGate {
 
     /// Passes a record on, unless the turn or all guests together have written too many.
     pub(super) fn write(&self, level: LogLevel, source: LogSource, message: &str) {
+        if source == LogSource::Stderr && message.starts_with(BACKTRACE_ADVICE) {
+            return;
+        }
         let message = &message[..message.floor_char_boundary(self.limit)];
         self.last().hear(level, source, message);
         // Counts up to one above the limit, and so never overflows.

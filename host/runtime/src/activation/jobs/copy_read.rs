@@ -20,6 +20,7 @@ use super::answer::{result_alone, turn_end, turn_failure};
 use super::effects::WithSchedules;
 use super::log_only::LogOnly;
 use super::translate;
+use super::upgrade::limits::{copy_cpu, for_saving, save_failure};
 use super::upgrade::{WAIT_LIMIT, save_readably};
 use crate::activation::Parts;
 use crate::activation::memory::budget::Charge;
@@ -98,6 +99,7 @@ pub async fn saved_copy(
     if copy.seq == Seq(0) {
         return Ok(None);
     }
+    let _one_of_few = parts.upgrades.acquire().await;
     let host: Arc<dyn TurnHost> = Arc::new(LogOnly {
         grain: grain.clone(),
         id: RequestId([0; 16]),
@@ -109,8 +111,10 @@ pub async fn saved_copy(
             "a grain cannot call other grains while its state is being saved",
         ),
     });
-    let saved = save_readably(parts, (copy.instance, &copy.deployment), &host).await;
-    match saved.map_err(|failure| turn_failure(&failure))? {
+    let cpu = copy_cpu(parts, copy.instance.memory_len());
+    let instance = for_saving(parts, grain, copy.instance, cpu)?;
+    let saved = save_readably(parts, (instance, &copy.deployment), &host).await;
+    match saved.map_err(|failure| save_failure(&failure))? {
         Ok(state) => Ok(Some(state)),
         Err(fault) => {
             let detail = format!("the grain failed to save its state: {}", fault.message);

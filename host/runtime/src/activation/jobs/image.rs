@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, RequestId};
@@ -16,14 +17,13 @@ use serde_json::value::RawValue;
 use super::answer::{result_alone, turn_end, turn_failure};
 use super::log_only::LogOnly;
 use super::unrepresentable;
+use super::upgrade::exported::verify_export;
+use super::upgrade::limits::{copy_cpu, for_saving, save_failure};
 use super::upgrade::{guest_host, save_readably, save_verified};
 use crate::activation::Parts;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::start_copy;
 use crate::modules::Deployment;
-
-/// The CPU time for saving or loading a copy, in turns. A state that fills its memory with bytes needs several.
-pub(super) const CPU_TURNS: u32 = 6;
 
 /// A grain's memory with the code that runs it.
 #[derive(Clone)]
@@ -92,15 +92,15 @@ pub async fn save_image(
     let _room = reservation::of_bytes(&parts.budget, image.memory.memory_len).await?;
     let host = guest_host(parts, grain);
     let save = async |format| {
-        let mut copy = start_copy(parts, grain, &image.deployment, image.parts())?;
-        copy.extend_cpu_limit(CPU_TURNS);
-        let copy = (copy, &*image.deployment);
+        let copy = start_copy(parts, grain, &image.deployment, image.parts())?;
+        let cpu = copy_cpu(parts, image.memory.memory_len);
+        let copy = (for_saving(parts, grain, copy, cpu)?, &*image.deployment);
         let saved = match format {
             StateFormat::Readable => save_readably(parts, copy, &host).await,
             StateFormat::Json => save_verified(parts, copy, &host, false).await,
             StateFormat::Binary => save_verified(parts, copy, &host, true).await,
         };
-        saved.map_err(|failure| turn_failure(&failure))
+        saved.map_err(|failure| save_failure(&failure))
     };
     let bytes = match save(format).await? {
         Ok(bytes) => bytes,
@@ -124,7 +124,12 @@ pub async fn save_image(
         let detail = "the module does not save its state as JSON";
         return Err(CallFailure::before(Code::GuestError, detail));
     }
+    let bytes = Bytes::from(bytes);
+    if format != StateFormat::Readable {
+        verify_export(parts, grain, &image.deployment, &bytes).await?;
+    }
     let version = image.deployment.contract.description.version;
+    let bytes = bytes.into();
     Ok(Some(SavedState { version, bytes }))
 }
 

@@ -23,6 +23,7 @@ use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use super::unheard;
 use crate::activation::grain::Grain;
+use crate::activation::memory::near_limit;
 use crate::activation::resident_instance::ResidentInstance;
 
 /// A turn that is over.
@@ -50,7 +51,7 @@ pub(in crate::activation) async fn run(
     let span = begin_span(grain, &mut request);
     let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
     let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment), recorder, !exists);
-    let may_commit = request.may_commit();
+    let (may_commit, memory_before) = (request.may_commit(), resident.memory_bytes());
     let admitted = match admit_soon(grain, &request).await {
         Ok(()) => translate(grain, request, &resident.deployment).await,
         Err(failure) => Err(failure),
@@ -63,6 +64,9 @@ pub(in crate::activation) async fn run(
         Err(failure) => (TurnEnd::Refused(failure), None),
     };
     drop(span);
+    if matches!(end, TurnEnd::Done(_)) {
+        near_limit::note_growth(grain, memory_before, resident.memory_bytes());
+    }
     let mut changes = None;
     if may_commit && matches!(end, TurnEnd::Done(_)) {
         match resident.take_delta() {

@@ -8,28 +8,37 @@
 //!
 //! **Not here:** when a grain is upgraded and what a failure means (the machine), the commit (the driver).
 
+pub(super) mod exported;
 pub(crate) mod floats;
 pub(crate) mod imported;
+pub(crate) mod limits;
+mod loading;
 mod older_sdks;
+mod refusals;
 mod saving;
+pub(crate) mod strip;
 pub(crate) mod trial;
+mod undo;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{GrainName, RequestId};
-use granary_wasm::{Fault, TurnFailure, TurnHost};
+use granary_wasm::{LogLevel, TurnHost};
 
+use self::loading::{Loaded, Loader, StepError, ended};
 pub(super) use self::saving::{save_readably, save_verified};
 use super::admission::admit;
-use super::answer::turn_failure;
 use super::log_only::LogOnly;
 use crate::activation::Parts;
 use crate::activation::grain::Grain;
+use crate::activation::memory::budget::Charge;
+use crate::activation::memory::{near_limit, reservation};
 use crate::activation::resident_instance::ResidentInstance;
-use crate::modules::Deployment;
+use crate::modules::{Deployment, TypeRevisions};
 
 /// How long `save` and `load` may sleep: the grain's callers wait for it.
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(1);
@@ -48,6 +57,18 @@ pub(in crate::activation) enum UpgradeOutcome {
     /// There is no room now. Holds the old instance, if it's still there.
     Postponed(CallFailure, Option<Box<ResidentInstance>>),
 }
+
+/// A state under its new code.
+struct Converted {
+    loaded: Loaded,
+    /// The whole memory, over the module's base image.
+    delta: Delta,
+    /// The fields that were removed because a rollback undid the revision that added them.
+    stripped: Vec<String>,
+}
+
+/// Why there is no [`Converted`] state, with the old instance if it is still there.
+type Unconverted = (CallFailure, Option<Box<ResidentInstance>>);
 
 /// Upgrades the state of `resident` to `target`. `unsaved`: some of the state is in memory only.
 pub(in crate::activation) async fn upgrade(
@@ -75,34 +96,66 @@ pub(in crate::activation) async fn upgrade(
         drop(resident);
         return go_back(grain, target, &parts);
     }
-    let (parts, name) = (&grain.parts, &grain.name);
-    convert_in_time(parts, name, &|| guest_host(parts, name), target, resident).await
+    let (parts, from, bytes) = (&*grain.parts, resident.deployment.revision.0, resident.memory_bytes());
+    let loader = Loader {
+        parts,
+        grain: &grain.name,
+        cpu: limits::step_cpu(parts, bytes),
+        is_silent: false,
+    };
+    // Boxed, to keep the future of every grain's task small.
+    match Box::pin(convert_in_time(loader, Some(&grain.revisions), target, resident)).await {
+        Ok(Converted {
+            loaded,
+            delta,
+            stripped,
+        }) => {
+            if !stripped.is_empty() {
+                let fields = stripped.join("`, `");
+                let message = format!("undoing revision {from} dropped the data in `{fields}`");
+                grain.note(LogLevel::Warn, message);
+                tracing::info!(grain = %grain.name, from, ?stripped, "a rollback dropped fields from a grain's state");
+            }
+            near_limit::note_growth(grain, bytes, delta.memory_len);
+            UpgradeOutcome::Done(loaded.resident, delta)
+        }
+        Err((failure, old)) if failure.code == Code::Overloaded => UpgradeOutcome::Postponed(failure, old),
+        Err((failure, _)) => UpgradeOutcome::Failed(failure),
+    }
 }
 
-/// Runs [`convert`] under the limits on concurrency and time. `host` is called when the guests are about to run.
+/// Runs [`convert`] under the limits on concurrency, memory and time. With the type's `revisions`, fields that an undone
+/// revision added may be stripped.
 async fn convert_in_time(
-    parts: &Parts,
-    grain: &GrainName,
-    host: &(dyn Fn() -> Arc<dyn TurnHost> + Sync),
+    loader: Loader<'_>,
+    revisions: Option<&TypeRevisions>,
     target: &Arc<Deployment>,
     old: Box<ResidentInstance>,
-) -> UpgradeOutcome {
+) -> Result<Converted, Unconverted> {
+    let parts = loader.parts;
     // The limit is for the upgrade itself, not for compiling or for others that go first.
     if target.contract.description.skip_save_check {
         parts.modules.without_save_check(&old.deployment).await;
     }
     let _one_of_few = parts.upgrades.acquire().await;
-    let limit = parts.upgrade_timeout;
-    let (from, to) = (old.deployment.revision.0, target.revision.0);
-    let convert = convert(parts, grain, host(), target, old);
-    match tokio::time::timeout(limit, convert).await {
-        Ok(outcome) => outcome,
+    // The saved state is kept here until it's loaded. The states of many grains at a time would take the host's memory.
+    let room = match reservation::of_bytes(&parts.budget, old.memory_bytes()).await {
+        Ok(room) => room,
+        Err(failure) => return Err((failure, Some(old))),
+    };
+    let (from, to, limit) = (
+        old.deployment.revision.0,
+        target.revision.0,
+        limits::elapsed_limit(loader.cpu),
+    );
+    match tokio::time::timeout(limit, convert(loader, revisions, target, old, room)).await {
+        Ok(converted) => converted.map_err(|error| (error.into_failure(), None)),
         Err(_) => {
             let detail = format!(
-                "upgrading from revision {from} to {to} exceeded the time limit of {} ms",
+                "upgrading from revision {from} to {to} exceeded the time limit of {} ms: raise --upgrade-timeout",
                 limit.as_millis()
             );
-            UpgradeOutcome::Failed(CallFailure::before(Code::Deadline, detail))
+            Err((CallFailure::before(Code::Deadline, detail), None))
         }
     }
 }
@@ -145,64 +198,46 @@ pub(super) fn guest_host(parts: &Parts, grain: &GrainName) -> Arc<dyn TurnHost> 
 
 /// Upgrades the state by `save` and `load`.
 async fn convert(
-    parts: &Parts,
-    grain: &GrainName,
-    host: Arc<dyn TurnHost>,
+    loader: Loader<'_>,
+    revisions: Option<&TypeRevisions>,
     target: &Arc<Deployment>,
     old: Box<ResidentInstance>,
-) -> UpgradeOutcome {
-    let key = grain.key.as_str();
-    let request = REQUEST.to_string();
-    let from = old.deployment.clone();
-    let budget = &parts.budget;
-    // The saved state is kept here until it's loaded. The states of many grains at a time would take the host's memory.
-    let bytes = old.memory_bytes();
-    let until = tokio::time::Instant::now() + budget.patience();
-    let Some(mut room) = budget.reserve(bytes, until).await else {
-        return UpgradeOutcome::Postponed(budget.overloaded(bytes), Some(old));
-    };
+    mut room: Charge,
+) -> Result<Converted, StepError> {
+    let (parts, from) = (loader.parts, old.deployment.clone());
+    let old = limits::for_saving(parts, loader.grain, old.into_instance(), loader.cpu).map_err(StepError::Host)?;
     // This drops the old instance, whose room the new one may need.
-    let saved = saving::save(parts, (old.into_instance(), &from), &host, target).await;
-    let step = |name: &'static str, of: &Deployment| (name, of.revision.0);
-    let state = match saved {
-        Ok(Ok(state)) => state,
-        Ok(Err(fault)) => return refused(step("save", &from), &fault),
-        Err(failure) => return failed(step("save", &from), &failure),
-    };
+    let saved = saving::save(parts, (old, &from), &loader.host(), target).await;
+    let state = Bytes::from(ended(("save", &from), saved)?);
+    let undone = revisions.and_then(|revisions| undo::Undone::of(revisions, &from, target));
     let extra = older_sdks::verification_bytes(&from, target, &state);
-    if !room.raise(state.len() as u64 + extra) {
-        return UpgradeOutcome::Postponed(budget.overloaded(state.len() as u64 + extra), None);
+    // Stripping makes a copy, which is saved again.
+    let copies = if undone.is_some() { 3 } else { 1 };
+    let bytes = copies * state.len() as u64 + extra;
+    if !room.raise(bytes) {
+        return Err(StepError::Host(parts.budget.overloaded(bytes)));
     }
-    let mut new = match ResidentInstance::start(parts, grain, target.clone(), &[]) {
-        Ok(new) => Box::new(new),
-        Err(failure) => return no_instance(failure),
-    };
-    let version = from.contract.description.version;
     let floats = (extra > 0).then(|| floats::Floats::of(&state));
-    let instance = &mut new.instance;
-    match instance.load(host.clone(), key, &request, version, state).await {
-        Ok(Ok(())) => {}
-        Ok(Err(fault)) => return refused(step("load", target), &fault),
-        Err(failure) => return failed(step("load", target), &failure),
-    }
-    match instance.check(host.clone(), key, &request).await {
-        Ok(Ok(())) => {}
-        Ok(Err(fault)) => return refused(step("check", target), &fault),
-        Err(failure) => return failed(step("check", target), &failure),
-    }
-    if let Some(outcome) = older_sdks::verify(&mut new, host, floats).await {
-        return outcome;
-    }
-    match new.take_delta() {
-        Ok(delta) => UpgradeOutcome::Done(new, delta),
-        Err(error) => {
-            tracing::error!(%grain, %error, "cannot capture an upgraded grain's changes");
-            UpgradeOutcome::Failed(CallFailure::before(
-                Code::Internal,
-                "the upgrade could not be committed",
-            ))
-        }
-    }
+    let (mut loaded, stripped) = match undone {
+        Some(undone) => undone.load(loader, state).await?,
+        None => (
+            loader.load(target, from.contract.description.version, state).await?,
+            Vec::new(),
+        ),
+    };
+    older_sdks::verify(&mut loaded.resident, loader.host(), floats).await?;
+    let delta = loaded.resident.take_delta().map_err(|error| {
+        tracing::error!(grain = %loader.grain, %error, "cannot capture an upgraded grain's changes");
+        StepError::Host(CallFailure::before(
+            Code::Internal,
+            "the upgrade could not be committed",
+        ))
+    })?;
+    Ok(Converted {
+        loaded,
+        delta,
+        stripped,
+    })
 }
 
 fn no_instance(failure: CallFailure) -> UpgradeOutcome {
@@ -211,20 +246,4 @@ fn no_instance(failure: CallFailure) -> UpgradeOutcome {
     } else {
         UpgradeOutcome::Failed(failure)
     }
-}
-
-/// The outcome when the guest itself refuses.
-fn refused((step, revision): (&str, u32), fault: &Fault) -> UpgradeOutcome {
-    let detail = format!("`{step}` of revision {revision} returned an error: {}", fault.message);
-    UpgradeOutcome::Failed(CallFailure::before(Code::GuestError, detail))
-}
-
-fn failed((step, revision): (&str, u32), failure: &TurnFailure) -> UpgradeOutcome {
-    // No room is no failure.
-    if failure.did_not_run() || matches!(failure, TurnFailure::HostMemory { .. }) {
-        return UpgradeOutcome::Postponed(CallFailure::before(Code::Overloaded, failure.to_string()), None);
-    }
-    let CallFailure { code, detail, .. } = turn_failure(failure);
-    let detail = format!("`{step}` of revision {revision} failed: {detail}");
-    UpgradeOutcome::Failed(CallFailure::before(code, detail))
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainName;
-use granary_wasm::TurnHost;
 
 use super::floats::Floats;
-use super::trial::{Silent, dropped_fields};
-use super::{REQUEST, UpgradeOutcome, convert_in_time, failed, guest_host, older_sdks, refused};
+use super::limits::copy_cpu;
+use super::loading::{Loader, StepError};
+use super::{convert_in_time, older_sdks};
 use crate::activation::Parts;
-use crate::activation::jobs::image::{CPU_TURNS, GrainImage, SavedState};
+use crate::activation::jobs::image::{GrainImage, SavedState};
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::modules::Deployment;
@@ -25,9 +25,21 @@ pub async fn load_image(
 ) -> Result<GrainImage, CallFailure> {
     let _one_of_few = parts.upgrades.acquire().await;
     let _room = reservation::of_bytes(&parts.budget, state.bytes.len() as u64).await?;
-    let mut new = Box::new(ResidentInstance::start(parts, grain, target.clone(), &[])?);
-    new.instance.extend_cpu_limit(CPU_TURNS);
-    image_of(load(parts, grain, new, state).await)
+    let is_own_version = state.version == target.contract.description.version;
+    load(Loader::of_copy(parts, grain, &state.bytes), target, state)
+        .await
+        .map_err(|error| {
+            if let StepError::Refused(("load", _), fault) = &error
+                && let Some(cause) = mismatch(&fault.message).filter(|_| is_own_version)
+            {
+                let detail = format!(
+                    "the state does not fit `{}`: {cause}; correct it in the input",
+                    grain.kind
+                );
+                return CallFailure::before(Code::GuestError, detail);
+            }
+            error.into_failure()
+        })
 }
 
 /// Upgrades an image to `target`, unless it is of that module already.
@@ -48,72 +60,51 @@ pub async fn upgrade_image(
         image.parts(),
     )?);
     drop((image, room));
-    let outcome = convert_in_time(parts, grain, &|| guest_host(parts, grain), target, old).await;
-    image_of(match outcome {
-        UpgradeOutcome::Failed(failure) => {
+    let loader = Loader {
+        parts,
+        grain,
+        cpu: copy_cpu(parts, old.memory_bytes()),
+        is_silent: false,
+    };
+    // Nothing is stripped: the image may come from another cluster, whose revision numbers mean nothing here.
+    match convert_in_time(loader, None, target, old).await {
+        Ok(converted) => Ok(GrainImage {
+            deployment: target.clone(),
+            memory: converted.delta,
+        }),
+        Err((failure, _)) if failure.code == Code::Overloaded => Err(failure),
+        Err((failure, _)) => {
             let detail = format!(
                 "the state cannot be upgraded to the current revision: {}",
                 failure.detail
             );
-            UpgradeOutcome::Failed(CallFailure::before(Code::UpgradeFailed, detail))
+            Err(CallFailure::before(Code::UpgradeFailed, detail))
         }
-        outcome => outcome,
-    })
+    }
 }
 
-async fn load(parts: &Parts, grain: &GrainName, mut new: Box<ResidentInstance>, state: SavedState) -> UpgradeOutcome {
-    // What a guest logs here speaks of an upgrade, and the state may never be committed.
-    let host: Arc<dyn TurnHost> = Arc::new(Silent(guest_host(parts, grain)));
-    let (key, request, revision) = (grain.key.as_str(), REQUEST.to_string(), new.deployment.revision.0);
-    let may_round = !new.deployment.code().saves_exactly() && Floats::bytes_for(&state.bytes) > 0;
+async fn load(loader: Loader<'_>, target: &Arc<Deployment>, state: SavedState) -> Result<GrainImage, StepError> {
+    let refusal = |code, detail: String| StepError::Host(CallFailure::before(code, detail));
+    let may_round = !target.code().saves_exactly() && Floats::bytes_for(&state.bytes) > 0;
     let floats = may_round.then(|| Floats::of(&state.bytes));
-    let is_own_version = state.version == new.deployment.contract.description.version;
-    match new
-        .instance
-        .load(host.clone(), key, &request, state.version, state.bytes)
-        .await
+    let mut loaded = loader.load(target, state.version, state.bytes.into()).await?;
+    // Taken first, because the checks below grow the memory.
+    let memory = loaded.resident.take_delta();
+    let memory =
+        memory.map_err(|error| refusal(Code::Internal, format!("cannot capture the loaded state: {error}")))?;
+    older_sdks::verify(&mut loaded.resident, loader.host(), floats).await?;
+    if let Some((_, undeclared)) = loader.drops(loaded).await?
+        && !undeclared.is_empty()
     {
-        Ok(Ok(())) => {}
-        Ok(Err(fault)) => {
-            return match mismatch(&fault.message).filter(|_| is_own_version) {
-                Some(cause) => {
-                    let detail = format!(
-                        "the state does not fit `{}`: {cause}; correct it in the input",
-                        grain.kind
-                    );
-                    UpgradeOutcome::Failed(CallFailure::before(Code::GuestError, detail))
-                }
-                None => refused(("load", revision), &fault),
-            };
-        }
-        Err(failure) => return failed(("load", revision), &failure),
+        let detail = format!(
+            "revision {} would drop the data in `{}`: correct or remove the field",
+            target.revision.0,
+            undeclared.join("`, `")
+        );
+        return Err(refusal(Code::BadArguments, detail));
     }
-    match new.instance.check(host.clone(), key, &request).await {
-        Ok(Ok(())) => {}
-        Ok(Err(fault)) => return refused(("check", revision), &fault),
-        Err(failure) => return failed(("check", revision), &failure),
-    }
-    // Taken first: the instance is of no use if one of the checks below traps.
-    let delta = match new.take_delta() {
-        Ok(delta) => delta,
-        Err(error) => {
-            let detail = format!("cannot capture the loaded state: {error}");
-            return UpgradeOutcome::Failed(CallFailure::before(Code::Internal, detail));
-        }
-    };
-    if let Some(outcome) = older_sdks::verify(&mut new, host.clone(), floats).await {
-        return outcome;
-    }
-    match dropped_fields(&mut new, host, grain).await {
-        Some((_, undeclared)) if !undeclared.is_empty() => {
-            let detail = format!(
-                "revision {revision} would drop the data in `{}`: correct or remove the field",
-                undeclared.join("`, `")
-            );
-            UpgradeOutcome::Failed(CallFailure::before(Code::BadArguments, detail))
-        }
-        _ => UpgradeOutcome::Done(new, delta),
-    }
+    let deployment = target.clone();
+    Ok(GrainImage { deployment, memory })
 }
 
 /// Why the Rust SDK could not deserialize a state, without its advice. The SDK cannot tell an import from an upgrade, so
@@ -122,15 +113,4 @@ fn mismatch(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once(" cannot load a state of version ")?;
     let (_, rest) = rest.split_once(": ")?;
     Some(rest.rsplit_once("; the state type has changed")?.0)
-}
-
-fn image_of(outcome: UpgradeOutcome) -> Result<GrainImage, CallFailure> {
-    match outcome {
-        UpgradeOutcome::Done(new, memory) => Ok(GrainImage {
-            deployment: new.deployment.clone(),
-            memory,
-        }),
-        UpgradeOutcome::Failed(failure) | UpgradeOutcome::Postponed(failure, _) => Err(failure),
-        UpgradeOutcome::Unwritten(_) => unreachable!("loading a state always writes memory"),
-    }
 }

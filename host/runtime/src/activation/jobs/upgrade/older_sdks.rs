@@ -7,7 +7,8 @@ use granary_core::api::{CallFailure, Code};
 use granary_wasm::{Answer, FAILED_SAVE_CHECK, Instance, TurnFailure, TurnHost};
 
 use super::floats::Floats;
-use super::{Deployment, ResidentInstance, UpgradeOutcome, failed, refused};
+use super::loading::{StepError, ended};
+use super::{Deployment, ResidentInstance};
 
 /// How the SDK of release 8bdc53f reports that it cannot decode its own binary format. Compiled modules contain this text.
 const UNDECODABLE: &str = "can't be read from what its type writes";
@@ -47,7 +48,7 @@ pub(super) async fn save(
     }
     let saved = saved?;
     let prefers_json = match &saved {
-        Ok(state) => state.starts_with(&[0xff]) && state.windows(RAW_VALUE.len()).any(|name| name == RAW_VALUE),
+        Ok(state) => state.starts_with(&[0xff]) && memchr::memmem::find(state, RAW_VALUE).is_some(),
         Err(fault) => fault.message.contains(UNDECODABLE),
     };
     if prefers_json && let Ok(Ok(json)) = old.save_readably(host.clone()).await {
@@ -68,23 +69,21 @@ pub(super) fn verification_bytes(from: &Deployment, target: &Deployment, state: 
     }
 }
 
-/// Returns the upgrade's outcome unless `new` loaded `floats` exactly.
+/// Fails unless `new` loaded `floats` exactly.
 pub(super) async fn verify(
     new: &mut ResidentInstance,
     host: Arc<dyn TurnHost>,
     floats: Option<Floats>,
-) -> Option<UpgradeOutcome> {
-    let floats = floats?;
-    let revision = new.deployment.revision.0;
-    match new.instance.save_readably(host).await {
-        Ok(Ok(state)) => floats.misread_in(Floats::of(&state)).then(|| {
-            let detail = format!(
-                "revision {revision} would change a float in the state because its JSON parser rounds incorrectly: \
-                 rebuild it with the current SDK and deploy it"
-            );
-            UpgradeOutcome::Failed(CallFailure::before(Code::GuestError, detail))
-        }),
-        Ok(Err(fault)) => Some(refused(("save", revision), &fault)),
-        Err(failure) => Some(failed(("save", revision), &failure)),
+) -> Result<(), StepError> {
+    let Some(floats) = floats else { return Ok(()) };
+    let saved = new.instance.save_readably(host).await;
+    if !floats.misread_in(Floats::of(&ended(("save", &new.deployment), saved)?)) {
+        return Ok(());
     }
+    let detail = format!(
+        "revision {} would change a float in the state because its JSON parser rounds incorrectly: rebuild it with the \
+         current SDK and deploy it",
+        new.deployment.revision.0
+    );
+    Err(StepError::Host(CallFailure::before(Code::GuestError, detail)))
 }

@@ -93,7 +93,7 @@ pub(in crate::activation) async fn save_verified(
     saved
 }
 
-fn unverified(saved: Saved) -> Saved {
+pub(super) fn unverified(saved: Saved) -> Saved {
     Ok(saved?.or_else(|fault| match fault {
         Fault {
             error: Some(state),
@@ -112,10 +112,9 @@ fn advised(saved: Saved, advice: &str) -> Saved {
 }
 
 /// Moves an instance's memory to the module without the check, if there is one.
-async fn unchecked(parts: &Parts, mut old: Instance, from: &Deployment) -> Option<Instance> {
+async fn unchecked(parts: &Parts, old: Instance, from: &Deployment) -> Option<Instance> {
     let module = parts.modules.without_save_check(from).await?;
-    let globals = old.globals();
-    Instance::resume(&parts.engine, &module, old.leave(), &globals)
+    old.with_module(&module)
         .inspect_err(|error| tracing::error!(%error, "cannot instantiate a module without its save check"))
         .ok()
 }

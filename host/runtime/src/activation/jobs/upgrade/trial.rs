@@ -3,30 +3,26 @@
 //! **Not here:** which grains are tried (`granary_services::upgrade`).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, Revision};
 use granary_storage::Stored;
-use granary_wasm::{GuestCall, LogLevel, LogSource, Replies, TurnHost};
 
-use super::{UpgradeOutcome, convert_in_time, guest_host};
+use super::limits::step_cpu;
+use super::loading::Loader;
+use super::{Converted, convert_in_time};
 use crate::activation::jobs::load::Before;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
 use crate::activation::{Catalog, Parts};
 use crate::modules::{Deployment, TypeRevisions};
 
-/// The request ID with which `check` asks a guest for the fields that its `load` dropped.
-const DROPS_REQUEST: &str = "dropped-fields";
-/// The code of the fault that holds them.
-const DROPS_RESPONSE: &str = "dropped_fields";
-
 /// What an upgrade would do to a grain.
 pub enum Trial {
     /// The grain has no state, or it already runs the module.
     Unneeded,
     /// Holds the declared and the undeclared fields that would be dropped, unless the module does not report them.
+    /// Fields that a rollback strips count as declared.
     Upgraded(Option<(Vec<String>, Vec<String>)>),
     /// The grain would stay on this revision.
     Failed(Revision, CallFailure),
@@ -60,39 +56,27 @@ pub async fn try_upgrade(
     reservation::charge(&mut room, &deltas, 0)?;
     let old = Box::new(ResidentInstance::start(parts, grain, from.clone(), &deltas)?);
     drop((deltas, room));
-    let host = || -> Arc<dyn TurnHost> { Arc::new(Silent(guest_host(parts, grain))) };
-    match convert_in_time(parts, grain, &host, target, old).await {
-        UpgradeOutcome::Done(mut new, _) | UpgradeOutcome::Unwritten(mut new) => {
-            Ok(Trial::Upgraded(dropped_fields(&mut new, host(), grain).await))
-        }
-        UpgradeOutcome::Failed(failure) if failure.code != Code::Internal => Ok(Trial::Failed(from.revision, failure)),
-        UpgradeOutcome::Failed(failure) | UpgradeOutcome::Postponed(failure, _) => Err(failure),
+    let loader = Loader {
+        parts,
+        grain,
+        cpu: step_cpu(parts, old.memory_bytes()),
+        is_silent: true,
+    };
+    let failure = match convert_in_time(loader, Some(revisions), target, old).await {
+        Ok(Converted { loaded, stripped, .. }) => match loader.drops(loaded).await {
+            Ok(None) if stripped.is_empty() => return Ok(Trial::Upgraded(None)),
+            Ok(drops) => {
+                let (mut declared, undeclared) = drops.unwrap_or_default();
+                declared.extend(stripped);
+                return Ok(Trial::Upgraded(Some((declared, undeclared))));
+            }
+            // The upgrade itself would succeed.
+            Err(error) => return Err(error.into_failure()),
+        },
+        Err((failure, _)) => failure,
+    };
+    match failure.code {
+        Code::Internal | Code::Overloaded => Err(failure),
+        _ => Ok(Trial::Failed(from.revision, failure)),
     }
-}
-
-/// The declared and the undeclared fields that the instance's `load` dropped, if its module reports them.
-pub(super) async fn dropped_fields(
-    loaded: &mut ResidentInstance,
-    host: Arc<dyn TurnHost>,
-    grain: &GrainName,
-) -> Option<(Vec<String>, Vec<String>)> {
-    let response = loaded.instance.check(host, grain.key.as_str(), DROPS_REQUEST).await;
-    let fault = response.ok().and_then(Result::err);
-    let json = fault.filter(|fault| fault.code.as_deref() == Some(DROPS_RESPONSE));
-    json.and_then(|fault| serde_json::from_slice(&fault.error?).ok())
-}
-
-/// Discards a guest's log records, which would describe an upgrade that did not happen.
-pub(super) struct Silent(pub(super) Arc<dyn TurnHost>);
-
-impl TurnHost for Silent {
-    fn invoke(self: Arc<Self>, calls: Vec<GuestCall>) -> Replies {
-        self.0.clone().invoke(calls)
-    }
-
-    fn time_left(&self) -> Duration {
-        self.0.time_left()
-    }
-
-    fn log(&self, _: LogLevel, _: LogSource, _: &str) {}
 }

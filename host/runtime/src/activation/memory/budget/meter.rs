@@ -2,7 +2,7 @@
 //!
 //! - **Private memory**: heap, stacks, kept copies of pages, caches, all that waits. From `/proc/self/statm`: resident
 //!   less shared.
-//! - **Memories of grains**: blocks of the slab's memory file, whether this process has them mapped or not.
+//! - **Memories of grains**: blocks of the slab's memory file and of scratch memories, whether mapped or not.
 //! - **Page tables**: each memory that was ever used keeps some. From `/proc/self/status`, which is dearer and asked
 //!   less often.
 //!
@@ -15,6 +15,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use granary_wasm::scratch_memory_bytes;
 use rustix::fs::fstat;
 
 /// Page tables are read with one measurement of so many.
@@ -77,7 +78,7 @@ impl Meter {
         }
         MemoryUsage {
             private: self.private.load(Ordering::Relaxed),
-            memories: fstat(&self.slab).map_or(0, |stat| stat.st_blocks.max(0) as u64 * 512),
+            memories: fstat(&self.slab).map_or(0, |stat| stat.st_blocks.max(0) as u64 * 512) + scratch_memory_bytes(),
             tables: self.tables.load(Ordering::Relaxed),
         }
     }
