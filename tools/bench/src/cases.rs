@@ -18,6 +18,7 @@ mod three_hosts;
 pub(crate) mod throughput;
 mod turn;
 mod typescript;
+mod upgrade;
 
 use std::time::Duration;
 
@@ -88,6 +89,7 @@ pub(crate) const ALL: &[Case] = &[
     ("state", state::measure),
     ("typescript", typescript::measure),
     ("typescript-input", typescript::input::measure),
+    ("upgrade", upgrade::measure),
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),

@@ -41,6 +41,23 @@ pub(crate) fn total_us(pids: &[u32]) -> Outcome<f64> {
     Ok(ticks as f64 * TICK_US)
 }
 
+/// The CPU time that a process's threads of this name have used.
+pub(crate) fn threads_us(pid: u32, name: &str) -> Outcome<f64> {
+    let mut ticks = 0;
+    for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        // Another thread may have just exited.
+        let stat = std::fs::read_to_string(task?.path().join("stat")).unwrap_or_default();
+        if stat.contains(&format!("({name})")) {
+            let fields = stat
+                .rsplit_once(") ")
+                .into_iter()
+                .flat_map(|(_, fields)| fields.split(' '));
+            ticks += fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+        }
+    }
+    Ok(ticks as f64 * TICK_US)
+}
+
 fn tree_ticks(root: &Stat, all: &[Stat]) -> u64 {
     let children = all.iter().filter(|stat| stat.parent == root.pid);
     root.ticks + children.map(|child| tree_ticks(child, all)).sum::<u64>()

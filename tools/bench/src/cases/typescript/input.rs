@@ -13,7 +13,7 @@ use crate::table::{Row, median};
 use crate::{Outcome, cpu_time};
 
 /// Names the binary to compare with.
-const BASELINE_VARIABLE: &str = "GRANARY_BENCH_BASELINE";
+pub(in crate::cases) const BASELINE_VARIABLE: &str = "GRANARY_BENCH_BASELINE";
 /// It is among the SDK's test guests so that the SDK's type check and lint cover it.
 const GUEST: &str = include_str!("../../../../../guest-sdk/typescript/test/guests/inputs.ts");
 const ARGUMENT_BYTES: usize = 500 << 10;
@@ -105,14 +105,15 @@ fn start(binary: &Path) -> Outcome<Server> {
     Ok(server)
 }
 
-fn run(program: &Path, args: &[&str], directory: &Path) -> Outcome<()> {
+/// Returns what the program printed.
+pub(in crate::cases) fn run(program: &Path, args: &[&str], directory: &Path) -> Outcome<String> {
     let failed = |why: &dyn std::fmt::Display| format!("`{} {}` failed: {why}", program.display(), args.join(" "));
     let output = Command::new(program).args(args).current_dir(directory).output();
     let output = output.map_err(|error| failed(&error))?;
     if !output.status.success() {
         return Err(failed(&String::from_utf8_lossy(&output.stderr)).into());
     }
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// The host's CPU time for each of these calls: the median of rounds in which they alternate.
