@@ -125,7 +125,7 @@ impl DriverState {
 
     /// Has the grain go on under the revision `target`.
     pub(super) fn adopt(&mut self, grain: &Grain, resident: Box<ResidentInstance>, target: Arc<Deployment>) {
-        self.resident = Some(resident);
+        self.put_back(resident);
         let context = self.commit_context.as_mut();
         context.expect("the grain was loaded before its upgrade").deployment = target;
         grain.revisions.failed_upgrades().forget(grain.id);
