@@ -26,13 +26,18 @@ fn state(host: &Host, grain: &str) -> Value {
 
 /// A host whose grain has written a row and these fields under the second schema, which was then rolled back.
 fn undone(schemas: [&str; 2], fields: &[&str]) -> Host {
+    let host = written(schemas, fields);
+    roll_back(&host, "rows");
+    host
+}
+
+fn written(schemas: [&str; 2], fields: &[&str]) -> Host {
     let host = Host::start();
     schemas.iter().for_each(|schema| deploy(&host, schema));
     call(&host, GRAIN, "append", json!([1]));
     for field in fields {
         call(&host, GRAIN, "set", json!([field, 5]));
     }
-    roll_back(&host, "rows");
     host
 }
 
@@ -43,7 +48,13 @@ fn touch(host: &Host) -> u32 {
 
 #[test]
 fn a_rollback_strips_and_logs_the_fields_that_were_added() {
-    let host = undone(["title note?|id|", "visits title note?|id tax|"], &["title", "visits"]);
+    let host = written(["title note?|id|", "visits title note?|id tax|"], &["title", "visits"]);
+    let tried = granary(&host, &["rollback", "rows", "--dry-run"]);
+    assert!(
+        tried.ok().contains("`head.visits`") && tried.ok().contains("`rows.tax`"),
+        "{tried:?}"
+    );
+    granary(&host, &["rollback", "rows"]).ok();
     assert_eq!(touch(&host), 1, "{}", failure(&host, GRAIN));
     assert_eq!(state(&host, GRAIN), json!({"head": {"title": 5}, "rows": [{"id": 1}]}));
     let logs = host.client().fetch("/v1/logs").text();
