@@ -43,6 +43,7 @@ const SCRIPT = `
       long: { length: number }; frozen: Readonly<Date>; view: ReadonlyMap<string, number>; match: RegExpMatchArray;
       error: Error; numbered: Record<number, string>; failure?: CallError | FetchResult;
     };
+    byBig?: Map<bigint, number>;
     late!: Item; votes?: Record<Color, number>; cats?: Map<string, Cat>; picked?: Pick<Item, 'bonus'> & { id: string };
     run(code: string): unknown { return new Function('self', 'c', code)(this, { Square, Secret, Cat, Dog, Box, Tally, tags: this.#tags }); }
   }`;
@@ -60,7 +61,7 @@ test('a mismatch at any depth is refused with its path', () => {
     [{ byId: { $map: [[7, { ...item, cents: '1' }]] } }, '`byId.get(7).cents` must be a number, but is a string'],
     [{ byId: { $map: [['7', item]] } }, '`byId.keys()` must be a number'],
     [{ '#tags': { $set: ['a', 1] } }, '`#tags.values()` must be a string'],
-    [{ '#tags': ['a', 'a'] }, '`#tags` must be an instance of Set, but is an array of length 2'],
+    [{ '#tags': ['a', 'a'] }, '`#tags` must be an instance of Set, but is an array whose items 0 and 1 are equal'],
     [{ pair: ['a'] }, '`pair` must be an array of length 2 to 3, but is an array of length 1'],
     [{ pair: ['a', 1, 2] }, '`pair[2]` must be'],
     [{ sized: { area: 1 } }, '`sized.scale` must be a function, but is missing'],
@@ -94,6 +95,23 @@ test('a mismatch at any depth is refused with its path', () => {
   ] as const) {
     const fits = (error: Error) => error.message.includes(message) || assert.fail(`${error.message} lacks ${message}`);
     assert.throws(() => host.load('store', 'a', state), fits, message);
+  }
+});
+
+test('a failed conversion says what is wrong with the value', () => {
+  const entry = JSON.stringify(item);
+  for (const [state, found] of [
+    ['{"at":"2021-02-30T00:00:00Z"}', 'a string that names a day or a time that does not exist'],
+    ['{"at":"2021-02-03"}', 'a string that is not an ISO 8601 date and time with an offset'],
+    ['{"bytes":"-_8"}', 'a string that is not valid base64'],
+    ['{"tally":[["a",1],["b",2],["a",3]]}', 'an array whose entries 0 and 2 both have the key "a"'],
+    ['{"cats":[["a"]]}', 'an array whose item 0 is not a key and a value'],
+    [`{"byId":{"1":${entry},"1.0":${entry}}}`, 'the string "1.0", which as a number is written "1"'],
+    [`{"byId":{"one":${entry}}}`, 'the string "one":'],
+    ['{"byBig":{"1":1,"01":2}}', 'an object in which "1" and "01" are both the key 1'],
+  ] as const) {
+    const fits = ({ message }: Error) => message.includes(`, but is ${found}`) || assert.fail(message);
+    assert.throws(() => host.import('store', 'a', state), fits, state);
   }
 });
 
@@ -164,6 +182,9 @@ test('edition 1 warns and loads, and converts only in an import', async () => {
   assert.deepEqual(await run('return [self.items, typeof self.at]', old), [{ a: { cents: 1 } }, 'string']);
   old.import('store', 'a', JSON_FORMS);
   assert.deepEqual([await run(SHOW_FORMS, old), old.logs.length], [SHOWN, 1]);
+  old.import('store', 'a', '{"ratio":"100"}');
+  assert.deepEqual(old.logs.slice(1), ['`ratio` must be a number, but is a string; edition 2 would refuse this state']);
+  assert.equal(await run('return self.ratio', old), '100');
 });
 
 test('long chains are checked without recursion, also where each link needs a trial', async () => {

@@ -7,6 +7,7 @@ import { isDateTime } from '../schema.ts';
 import { FORMS, PRIMITIVES, type Shape, type StateType } from '../state-types.ts';
 import { define, instantiate } from './fields.ts';
 import { host } from './host.ts';
+import { formatKey } from './paths.ts';
 import { unregisteredClass } from './reader.ts';
 import { shapeAt, typeAt } from './types.ts';
 
@@ -18,7 +19,7 @@ const TELLING_NAME = 4;
 export class Converter {
   readonly uncarried = Uncarried.prototype;
   /** Why the first few plain objects could not become instances. */
-  readonly unknownFields = new Map<unknown, string>();
+  #unknownFields = new Map<unknown, string>();
   #restored = new Map<Uncarried, [object]>();
   /** The declared classes of the instances that could not be restored. */
   #names = new Map<Uncarried, string>();
@@ -55,7 +56,27 @@ export class Converter {
   convertObject(json: object, index: number): [object] | undefined {
     const shape = shapeAt(index);
     const converted = shape.form === FORMS.object ? this.#toInstance(json, shape) : toCollection(json, shape);
-    return converted && [converted];
+    return typeof converted === 'object' ? [converted] : undefined;
+  }
+
+  /** What a mismatched value is, if its kind alone does not show why it was not converted. */
+  explain(value: unknown, index: number, isKey: boolean): string | undefined {
+    const type = typeAt(index);
+    const shapes = this.converts ? type.shapes.map(shapeAt) : [];
+    if (typeof value === 'string') {
+      const flaw = flawOfText(value, shapes) ?? (isKey ? flawOfKey(value, type) : undefined);
+      if (isKey) return `the string ${formatKey(value)}${flaw ? `, which ${flaw}` : ''}`;
+      return flaw && `a string that ${flaw}`;
+    }
+    const field = this.#unknownFields.get(value);
+    if (field !== undefined) return `a plain object with the unknown field \`${field}\``;
+    const isArray = Array.isArray(value);
+    if (!isArray && !(value && Object.getPrototypeOf(value) === Object.prototype)) return undefined;
+    return shapes
+      .map((shape) => (shape.base === undefined ? shape : shapeAt(shape.base)))
+      .filter(({ form }) => form === FORMS.map || (form === FORMS.set && isArray))
+      .map((shape) => toCollection(value as object, shape))
+      .find((result) => typeof result === 'string');
   }
 
   restore(value: Uncarried, index: number): [object] | undefined {
@@ -83,7 +104,7 @@ export class Converter {
     if (!type) return undefined;
     if (base !== undefined) {
       const collection = toCollection(json, shapeAt(base));
-      return collection && instantiate(collection, type);
+      return typeof collection === 'object' ? instantiate(collection, type) : undefined;
     }
     // An object with methods of its own is no JSON, and the fields of a package's base class are unknown.
     if (methods.length > 0 && methods.every((name) => Object.hasOwn(json, name))) return undefined;
@@ -91,7 +112,7 @@ export class Converter {
     const isKnown = (name: string) => rest !== undefined || keys.includes(name) || keys.includes(`#${name}`);
     const unknown = Object.keys(json).find((name) => !isKnown(name));
     if (unknown !== undefined) {
-      if (methods.length > 0 && this.unknownFields.size < 100) this.unknownFields.set(json, unknown);
+      if (methods.length > 0 && this.#unknownFields.size < 100) this.#unknownFields.set(json, unknown);
       return undefined;
     }
     const instance = instantiate({}, type);
@@ -99,21 +120,55 @@ export class Converter {
   }
 }
 
-/** Fails for duplicates, which would be lost. */
-function toCollection(json: object, { form, parts = [] }: Shape): object | undefined {
+/** Fails for duplicates, which would be lost. The result is then the words for the value. */
+function toCollection(json: object, { form, parts = [] }: Shape): object | string {
   if (form === FORMS.set) {
     const set = new Set(json as unknown[]);
-    return set.size === (json as unknown[]).length ? set : undefined;
+    if (set.size === (json as unknown[]).length) return set;
+    return `an array whose items ${findDuplicate(json as unknown[]).join(' and ')} are equal`;
   }
   const entries: [unknown, unknown][] = Array.isArray(json) ? json : Object.entries(json);
   const keyType = typeAt(parts[0]);
   if (entries === json) {
-    if (!entries.every((entry) => Array.isArray(entry) && entry.length === 2)) return undefined;
+    const odd = entries.findIndex((entry) => !Array.isArray(entry) || entry.length !== 2);
+    if (odd >= 0) return `an array whose item ${odd} is not a key and a value`;
   } else if (!(keyType.primitives & PRIMITIVES.string)) {
     for (const entry of entries) entry[0] = toKey(entry[0] as string, keyType);
   }
   const map = new Map(entries);
-  return map.size === entries.length ? map : undefined;
+  if (map.size === entries.length) return map;
+  const keys = entries.map(([key]) => key);
+  const [first, second] = findDuplicate(keys);
+  const key = typeof keys[first] === 'object' ? 'the same key' : `the key ${formatKey(keys[first])}`;
+  if (entries === json) return `an array whose entries ${first} and ${second} both have ${key}`;
+  const names = Object.keys(json);
+  return `an object in which ${formatKey(names[first])} and ${formatKey(names[second])} are both ${key}`;
+}
+
+/** The positions of the first value that is repeated, of which there must be one. */
+function findDuplicate(values: unknown[]): [number, number] {
+  const positions = new Map<unknown, number>();
+  let at = 0;
+  for (; !positions.has(values[at]); at++) positions.set(values[at], at);
+  return [positions.get(values[at]) as number, at];
+}
+
+function flawOfText(text: string, shapes: Shape[]): string | undefined {
+  if (shapes.some(({ form }) => form === FORMS.date)) {
+    // With a day and a time that exist, only the text's form can be at fault.
+    const isWellFormed = isDateTime(text.replace(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d/i, '2000-01-01T00:00:00'));
+    return isWellFormed
+      ? 'names a day or a time that does not exist'
+      : 'is not an ISO 8601 date and time with an offset, such as 2030-01-31T12:00:00Z';
+  }
+  const isBytes = shapes.some(({ prototype }) => prototype === Uint8Array.prototype);
+  return isBytes ? 'is not valid base64 with the standard alphabet' : undefined;
+}
+
+function flawOfKey(text: string, { primitives }: StateType): string | undefined {
+  const number = Number(text);
+  const isMisspelled = primitives & NUMBERS && text.trim() && !Number.isNaN(number) && String(number) !== text;
+  return isMisspelled ? `as a number is written "${number}"` : undefined;
 }
 
 /** JSON has only strings as keys. */

@@ -9,7 +9,7 @@ import { console } from '../web/console.ts';
 import { Converter } from './conversions.ts';
 import { compileDrops } from './drops.ts';
 import { host } from './host.ts';
-import { formatPath } from './paths.ts';
+import { endsAtMapKey, formatPath } from './paths.ts';
 import { Reader, Refusal } from './reader.ts';
 import { describeMismatch } from './types.ts';
 
@@ -42,7 +42,8 @@ export function loadState(
   refuseRemovedFields(instance, reader);
   if (mismatch) {
     const [steps, value, type] = mismatch;
-    const problem = describeMismatch(formatPath(steps), value, type, converter.unknownFields.get(value));
+    const explained = converter.explain(value, type, endsAtMapKey(steps));
+    const problem = describeMismatch(formatPath(steps), value, type, explained);
     if (project.edition > 1) throw new Refusal(`${problem}: correct the value, or ${CONVERT}`);
     console.warn(`${problem}; edition 2 would refuse this state`);
   }

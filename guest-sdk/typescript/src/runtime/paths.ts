@@ -17,12 +17,24 @@ export function formatPath(steps: Step[]): string {
   return parts.join('').replace(/^\./, '');
 }
 
+/** A primitive key of a map or an object, as it is written in code. */
+export function formatKey(key: unknown): string {
+  return typeof key === 'string' ? JSON.stringify(shorten(key)) : shorten(String(key));
+}
+
+export function endsAtMapKey(steps: Step[]): boolean {
+  return steps.toSorted(([a], [b]) => a - b).at(-1)?.[1] === MAP_KEY;
+}
+
+function shorten(text: string): string {
+  return text.length > KEY_LENGTH ? `${text.slice(0, KEY_LENGTH)}…` : text;
+}
+
 function formatStep(place: number, key: unknown): string {
   if (place === MAP_KEY) return '.keys()';
   if (place === SET_MEMBER || typeof key === 'object' || typeof key === 'function') return '.values()';
-  const whole = String(key);
-  const text = whole.length > KEY_LENGTH ? `${whole.slice(0, KEY_LENGTH)}…` : whole;
-  if (place === MAP_VALUE) return `.get(${typeof key === 'string' ? JSON.stringify(text) : text})`;
+  if (place === MAP_VALUE) return `.get(${formatKey(key)})`;
+  const text = shorten(String(key));
   if (place === ENTRY) return `[${JSON.stringify(text)}]`;
   return place === ITEM ? `[${text}]` : `.${text}`;
 }

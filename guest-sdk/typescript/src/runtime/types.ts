@@ -40,11 +40,10 @@ export function shapeAt(index: number): Shape {
   return declared.shapes[index] as Shape;
 }
 
-/** Values are not quoted, apart from numbers, since messages reach logs. */
-export function describeMismatch(path: string, value: unknown, index: number, unknownField?: string): string {
+/** Values are not quoted, apart from numbers and keys, since messages reach logs. */
+export function describeMismatch(path: string, value: unknown, index: number, explained?: string): string {
   const type = typeAt(index);
-  const field = unknownField === undefined ? '' : ` with the unknown field \`${unknownField}\``;
-  return `\`${path}\` must be ${expected(type)}, but is ${found(value, type)}${field}`;
+  return `\`${path}\` must be ${expected(type)}, but is ${explained ?? found(value, type)}`;
 }
 
 function expected({ primitives, literals, shapes }: StateType): string {
