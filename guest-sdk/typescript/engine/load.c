@@ -145,27 +145,50 @@ static JSAtom unescape(Reader *r, JSAtom key) {
     return name;
 }
 
-static bool read_field(Reader *r, JSValueConst target, JSAtom name, JSValueConst drops) {
+static bool is_uncarried(Reader *r, JSValueConst value) {
+    return JS_IsObject(value) && granary_prototype(value) == r->uncarried;
+}
+
+static void refuse_duplicate(Reader *r, JSAtom name, const uint8_t *at) {
+    JSValue text = JS_AtomToString(r->ctx, name);
+    HOOK(r->ctx, r->hooks, "refuseDuplicate", text, JS_NewUint32(r->ctx, (const char *)at - granary_turn.state.at));
+    JS_FreeValue(r->ctx, text);
+}
+
+// `seen` has the names that were read so far, and may be the target itself. `start` is the position of the key.
+static bool read_field(Reader *r, JSValueConst target, JSValueConst seen, JSAtom name, const uint8_t *start,
+    JSValueConst drops) {
     JSValueConst below = drops_below(r, drops, name);
     if (JS_IsString(below)) return drop(r, below);
     JSValue value = read_value(r, below);
-    return !JS_IsException(value) && granary_restore(r->ctx, target, name, value);
+    if (JS_IsException(value)) return false;
+    JSValueConst earlier = granary_own(seen, name);
+    // Symbols with the same description are saved under one name, as uncarried values that `migrate` can delete.
+    if (!JS_IsUninitialized(earlier) && !(is_uncarried(r, earlier) && is_uncarried(r, value))) {
+        return JS_FreeValue(r->ctx, value), refuse_duplicate(r, name, start), false;
+    }
+    if (seen != target) granary_define(r->ctx, seen, name, JS_DupValue(r->ctx, value));
+    return granary_restore(r->ctx, target, name, value);
 }
 
 static bool read_fields(Reader *r, JSValueConst target, const Tags *tags, JSValueConst drops) {
     if (!tags->has_fields) return true;
     r->at = tags->start;
+    // Other objects start with properties that a saved field replaces, such as an error's `stack`.
+    bool is_blank = granary_kind(r->ctx, target) == KIND_OBJECT && granary_key_count(target) == 0;
+    JSValue seen = is_blank ? JS_DupValue(r->ctx, target) : JS_NewObject(r->ctx);
     bool is_done = true;
     for (bool is_first = true; is_done && granary_next_item(&r->at, is_first); is_first = false) {
+        const uint8_t *start = r->at;
         bool is_special = may_be_tag(r->at);
         JSAtom key = granary_read_key(r->ctx, &r->at);
-        if (!key) return false;
+        if (!key) return JS_FreeValue(r->ctx, seen), false;
         uint32_t tag = is_special ? tag_of(r, key) : TAG_COUNT;
         if (tag >= OBJECTS && tag < TAG_COUNT) r->at = granary_skip_value(r->at);
-        else is_done = read_field(r, target, key = is_special ? unescape(r, key) : key, drops);
+        else is_done = read_field(r, target, seen, key = is_special ? unescape(r, key) : key, start, drops);
         JS_FreeAtom(r->ctx, key);
     }
-    return is_done;
+    return JS_FreeValue(r->ctx, seen), is_done;
 }
 
 // Into an array or a set.
@@ -248,10 +271,6 @@ static JSValue read_saved(Reader *r, const Tags *tags) {
     bool is_done = close_document(r, &inner, !JS_IsException(saved));
     r->document = outer;
     return is_done ? saved : (JS_FreeValue(r->ctx, saved), JS_EXCEPTION);
-}
-
-static bool is_uncarried(Reader *r, JSValueConst value) {
-    return JS_IsObject(value) && granary_prototype(value) == r->uncarried;
 }
 
 // Passes the tags to the hook. Those with members get `true`, since `fill` reads them.

@@ -169,7 +169,8 @@ test('damaged text never traps, is a syntax error exactly if it is for Node.js, 
     const isSyntaxError = typeof result !== 'string' && result.message.startsWith('the state has a JSON syntax error');
     assert.equal(isSyntaxError, attempt(() => JSON.parse(text)) === undefined, text);
     const expected = isSyntaxError ? undefined : attempt(() => describeText(text));
-    if (!expected) continue;
+    // The model's parser keeps the last of two equal keys.
+    if (!expected || (typeof result !== 'string' && result.message.includes('twice in one object'))) continue;
     assert.equal(result, '', text);
     assert.deepEqual(grain.run(DESCRIBE), expected, text);
     compared++;
@@ -191,6 +192,26 @@ test('invalid tags and endless nesting are refused with their position', () => {
     assert.equal((box().load(state) as { message: string }).message, message);
   }
   assert.equal(box().load(`{"value":${'{"$class":"Line","sku":'.repeat(500)}1${'}'.repeat(500)}}`), '');
+});
+
+test('two keys of one object that load as the same name are refused with their position', () => {
+  const grain = box();
+  for (const [state, key, end] of [
+    ['{"value":1,"value":2}', 'value', '11'],
+    ['{"value":{"a":{},"\\u0061":{}}}', 'a', '17'],
+    ['{"value":{"7":null,"7":null}}', '7', '19'],
+    ['{"value":{"$q":1,"$$q":2}}', '$q', '17, since a key that starts with `$$` loses one `$`'],
+    ['{"value":{"$class":"Line","sku":1,"sku":2}}', 'sku', '34'],
+    ['{"value":{"$array":1,"0":1,"0":2}}', '0', '27'],
+    ['{"value":{"$ref":0},"$objects":[{"a":1,"a":2}]}', 'a', '39'],
+  ] as const) {
+    const { message } = grain.load(state) as { message: string };
+    assert.equal(message, `the state has the key "${key}" twice in one object, at byte ${end}`);
+  }
+  assert.equal(grain.load('{"value":{"$link":1,"$$$link":2}}'), '');
+  assert.deepEqual(grain.run('return this.value'), { $link: 1, $$link: 2 });
+  grain.run('this.value = { [Symbol()]: 1, [Symbol()]: 2 }');
+  assert.match((grain.load(grain.save()) as { message: string }).message, /^cannot carry `value.Symbol/);
 });
 
 test('plain values are saved as plain JSON, also if code outside the state refers to them', () => {

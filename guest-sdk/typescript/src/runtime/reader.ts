@@ -5,6 +5,7 @@ import { CallError, EffectError, GrainError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import { fromBase64 } from '../json.ts';
 import { define, initializersOf, instantiate, TYPED_ARRAY } from './fields.ts';
+import { formatKey } from './paths.ts';
 
 /** The state cannot be loaded without a loss. */
 export class Refusal {
@@ -39,6 +40,11 @@ export class Reader {
 
   refuse(problem: string, offset: number): never {
     throw new Refusal(`the state has ${problem} at byte ${offset}`);
+  }
+
+  refuseDuplicate(name: string, offset: number): never {
+    const hint = name.startsWith('$') ? ', since a key that starts with `$$` loses one `$`' : '';
+    throw new Refusal(`the state has the key ${formatKey(name)} twice in one object, at byte ${offset}${hint}`);
   }
 
   /** Asked once for each name. */
