@@ -14,9 +14,8 @@ import { declarationOf } from './schemas.ts';
 import { descendants, type Origins, positionOf } from './sources.ts';
 import { ANY_OBJECT, type StateReader } from './state.ts';
 
-/** The platform's types that have methods but can be carried, or that have none but cannot. */
+/** The platform's types that have methods but can be carried. */
 const CARRIED = ['URL', 'URLSearchParams', 'Object', 'String', 'Number', 'Boolean', 'BigInt', 'ConcatArray'];
-const UNCARRIED = ['DOMException'];
 const DROP = 'keep it outside the state, or add its path to `drops`';
 
 /** The classes that the script passes to `serializable`, each with whether it gets a codec. */
@@ -96,7 +95,5 @@ function remedyFor(shape: Shape, symbol: TsSymbol, origins: Origins): string | u
     return symbol.flags & SymbolFlags.Value ? 'give its class a codec with `serializable`' : undefined;
   }
   if (origin === 'sdk') return symbol.name === 'Topic' ? DROP : undefined;
-  return UNCARRIED.includes(symbol.name) || (shape.methods?.length && !CARRIED.includes(symbol.name))
-    ? DROP
-    : undefined;
+  return shape.methods?.length && !CARRIED.includes(symbol.name) ? DROP : undefined;
 }

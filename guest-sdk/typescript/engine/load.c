@@ -13,17 +13,17 @@
 #include "state.h"
 #include "syntax.h"
 
-// Those before `OBJECTS` stand for a whole value. Where that is impossible they are fields, like all other keys with
-// one `$`, which come from another language.
+// Those before `LINK` stand for a whole value, and `LINK` accompanies `SAVED`. Where that is impossible they are
+// fields, like all other keys with one `$`, which come from another language.
 enum {
-    REF, UNDEFINED, NUMBER, BIGINT, STRING, OBJECTS, HIDDEN, MAP, SET, SAVED, CLASS, UNSUPPORTED, ARRAY, DATE, REGEXP,
-    ERROR, BYTES, CAPACITY, VIEW, BUFFER, TAG_COUNT,
+    REF, UNDEFINED, NUMBER, BIGINT, STRING, LINK, OBJECTS, HIDDEN, MAP, SET, SAVED, CLASS, UNSUPPORTED, ARRAY, DATE,
+    REGEXP, ERROR, BYTES, CAPACITY, VIEW, BUFFER, TAG_COUNT,
 };
-static const char *const TAG_NAMES[TAG_COUNT] = {"$ref", "$undefined", "$number", "$bigint", "$string", "$objects",
-    "$hidden", "$map", "$set", "$saved", "$class", "$unsupported", "$array", "$date", "$regexp", "$error", "$bytes",
-    "$capacity", "$view", "$buffer"};
+static const char *const TAG_NAMES[TAG_COUNT] = {"$ref", "$undefined", "$number", "$bigint", "$string", "$link",
+    "$objects", "$hidden", "$map", "$set", "$saved", "$class", "$unsupported", "$array", "$date", "$regexp", "$error",
+    "$bytes", "$capacity", "$view", "$buffer"};
 #define BIT(tag) (1u << (tag))
-#define SCALAR_TAGS (BIT(OBJECTS) - 1)
+#define SCALAR_TAGS (BIT(LINK) - 1)
 
 // The positions in a result of the hook `classNamed`.
 enum { PROTOTYPE, INITIALIZERS, ADDED };
@@ -103,6 +103,7 @@ static bool scan(Reader *r, uint8_t *at, Tags *tags) {
         if ((tag == UNDEFINED && *at != 't') || ((tag == MAP || tag == SET) && *at == 'n')) tags->present &= ~BIT(tag);
         at = granary_skip_value(at);
     }
+    if (!(tags->present & BIT(SAVED))) tags->present &= ~BIT(LINK);
     tags->end = at;
     return true;
 }

@@ -8,10 +8,18 @@ export interface Codec<T, Saved> {
   load(saved: Saved): T;
 }
 
+/** Keeps a view that has a codec connected to its owner, which has one too, if the state holds both. */
+export interface Link {
+  /** The owner of a view, if it has one, and an owner itself. */
+  ownerOf(object: object): object | undefined;
+  join(owner: object, view: object): void;
+}
+
 export interface Named {
   name: string;
   type: Class;
   codec?: Codec<object, unknown>;
+  link?: Link;
 }
 
 /** Stands for a value that an upgrade cannot restore. The upgrade fails unless `migrate` or `drops` removes it. */

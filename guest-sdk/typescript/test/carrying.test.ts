@@ -16,6 +16,15 @@ const job = build(
         private kept: (CallError | GrainError | EffectError)[] = [];
         private result?: FetchResult;
         private rows: { id: number }[] = [];
+        private last: Error | null = null;
+        private same?: DOMException;
+        decode(text: string): void {
+          try { atob(text); } catch (error) { this.last = this.same = Object.assign(error as DOMException, { text }); }
+        }
+        failure(): unknown {
+          const { last, same } = this;
+          return [last instanceof DOMException, last === same, last?.name, last?.message, last?.stack, { ...last }];
+        }
         fail(): void { throw new Declined(5); }
         async collect(): Promise<void> {
           await ctx.grain(Job, 'other').fail().catch((error) => this.kept.push(error));
@@ -34,6 +43,8 @@ const job = build(
 );
 interface Job {
   collect(): void;
+  decode(text: string): void;
+  failure(): unknown[];
   show(): unknown[][];
 }
 
@@ -49,7 +60,17 @@ test("the SDK's errors and results are carried", async () => {
   assert.deepEqual(await grain.show(), before);
 });
 
-test('they are also restored from an older module, which saved them as unsupported', async () => {
+test('a DOMException is carried', async () => {
+  const host = new TestHost(job);
+  const grain = host.grain<Job>('job', 'a');
+  await grain.decode('*');
+  const before = await grain.failure();
+  assert.deepEqual(before.slice(0, 3), [true, true, 'InvalidCharacterError']);
+  host.deploy(job);
+  assert.deepEqual(await grain.failure(), before);
+});
+
+test('the errors of the SDK are also restored from an older module, which saved them as unsupported', async () => {
   const host = new TestHost(job);
   const $unsupported = 'an instance of CallError, which is not `serializable`';
   const stack = { $unsupported: 'a getter or setter' };

@@ -214,6 +214,41 @@ test('two keys of one object that load as the same name are refused with their p
   assert.match((grain.load(grain.save()) as { message: string }).message, /^cannot carry `value.Symbol/);
 });
 
+test('a view keeps following the length of its buffer, or not following it', () => {
+  const [old, next] = [box(), box()];
+  const show = `return this.value.map(([buffer, ...views]) => {
+    const bytes = new Uint8Array(buffer).join();
+    const lengths = () => views.map((view) => { try { return view.byteLength; } catch { return -1; } });
+    return [bytes, ...[16, 2].map((length) => (buffer.resize(length), lengths()))];
+  })`;
+  const make = `this.value = [0, 1, 2, 5, 16].map((length) => {
+    const b = new ArrayBuffer(length, { maxByteLength: 16 });
+    new Uint8Array(b).fill(7);
+    return [b, new Uint8Array(b), new Uint8Array(b, 0, length), new Uint8Array(b, length, 0), new Uint16Array(b),
+      new Uint16Array(b, 0, length >> 1), new DataView(b), new DataView(b, 0, length)];
+  })`;
+  old.run(make);
+  const expected = old.run(show);
+  old.run(make);
+  assert.equal(next.load(old.save()), '');
+  assert.deepEqual([next.run(show), old.run(show)], [expected, expected]);
+  for (const kind of ['Uint8Array', 'DataView']) {
+    old.run(`const b = new ArrayBuffer(8, { maxByteLength: 8 }); this.value = new ${kind}(b, 4, 4); b.resize(2)`);
+    assert.match((next.load(old.save()) as { message: string }).message, /`value`, which is a \w+ beyond the end of/);
+  }
+});
+
+test('a URL stays linked to its `searchParams`, in either order and if shared', () => {
+  const grain = box();
+  grain.run(`const [a, b, c] = [1, 2, 3].map(() => new URL('https://a.example/?x=%20'));
+    this.value = [a, a.searchParams, b.searchParams, b, c.searchParams, a, b.searchParams]`);
+  for (let round = 0; round < 2; round++) assert.equal(grain.load(grain.save()), '');
+  const found = grain.run(`const [a, ofA, ofB, b, alone] = this.value, before = a.search;
+    ofA.set('x', 'a'); b.search = 'x=b';
+    return [before, a.search, ofB.get('x'), alone.get('x'), a.searchParams === ofA, b.searchParams === ofB]`);
+  assert.deepEqual(found, ['?x=%20', '?x=a', 'b', ' ', true, true]);
+});
+
 test('plain values are saved as plain JSON, also if code outside the state refers to them', () => {
   const grain = box();
   const value = { rows: [{ id: 1, text: 'é\n😀' }, [0.1, 1e21 / 1e6, null]], $key: true };

@@ -18,7 +18,7 @@ import { describe, type Method, prepareMethods } from './description.ts';
 import { host } from './host.ts';
 import { loadState } from './load.ts';
 import { Refusal } from './reader.ts';
-import { saveHooks } from './save.ts';
+import { saveState } from './save.ts';
 import { describeError, translateStacks } from './stack.ts';
 import { defineTypes } from './types.ts';
 
@@ -209,7 +209,7 @@ function transfer(step: () => string | undefined): string | undefined | Fault {
 }
 
 function save(): string | undefined | Fault {
-  return transfer(() => (instance ? void host.saveState(instance, saveHooks) : 'null'));
+  return transfer(() => (instance ? void saveState(instance) : 'null'));
 }
 
 function load(version: number): string | undefined | Fault {

@@ -1,6 +1,6 @@
 // The values of docs/reference/states.md that engine/load.c leaves to the interpreter.
 
-import { type Class, classByName, serializable, stem, Uncarried } from '../classes.ts';
+import { type Class, classByName, type Link, serializable, stem, Uncarried } from '../classes.ts';
 import { CallError, EffectError, GrainError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import { fromBase64 } from '../json.ts';
@@ -23,6 +23,23 @@ for (const [name, type] of Object.entries({ CallError, EffectError, FetchResult,
   serializable(type as Class, `granary:${name}`);
 }
 
+// The engine keeps its name and message outside of properties.
+serializable(DOMException, 'granary:DOMException', {
+  save(error) {
+    const fields = { ...error };
+    // A codec's value is saved on its own, so it could not refer back to the error or to the rest of the state.
+    const [name] = Object.entries(fields).find(([, value]) => Object(value) === value) ?? [];
+    if (name !== undefined) throw new TypeError(`its property \`${name}\` holds an object`);
+    return { name: error.name, message: error.message, stack: error.stack, fields };
+  },
+  load({ name, message, stack, fields }) {
+    const error = new DOMException(message, name);
+    define(error, 'stack', stack, false);
+    for (const [key, value] of Object.entries(fields)) define(error, key, value);
+    return error;
+  },
+});
+
 /** The bundler's name for the class of an instance that was saved with the reason for not carrying it. */
 export function unregisteredClass(reason: string): string | undefined {
   const [start, end] = ['an instance of ', ', which is not `serializable`'];
@@ -37,6 +54,8 @@ export class Reader {
   readonly partial = new Set<Uncarried>();
   /** The SDK's errors that older modules saved as unsupported, with their stack traces. */
   #errors: [Error, unknown][] = [];
+  /** By `$link`, the owner or view that was read first. */
+  #linked = new Map<unknown, object>();
 
   refuse(problem: string, offset: number): never {
     throw new Refusal(`the state has ${problem} at byte ${offset}`);
@@ -73,7 +92,9 @@ export class Reader {
     if (!named) return new Uncarried(`${instance}, a name that no class or more than one has now`);
     if ('$saved' in tags) {
       if (!isWhole) return new Uncarried(`${instance}, whose codec saved a value that cannot be carried`);
-      return named.codec?.load(tags.$saved) ?? new Uncarried(`${instance}, which has no codec any more`);
+      const loaded = named.codec?.load(tags.$saved);
+      if (loaded && named.link && '$link' in tags) this.#join(loaded, tags.$link, named.link);
+      return loaded ?? new Uncarried(`${instance}, which has no codec any more`);
     }
     const object = createBuiltin(tags);
     if (object instanceof Uncarried) return object;
@@ -87,6 +108,14 @@ export class Reader {
   /** The getter `stack` of an older module's `CallError` was saved as unsupported too. */
   finish(): void {
     for (const [error, stack] of this.#errors) define(error, 'stack', stack, false);
+  }
+
+  #join(object: object, id: unknown, link: Link): void {
+    const other = this.#linked.get(id);
+    if (!other) return void this.#linked.set(id, object);
+    const [owner, view] = link.ownerOf(object) === object ? [object, other] : [other, object];
+    // Two of a kind are copies, of which a codec saved one.
+    if (link.ownerOf(owner) === owner && !link.ownerOf(view)) link.join(owner, view);
   }
 
   #createUnsupported(tags: Tags): object {
@@ -121,7 +150,7 @@ function createBuiltin(tags: Tags): object {
     return buffer;
   }
   if (!tags.$view) return {};
-  const [kind, offset, length] = tags.$view as [string, number, number];
+  const [kind, offset, length] = tags.$view as [string, number, number?];
   const buffer = tags.$buffer;
   if (!TYPED_ARRAY.test(kind) || !(buffer instanceof ArrayBuffer)) return new Uncarried(`a ${kind} without a buffer`);
   return new (Reflect.get(globalThis, kind))(buffer, offset, length);

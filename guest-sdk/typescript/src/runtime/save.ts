@@ -6,6 +6,23 @@
 
 import { classByPrototype, Uncarried } from '../classes.ts';
 import { host } from './host.ts';
+import { isInBounds, tracksLength } from './views.ts';
+
+/** The `$link` of each owner, during a save. */
+const links = new Map<object, number>();
+
+export function saveState(root: object): void {
+  try {
+    host.saveState(root, saveHooks);
+  } finally {
+    links.clear();
+  }
+}
+
+function linkTo(owner: object | undefined): number | undefined {
+  if (owner && !links.has(owner)) links.set(owner, links.size);
+  return owner && links.get(owner);
+}
 
 function members(tags: object): string {
   return JSON.stringify(tags).slice(1, -1);
@@ -31,10 +48,11 @@ export const saveHooks = {
     const kind = host.kindOf(object);
     if (kind === 'Proxy') return unsupported('a Proxy');
     if (object instanceof Uncarried) return unsupported(object.reason);
-    const { name, codec } = classByPrototype.get(Object.getPrototypeOf(object)) ?? {};
+    const { name, codec, link } = classByPrototype.get(Object.getPrototypeOf(object)) ?? {};
     if (!codec) return unsupported(`a ${kind}`);
     try {
-      return `${members({ $class: name })},${host.saveValue(codec.save(object), saveHooks)}`;
+      const tags = members({ $class: name, $link: linkTo(link?.ownerOf(object)) });
+      return `${tags},${host.saveValue(codec.save(object), saveHooks)}`;
     } catch (error) {
       return unsupported(`an instance of ${name}, whose codec threw ${error}`);
     }
@@ -51,6 +69,11 @@ export const saveHooks = {
       return detached ? unsupported('a detached ArrayBuffer') : resizable ? members({ $capacity: maxByteLength }) : '';
     }
     const view = object as Uint8Array;
-    return `"$view":["${kind}",${view.byteOffset},${view.length ?? view.byteLength}]`;
+    if (!isInBounds(view)) {
+      const isDetached = (view.buffer as ArrayBuffer).detached;
+      return unsupported(isDetached ? `a ${kind} without a buffer` : `a ${kind} beyond the end of its buffer`);
+    }
+    const length = tracksLength(view) ? '' : `,${view.length ?? view.byteLength}`;
+    return `"$view":["${kind}",${view.byteOffset}${length}]`;
   },
 };
