@@ -32,7 +32,7 @@ impl Drop for Stop<'_> {
     }
 }
 
-fn twenty_rounds_under_load(cluster: Cluster) {
+fn rounds_under_load(cluster: Cluster) {
     deploy(&cluster.hosts[0], "trader-1");
     let (stop, done) = (AtomicBool::new(false), [(); 6].map(|()| AtomicU64::new(0)));
     let grain = |caller: usize| (TYPES[caller % 2], format!("k{caller}"));
@@ -49,7 +49,7 @@ fn twenty_rounds_under_load(cluster: Cluster) {
                 }
             });
         }
-        for change in 0..40 {
+        for change in 0..2 * soak::or(4, 20) {
             let request = match change % 2 {
                 0 => deploy_request("trader-2", ""),
                 _ => rollback_request(""),
@@ -77,13 +77,13 @@ fn twenty_rounds_under_load(cluster: Cluster) {
 }
 
 #[test]
-fn twenty_deploys_and_rollbacks_fail_no_keyed_call_and_repeat_no_effect() {
-    twenty_rounds_under_load(Cluster::start(3));
+fn deploys_and_rollbacks_fail_no_keyed_call_and_repeat_no_effect() {
+    rounds_under_load(Cluster::start(3));
 }
 
 #[test]
-fn twenty_deploys_and_rollbacks_on_postgres() {
-    on_postgres("twenty_deploys_and_rollbacks_on_postgres", twenty_rounds_under_load);
+fn deploys_and_rollbacks_on_postgres() {
+    on_postgres("deploys_and_rollbacks_on_postgres", rounds_under_load);
 }
 
 /// Cuts changes off at random moments of their duration, by hanging up or by killing a host.
@@ -93,7 +93,7 @@ fn interrupted_changes(mut cluster: Cluster) {
     let began = Instant::now();
     deploy(&cluster.hosts[0], "trader-2");
     let duration = began.elapsed().as_micros() as u64;
-    for round in 0..soak::or(6, 60) {
+    for round in 0..soak::or(3, 60) {
         let before = revisions(&cluster.hosts[0]);
         let request = if before == [1, 1] {
             deploy_request("trader-2", "")

@@ -281,4 +281,22 @@ fn a_token_changes_and_sees_only_its_own_types() {
     }
     let history = with("0123456789abcdef", Request::new("GET", "/v1/deploys")).value();
     assert_eq!(history["deploys"][0]["revisions"].as_array().unwrap().len(), 1);
+    let partial = granary(&host, &["rollback", "--token", "0123456789abcdef"]);
+    assert!(partial.expect(1).stderr.contains("does not cover"), "{partial:?}");
+}
+
+#[test]
+fn a_grain_without_a_write_since_its_migration_can_be_rolled_back() {
+    let host = Host::start();
+    host.client()
+        .deploy("shape", &built::module_bytes("shape-1"))
+        .expect(201);
+    host.client().call("shape/a/add", "[5]").expect(200);
+    let module = built::module("shape-2");
+    granary(&host, &["deploy", module.to_str().unwrap(), "--type=shape", "--now"]).ok();
+    assert!(
+        granary(&host, &["rollback", "--now"])
+            .ok()
+            .contains("moved 1, failed 0")
+    );
 }

@@ -13,6 +13,7 @@ mod bank;
 mod bench;
 mod browser;
 mod builds;
+mod changed_scripts;
 mod changes;
 mod command_line;
 mod compatibility;

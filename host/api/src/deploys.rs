@@ -32,6 +32,8 @@ responses! {
         /// Also identifies the deploy.
         pub deployed_at_ms: u64,
         pub revisions: Vec<DeployedRevision>,
+        /// How many more it has, of types that the caller may not see.
+        pub hidden: usize,
     }
 
     pub struct DeployedRevision {

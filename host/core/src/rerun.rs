@@ -25,6 +25,39 @@ pub struct Rerun {
     pub calls: BTreeSet<CallId>,
 }
 
+/// What a turn was started for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A call whose caller waits.
+    Call,
+    /// A delivery of edition 1, whose retry may make any calls.
+    Delivery,
+    /// A delivery, or a call below one, that keeps a record of its calls.
+    Recorded,
+}
+
+/// Why a turn must not commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Interruption {
+    /// Its request runs again on this host.
+    Rerun(Arc<Rerun>),
+    /// It is a delivery or a call below one, and the delivery is retried.
+    Retry,
+    /// It is a second run, and has departed from the calls of the first.
+    Diverged(CallFailure),
+}
+
+impl Interruption {
+    /// What the guest gets for all further calls, and what the turn ends with.
+    pub fn failure(&self) -> CallFailure {
+        match self {
+            Interruption::Diverged(failure) => failure.clone(),
+            // This code makes a delivery's retry count neither as a trap nor against its time.
+            _ => CallFailure::before(Code::Overloaded, "the turn's revision was replaced while it ran"),
+        }
+    }
+}
+
 /// The writing calls of one run.
 #[derive(Debug, Default)]
 pub struct TurnWrites {
@@ -76,8 +109,22 @@ impl TurnWrites {
         }
     }
 
+    /// Decides about an overtaken turn that runs `revision`. `has_method` is whether the current revision has its method.
+    /// `None` leaves the failure to the guest, which can still reverse what it has done.
+    pub fn interrupt(&self, origin: Origin, revision: Revision, has_method: bool) -> Option<Interruption> {
+        let rerun = self.rerun(revision);
+        let has_effects = rerun.as_ref().is_none_or(|rerun| !rerun.calls.is_empty());
+        match origin {
+            Origin::Recorded => Some(Interruption::Retry),
+            Origin::Delivery if has_effects => None,
+            Origin::Delivery => Some(Interruption::Retry),
+            Origin::Call if has_effects && !has_method => None,
+            Origin::Call => rerun.map(|rerun| Interruption::Rerun(Arc::new(rerun))),
+        }
+    }
+
     /// What the next run has to know, or `None` if the turn, which runs `revision`, must not run again.
-    pub fn rerun(&self, revision: Revision) -> Option<Rerun> {
+    fn rerun(&self, revision: Revision) -> Option<Rerun> {
         let mut calls = match &self.earlier {
             _ if self.has_unkeyed => return None,
             // The grain could not leave this revision, so a further run would end in the same way.
@@ -136,6 +183,23 @@ mod tests {
         assert!(writes.rerun(Revision(2)).is_some());
         writes.end(None, &DONE);
         assert_eq!(writes.rerun(Revision(2)), None);
+    }
+
+    #[test]
+    fn a_turn_with_effects_is_undone_only_if_it_can_be_repeated_safely() {
+        let is_undone = |writes: &TurnWrites| {
+            let turns = [
+                (Origin::Recorded, false),
+                (Origin::Call, true),
+                (Origin::Call, false),
+                (Origin::Delivery, true),
+            ];
+            turns.map(|(origin, has_method)| writes.interrupt(origin, Revision(2), has_method).is_some())
+        };
+        let mut writes = TurnWrites::default();
+        assert_eq!(is_undone(&writes), [true; 4]);
+        writes.end(Some(id(1)), &DONE);
+        assert_eq!(is_undone(&writes), [true, true, false, false]);
     }
 
     #[test]

@@ -122,10 +122,21 @@ pub(crate) fn history(client: &Client) -> Result<Option<Document<DeployList>>, F
 impl Change<'_> {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (client, patient) = (Client::new(self.target), self.patient_client());
-        let types = match history(&client)? {
+        let history = history(&client)?;
+        if let (Some(history), Plan::Deploy(modules)) = (&history, &self.plan) {
+            let kinds: Vec<&str> = modules.iter().map(|(kind, _)| kind.as_str()).collect();
+            let warning = findings::renamed_type(&history.deploys, &kinds);
+            warning
+                .into_iter()
+                .for_each(|warning| note!("granary: warning: {warning}"));
+        }
+        let types = match history {
             Some(_) => self.request(&patient)?,
             None => older_hosts::request(&self, &patient)?,
         };
+        for name in findings::unused_allowances(&types, self.checks) {
+            note!("granary: --allow {name} matches no breaking change");
+        }
         if self.checks.dry_run {
             for changed in &types {
                 (self.format).print(&changed.check, || {

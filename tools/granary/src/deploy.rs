@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use granary_api::modules::Module;
+use serde_json::Value;
 use ureq::http::Method;
 
 use crate::address::segment;
@@ -107,9 +109,26 @@ impl Deploy {
                     kinds.join(", ")
                 ))
             })?;
-            modules = vec![modules.swap_remove(at)];
+            let chosen = modules.swap_remove(at);
+            for other in modules.iter().filter(|other| self.differs_from_host(other)) {
+                note!(
+                    "granary: warning: `{}` has changed too, but --type leaves it out: calls from `{kind}` to its new methods \
+                     will fail",
+                    declared_type(other)
+                );
+            }
+            modules = vec![chosen];
         }
         Ok(modules)
+    }
+
+    /// Whether the host is known to run another module for this one's type. The deploy itself reports any failure.
+    fn differs_from_host(&self, file: &Path) -> bool {
+        let path = format!("/v1/modules/{}", segment(&declared_type(file)));
+        let deployed = Client::new(&self.target).get::<Module<Value>>(&path);
+        deployed.is_ok_and(|deployed| {
+            read_module(file).is_ok_and(|bytes| blake3::hash(&bytes).to_string() != deployed.blake3)
+        })
     }
 }
 
@@ -124,7 +143,7 @@ fn read_module(file: &Path) -> Result<Vec<u8>, Failure> {
     }
     let bytes = std::fs::read(file).map_err(|error| {
         Failure::Usage(format!(
-            "cannot read {}: {error}. Omit the file to build and deploy the guest in this directory",
+            "cannot read {}: {error}. Omit the file to build and deploy the guests in this directory, or one of them with --type",
             file.display()
         ))
     })?;

@@ -30,6 +30,11 @@ pub(crate) struct Rollback {
 
 impl Rollback {
     pub(crate) fn run(self) -> Result<(), Failure> {
+        if let Some(id) = self.kinds.iter().find(|kind| kind.parse::<u64>().is_ok()) {
+            return Err(Failure::Usage(format!(
+                "`{id}` is not a type: to undo that deploy, pass --deploy {id}"
+            )));
+        }
         let mut types: Vec<_> = self.kinds.iter().map(|kind| (kind.clone(), None)).collect();
         if types.is_empty() {
             let older = || Failure::Usage("the host's release keeps no history of deploys: name a type".to_owned());
@@ -68,8 +73,16 @@ fn choose(deploys: &[Deploy], id: Option<u64>) -> Result<&Deploy, String> {
         Some(id) => deploys.iter().find(|deploy| deploy.deployed_at_ms == id),
         None => deploys.iter().find(|deploy| !is_undone(deploy)),
     };
-    let deploy = deploy.ok_or("there is no such deploy to undo: see `granary deploys`")?;
+    let deploy = deploy.ok_or_else(|| match id {
+        Some(id) => format!("there is no deploy {id}: see `granary deploys`"),
+        None => "there is no deploy to undo".to_owned(),
+    })?;
     let id = deploy.deployed_at_ms;
+    if deploy.hidden > 0 {
+        return Err(format!(
+            "deploy {id} has types that the token does not cover: use another token, or name the types"
+        ));
+    }
     if is_undone(deploy) {
         return Err(format!("deploy {id} has already been undone"));
     }
@@ -101,6 +114,7 @@ mod tests {
         Deploy {
             deployed_at_ms: id,
             revisions: revisions.iter().map(revision).collect(),
+            hidden: 0,
         }
     }
 
@@ -117,7 +131,7 @@ mod tests {
         assert!(chosen(Some(4)).unwrap_err().contains("already been undone"));
         assert!(chosen(Some(2)).unwrap_err().contains("undo that deploy first"));
         assert!(chosen(Some(1)).unwrap_err().contains("no earlier revision"));
-        assert!(chosen(Some(9)).unwrap_err().contains("no such deploy"));
+        assert!(chosen(Some(9)).unwrap_err().contains("no deploy 9"));
     }
 
     #[test]

@@ -51,9 +51,11 @@ pub(crate) async fn list(
                 Fate::RolledBack => "rolled_back".into(),
             },
         });
+        let revisions: Vec<_> = revisions.collect();
         deploys.push(Deploy {
             deployed_at_ms: deploy.at_ms,
-            revisions: revisions.collect(),
+            hidden: deploy.revisions.len() - revisions.len(),
+            revisions,
         });
     }
     deploys.retain(|deploy| !deploy.revisions.is_empty());

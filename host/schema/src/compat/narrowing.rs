@@ -65,8 +65,8 @@ impl Narrowing {
 
     /// Whether work with these arguments, a JSON object, is sure to fit still.
     pub fn admits(&self, args: &[u8]) -> bool {
-        if self.is_gone {
-            return false;
+        if self.is_gone || *self == Narrowing::default() {
+            return !self.is_gone;
         }
         let Ok(mut given) = serde_json::from_slice::<BTreeMap<String, &RawValue>>(args) else {
             return false;

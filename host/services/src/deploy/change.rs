@@ -9,6 +9,7 @@ use bytes::Bytes;
 use granary_api::modules::{BreakingChange, DryRunReport};
 use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainType, Revision};
+use granary_protocol::format_level::FormatLevel;
 use granary_runtime::modules::{DEPLOY_TRIES, Deployment, Switch, breaking_change, changed_concurrently};
 use granary_schema::compat::{self, Difference};
 use memchr::memmem;
@@ -137,7 +138,10 @@ impl DeployService {
             (check.breaking, check.pending) = (found.breaking, found.pending);
             check.pending_skipped = found.pending_skipped;
         }
-        let objection = options.objection(&switches, &checks);
+        for (switch, check) in switches.iter().zip(&mut checks) {
+            check.breaking.extend(reverted_migration(switch, check, options));
+        }
+        let objection = options.objection(&switches, &checks, self.host.parts.format_level());
         let is_applied = objection.is_none() && !options.is_dry_run;
         let made = match is_applied {
             true => self.host.parts.modules.apply(switches.clone()).await?,
@@ -169,10 +173,21 @@ impl DeployService {
     ) -> Result<Vec<DryRunReport>, CallFailure> {
         let mut narrowings = Narrowings::new();
         for Switch { from, to, .. } in switches {
-            let narrowed = from
-                .as_ref()
-                .map(|from| compat::narrowings(&from.contract, &to.contract));
-            narrowings.extend(narrowed.filter(|it| !it.is_empty()).map(|it| (to.kind.clone(), it)));
+            let Some(from) = from else { continue };
+            let mut narrowed = compat::narrowings(&from.contract, &to.contract);
+            if narrowed.is_empty() {
+                continue;
+            }
+            let methods = from
+                .contract
+                .description
+                .methods
+                .iter()
+                .chain(&to.contract.description.methods);
+            for name in methods.flat_map(|method| method.names()) {
+                narrowed.entry(name.clone()).or_default();
+            }
+            narrowings.insert(to.kind.clone(), narrowed);
         }
         let default = if options.is_dry_run {
             DRY_RUN_TIMEOUT
@@ -206,8 +221,7 @@ impl DeployService {
         let Some(from) = &switch.from else {
             return Ok(Vec::new());
         };
-        let is_allowed =
-            |name: &str| options.allows_breaking || options.allowed.contains(&(from.kind.clone(), name.into()));
+        let is_allowed = |name: &str| options.allows(&from.kind, name);
         let differences = compat::named_differences(&from.contract, &switch.to.contract);
         let is_rollback = switch.module.is_none();
         let mut changes: Vec<_> = (differences.into_iter())
@@ -231,11 +245,9 @@ impl DeployService {
             .filter(|other| other.at_ms >= from.at_ms)
             .filter(stays)
         {
-            // Modules do not declare their calls, but one that calls a method contains its name and its type's.
             let code = modules.any_bytes(other.module).await?;
-            let has = |name: &str| memmem::find(&code, name.as_bytes()).is_some();
             for change in changes.iter_mut().filter(|change| change.allowed && is_open(change)) {
-                if has(&change.name) && has(from.kind.as_str()) {
+                if mentions(&code, &change.name) && mentions(&code, from.kind.as_str()) {
                     change.allowed = false;
                     change.detail += &format!(", and revision {} of `{}` may use it", other.revision.0, other.kind);
                 }
@@ -246,6 +258,10 @@ impl DeployService {
 }
 
 impl ChangeOptions {
+    fn allows(&self, kind: &GrainType, name: &str) -> bool {
+        self.allows_breaking || self.allowed.contains(&(kind.clone(), name.to_owned()))
+    }
+
     fn for_grains(&self) -> DryRunOptions {
         let (sample, timeout) = match self.is_dry_run {
             true => (None, DRY_RUN_TIMEOUT),
@@ -258,12 +274,41 @@ impl ChangeOptions {
         }
     }
 
-    fn objection(&self, switches: &[Switch], checks: &[DryRunReport]) -> Option<CallFailure> {
-        let pending = || pending_objection(checks).or_else(|| uncounted_objection(checks));
+    fn objection(&self, switches: &[Switch], checks: &[DryRunReport], level: FormatLevel) -> Option<CallFailure> {
+        // Older hosts cannot count, and must not stand in the way of a rollback.
+        let uncounted = || uncounted_objection(checks).filter(|_| level >= FormatLevel::EDITIONS);
+        let pending = || pending_objection(checks).or_else(uncounted);
         interface_objection(switches, checks)
             .or_else(|| pending().filter(|_| !self.allows_breaking && !self.allows_dead_letters))
             .or_else(|| stuck_objection(checks).filter(|_| !self.allows_stuck))
     }
+}
+
+/// A migration may have changed what values mean, and the older code loads them all the same.
+fn reverted_migration(switch: &Switch, check: &DryRunReport, options: &ChangeOptions) -> Option<BreakingChange> {
+    let from = switch.from.as_ref().filter(|_| switch.module.is_none())?;
+    let (newer, older) = (
+        from.contract.description.version,
+        switch.to.contract.description.version,
+    );
+    (older < newer && check.checked > check.failed).then(|| BreakingChange {
+        name: "version".to_owned(),
+        detail: format!(
+            "the state version goes back from {newer} to {older}: grains that were written since keep their migrated \
+             values unless revision {} converts them, and a later deploy migrates them again",
+            switch.to.revision.0
+        ),
+        allowed: options.allows(&from.kind, "version"),
+    })
+}
+
+/// Whether a module may refer to a type or a method. Modules do not declare their calls, but contain these names.
+fn mentions(module: &[u8], name: &str) -> bool {
+    // Compilers join strings without a separator. A script's are apart, beside many identifiers of its engine.
+    let is_script = memmem::find(module, b"quickjs.wasm").is_some();
+    let is_letter = |at: Option<usize>| at.and_then(|at| module.get(at)).is_some_and(u8::is_ascii_alphabetic);
+    memmem::find_iter(module, name)
+        .any(|at| !is_script || !(is_letter(at.checked_sub(1)) || is_letter(Some(at + name.len()))))
 }
 
 fn interface_objection(switches: &[Switch], checks: &[DryRunReport]) -> Option<CallFailure> {
@@ -311,4 +356,16 @@ fn naming(kind: &GrainType, modules: usize, mut failure: CallFailure) -> CallFai
         failure.detail = format!("`{kind}`: {}", failure.detail);
     }
     failure
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_mentions_only_whole_words() {
+        let script = b"quickjs.wasm\0startOfIncomplete\0js_completed\0stock/take\0";
+        assert!(mentions(script, "stock") && mentions(script, "take") && !mentions(script, "complete"));
+        assert!(mentions(b"stocktakecomplete", "take"));
+    }
 }

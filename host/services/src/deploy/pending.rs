@@ -25,7 +25,8 @@ use crate::upgrade::{Division, Share};
 /// How many grains are read at a time. Their states are not charged to the memory budget.
 const READS: usize = 4;
 
-/// The narrowed methods of each type.
+/// The types that have a narrowed method, each with all its methods. Work under any other name counts as a misfit: it
+/// may have relied on a former name in a revision that was rolled back.
 pub(super) type Narrowings = BTreeMap<GrainType, BTreeMap<String, Narrowing>>;
 
 /// The work that would no longer fit.
@@ -143,10 +144,13 @@ impl Handler<CountMisfits> for DeployService {
 impl Misfits {
     fn count(&mut self, narrowings: &Narrowings, effects: &Effects) {
         for (kind, message) in effects.pending_work() {
-            let narrowing = narrowings
-                .get(&message.target.kind)
-                .and_then(|it| it.get(&*message.method));
-            if narrowing.is_some_and(|narrowing| !narrowing.admits(&message.args)) {
+            let Some(methods) = narrowings.get(&message.target.kind) else {
+                continue;
+            };
+            if methods
+                .get(&*message.method)
+                .is_none_or(|narrowing| !narrowing.admits(&message.args))
+            {
                 let one = PendingWork {
                     method: message.method.to_string(),
                     messages: (kind == WorkKind::Message).into(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use granary_api::deploys::Deploy;
 use granary_api::modules::{DroppedField, DryRunReport, PendingWork};
 
 use super::{Changed, Checks, Plan};
@@ -16,13 +17,14 @@ const BREAKING_SHOWN: usize = 100;
 pub(super) fn is_notable(check: &DryRunReport, plan: &Plan) -> bool {
     let is_rollback = matches!(plan, Plan::Rollback(_));
     check.failed > 0
+        || !check.skipped.is_empty()
         || has_misfits(check)
         || check
             .drops
             .iter()
             .flatten()
             .any(|dropped| is_rollback || !dropped.declared)
-        || (is_rollback && !check.breaking.is_empty())
+        || !check.breaking.is_empty()
 }
 
 /// Why the host has refused a change.
@@ -30,7 +32,7 @@ pub(super) fn refusal(types: &[Changed], checks: &Checks, plan: &Plan, code: &st
     let (what, nothing) = words(plan);
     let mut said = vec![format!("the {what} was refused ({code}):")];
     let found = types.iter().map(|it| &*it.check);
-    let found = found.filter(|check| is_notable(check, plan) || !check.breaking.is_empty());
+    let found = found.filter(|check| is_notable(check, plan));
     said.extend(found.flat_map(|check| lines(check, plan)));
     said.push(format!("Nothing was {nothing}."));
     // The host does not refuse what `--allow-breaking` covers.
@@ -57,6 +59,38 @@ pub(super) fn dry_run_verdict(types: &[Changed], checks: &Checks, plan: &Plan) -
     Ok(())
 }
 
+/// The `--allow` names that match no finding, which may be misspelt.
+pub(super) fn unused_allowances<'a>(
+    types: &[Changed],
+    checks: &'a Checks,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    let found = types.iter().flat_map(|it| {
+        it.check
+            .breaking
+            .iter()
+            .map(|change| format!("{}.{}", it.check.r#type, change.name))
+    });
+    let found: BTreeSet<String> = found.collect();
+    checks.allow.iter().filter(move |name| !found.contains(*name))
+}
+
+/// A warning if a deploy adds a type and leaves out one that was deployed with these before, as after renaming a class.
+pub(super) fn renamed_type(history: &[Deploy], kinds: &[&str]) -> Option<String> {
+    let is_known = |kind: &str| history.iter().flat_map(|it| &it.revisions).any(|it| it.r#type == kind);
+    let new = kinds.iter().find(|kind| !is_known(kind))?;
+    let ours = history
+        .iter()
+        .filter(|deploy| deploy.revisions.iter().any(|it| kinds.contains(&&*it.r#type)));
+    let old = &ours
+        .flat_map(|deploy| &deploy.revisions)
+        .find(|it| !kinds.contains(&&*it.r#type))?
+        .r#type;
+    Some(format!(
+        "`{new}` is a new type and starts without grains, while `{old}` stays deployed but is not part of this deploy. If \
+         the type was renamed, keep its grains by setting its `name` option to \"{old}\""
+    ))
+}
+
 fn words(plan: &Plan) -> (&'static str, &'static str) {
     match plan {
         Plan::Deploy(_) => ("deploy", "deployed"),
@@ -79,15 +113,18 @@ fn remedies(types: &[Changed], checks: &Checks, plan: &Plan, accepts_misfits: bo
     if !names.is_empty() {
         let instead = match plan {
             Plan::Deploy(_) => "A renamed method can declare its old name with `formerly`.",
-            Plan::Rollback(_) => "Roll back the types that may use these methods too, or first.",
+            Plan::Rollback(_) => "A type that may use a removed method can be rolled back too, or first.",
         };
         said.push(format!(
-            "{instead} To break callers anyway, pass `--allow {names}`, or `--allow-breaking` for all changes."
+            "{instead} To go ahead anyway, pass `--allow {names}`, or `--allow-breaking` for all changes."
         ));
     }
     if !checks.allow_dead_letters && !accepts_misfits {
         if all().any(|check| !check.pending.is_empty()) {
-            said.push("Keep the methods until their pending work has run, or pass `--allow-dead-letters`.".to_owned());
+            said.push(
+                "Keep the methods until their pending work has run or is cancelled, or pass `--allow-dead-letters`."
+                    .to_owned(),
+            );
         } else if all().any(has_misfits) {
             said.push("Retry, raise `--timeout`, or pass `--allow-dead-letters` to do without the count.".to_owned());
         }
@@ -113,7 +150,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
     };
     let mut lines = vec![format!("{kind}: checked {checked}, {failed} would fail to {verb}")];
     if *checked == 0 {
-        lines[0] += " (no grain has a state on another module)";
+        lines[0] += " (no grain's state has to be converted)";
     }
     for change in check.breaking.iter().take(BREAKING_SHOWN) {
         let allowed = if change.allowed { " (allowed)" } else { "" };
@@ -180,4 +217,25 @@ fn pending_line(kind: &str, work: &PendingWork) -> String {
         Vec::from_iter(counts.map(|(count, noun)| counted(*count, noun))).join(", "),
         escape::key(&work.example)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::document::parsed;
+
+    #[test]
+    fn a_type_that_takes_the_place_of_another_is_pointed_out() {
+        let deploy = |kinds: &[&str]| -> Deploy {
+            parsed(json!({ "revisions": Vec::from_iter(kinds.iter().map(|kind| json!({ "type": kind }))) }))
+        };
+        let history = [deploy(&["other"]), deploy(&["cart", "stock"])];
+        let warning = renamed_type(&history, &["cart", "inventory"]).unwrap();
+        assert!(warning.starts_with("`inventory` is a new type") && warning.contains("`stock` stays"));
+        for kinds in [&["cart"][..], &["cart", "stock", "audit"], &["audit"]] {
+            assert_eq!(renamed_type(&history, kinds), None, "{kinds:?}");
+        }
+    }
 }

@@ -5,65 +5,51 @@
 
 use std::sync::Arc;
 
-use granary_core::api::{CallFailure, Code};
-use granary_core::id::Revision;
-use granary_core::message::{Caller, Request};
-use granary_core::rerun::{Rerun, TurnWrites, is_misfit};
+use granary_core::api::CallFailure;
+use granary_core::message::{Caller, Request, Work};
+use granary_core::rerun::{Interruption, Origin, TurnWrites, is_misfit};
 
 use crate::activation::grain::Grain;
-
-/// Why a turn must not commit.
-#[derive(Clone, Debug)]
-pub(super) enum Interruption {
-    /// Its request runs again on this host.
-    Rerun(Arc<Rerun>),
-    /// It is a delivery or a call below one, and the delivery is retried.
-    Retry,
-    /// It is such a second run, and has departed from the calls of the first.
-    Diverged(CallFailure),
-}
-
-impl Interruption {
-    /// What the guest gets for all further calls, and what the turn ends with.
-    pub(super) fn failure(&self) -> CallFailure {
-        match self {
-            Interruption::Diverged(failure) => failure.clone(),
-            // This code makes a delivery's retry count neither as a trap nor against its time.
-            _ => CallFailure::before(Code::Overloaded, "the turn's revision was replaced while it ran"),
-        }
-    }
-}
+use crate::modules::Deployment;
 
 #[derive(Debug)]
 pub(super) struct Overtaking {
     pub(super) writes: TurnWrites,
     pub(super) interruption: Option<Interruption>,
-    is_retried: bool,
+    origin: Origin,
+    method: Option<Arc<str>>,
 }
 
 impl Overtaking {
-    pub(super) fn new(request: &Request) -> Overtaking {
+    /// `has_record` is whether the turn keeps a record of its calls for a retry.
+    pub(super) fn new(request: &Request, has_record: bool) -> Overtaking {
         Overtaking {
             writes: TurnWrites::new(request.rerun.clone()),
             interruption: None,
-            is_retried: request.caller == Caller::Effect || request.record.is_some(),
+            origin: match request.caller {
+                _ if has_record => Origin::Recorded,
+                Caller::Effect => Origin::Delivery,
+                _ => Origin::Call,
+            },
+            method: match &request.work {
+                Work::Call { method, .. } => Some(method.clone()),
+                _ => None,
+            },
         }
     }
 
     /// Notes a failed call or effect of a turn that runs `running`.
-    pub(super) fn observe(&mut self, grain: &Grain, running: Revision, failure: &CallFailure) {
+    pub(super) fn observe(&mut self, grain: &Grain, running: &Deployment, failure: &CallFailure) {
         if self.interruption.is_some() || !is_misfit(failure) {
             return;
         }
-        // The current revision too, because a host that cannot tell which one is current upgrades no grain.
-        if grain.revisions.current().revision != running && grain.revisions.is_leaving(grain.id, running) {
-            self.interruption = match self.is_retried {
-                true => Some(Interruption::Retry),
-                false => self
-                    .writes
-                    .rerun(running)
-                    .map(|rerun| Interruption::Rerun(Arc::new(rerun))),
-            };
+        let current = grain.revisions.current();
+        // Both, because a host that cannot tell which revision is current upgrades no grain.
+        if current.revision == running.revision || !grain.revisions.is_leaving(grain.id, running.revision) {
+            return;
         }
+        let described = self.method.as_deref().and_then(|name| running.contract.method(name));
+        let has_method = described.is_some_and(|(name, it)| current.contract.counterpart(name, it).is_some());
+        self.interruption = self.writes.interrupt(self.origin, running.revision, has_method);
     }
 }

@@ -66,8 +66,15 @@ pub(super) async fn translate(
         return Err(CallFailure::before(Code::Forbidden, detail));
     }
     let wanted = (&**method, *read, &args[..]);
-    (*method, *args) = between(&meant, running, wanted)
-        .map_err(|(code, what)| CallFailure::before(code, format!("{what}; {}", why_here(grain, running))))?;
+    let has_effects = request.rerun.as_ref().is_some_and(|rerun| !rerun.calls.is_empty());
+    (*method, *args) = between(&meant, running, wanted).map_err(|(code, what)| match has_effects {
+        true => {
+            let detail =
+                format!("the call changed other grains before its revision was replaced, and cannot run again: {what}");
+            CallFailure::before(Code::PartlyApplied, detail)
+        }
+        false => CallFailure::before(code, format!("{what}; {}", why_here(grain, running))),
+    })?;
     *revision = running.revision;
     Ok(request)
 }

@@ -15,6 +15,7 @@ use granary_core::identity::Identity;
 use granary_core::message::{CALL_DEPTH_LIMIT, Caller, Envelope, Once, Principal, Request, Work};
 use granary_core::replay::{Replay, Step};
 use granary_core::reply_table::Window;
+use granary_core::rerun::Interruption;
 use granary_core::system::{CallRecord, Cursor, TurnEffects};
 use granary_core::time::Time;
 use granary_schema::description::Contract;
@@ -26,7 +27,7 @@ use granary_wasm::{
 use super::callee_statuses::CalleeStatuses;
 use super::callee_traps::CalleeTraps;
 use super::effects::{Recorder, not_allowed};
-use super::overtaking::{Interruption, Overtaking};
+use super::overtaking::Overtaking;
 use crate::activation::grain::Grain;
 use crate::modules::Deployment;
 use crate::type_config::TypeConfig;
@@ -93,7 +94,7 @@ impl TurnCalls {
         Arc::new(TurnCalls {
             grain: grain.clone(),
             running: running.clone(),
-            overtaking: Mutex::new(Overtaking::new(request)),
+            overtaking: Mutex::new(Overtaking::new(request, replay.is_some())),
             seq,
             id: request.id,
             caller: request.identity.clone(),
@@ -216,7 +217,7 @@ impl TurnCalls {
     }
 
     fn note_failure(&self, failure: &CallFailure) {
-        self.overtaking().observe(&self.grain, self.running.revision, failure);
+        self.overtaking().observe(&self.grain, &self.running, failure);
     }
 
     /// Returns the result of a call that must not be sent, or else adds to it what its callee needs for a record.

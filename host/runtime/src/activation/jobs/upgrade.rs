@@ -92,7 +92,7 @@ pub(in crate::activation) async fn upgrade(
     if let Err(failure) = admit(grain, true) {
         return UpgradeOutcome::Postponed(failure, Some(resident));
     }
-    if !unsaved && let Some(parts) = before(grain, target).await {
+    if !unsaved && let Some(parts) = before(&grain.parts, &grain.name, target).await {
         drop(resident);
         return go_back(grain, target, &parts);
     }
@@ -102,6 +102,7 @@ pub(in crate::activation) async fn upgrade(
         grain: &grain.name,
         cpu: limits::step_cpu(parts, bytes),
         is_silent: false,
+        is_import: false,
     };
     // Boxed, to keep the future of every grain's task small.
     match Box::pin(convert_in_time(loader, Some(&grain.revisions), target, resident)).await {
@@ -161,14 +162,14 @@ async fn convert_in_time(
 }
 
 /// The state that the grain had under `target` before it came here, when nothing was written since.
-async fn before(grain: &Grain, target: &Deployment) -> Option<Vec<Delta>> {
-    let name = grain.name.clone();
-    match grain.parts.read_grains(move |grains| grains.load_before(&name)).await {
+async fn before(parts: &Parts, grain: &GrainName, target: &Deployment) -> Option<Vec<Delta>> {
+    let name = grain.clone();
+    match parts.read_grains(move |grains| grains.load_before(&name)).await {
         Ok(Some(before)) if before.module == target.module && !before.parts.is_empty() => Some(before.parts),
         Ok(_) => None,
         Err(error) => {
             // Saving and loading gives the same values, if the code can do it.
-            tracing::error!(grain = %grain.name, %error, "cannot read a grain's pre-upgrade state");
+            tracing::error!(%grain, %error, "cannot read a grain's pre-upgrade state");
             None
         }
     }

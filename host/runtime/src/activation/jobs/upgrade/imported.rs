@@ -26,20 +26,23 @@ pub async fn load_image(
     let _one_of_few = parts.upgrades.acquire().await;
     let _room = reservation::of_bytes(&parts.budget, state.bytes.len() as u64).await?;
     let is_own_version = state.version == target.contract.description.version;
-    load(Loader::of_copy(parts, grain, &state.bytes), target, state)
-        .await
-        .map_err(|error| {
-            if let StepError::Refused(("load", _), fault) = &error
-                && let Some(cause) = mismatch(&fault.message).filter(|_| is_own_version)
-            {
-                let detail = format!(
-                    "the state does not fit `{}`: {cause}; correct it in the input",
-                    grain.kind
-                );
-                return CallFailure::before(Code::GuestError, detail);
-            }
-            error.into_failure()
-        })
+    let loader = Loader {
+        // The Rust SDK would speak of an upgrade. TypeScript's edition 1 reports a mismatched type only in the log.
+        is_silent: target.code().saves_exactly(),
+        ..Loader::of_copy(parts, grain, &state.bytes)
+    };
+    load(loader, target, state).await.map_err(|error| {
+        if let StepError::Refused(("load", _), fault) = &error
+            && let Some(cause) = mismatch(&fault.message).filter(|_| is_own_version)
+        {
+            let detail = format!(
+                "the state does not fit `{}`: {cause}; correct it in the input",
+                grain.kind
+            );
+            return CallFailure::before(Code::GuestError, detail);
+        }
+        error.into_failure()
+    })
 }
 
 /// Upgrades an image to `target`, unless it is of that module already.
@@ -65,6 +68,7 @@ pub async fn upgrade_image(
         grain,
         cpu: copy_cpu(parts, old.memory_bytes()),
         is_silent: false,
+        is_import: false,
     };
     // Nothing is stripped: the image may come from another cluster, whose revision numbers mean nothing here.
     match convert_in_time(loader, None, target, old).await {

@@ -21,6 +21,9 @@ use crate::modules::Deployment;
 /// that holds them.
 pub(super) const DROPPED_FIELDS: (&str, &str) = ("dropped-fields", "dropped_fields");
 
+/// The request ID with which `load` is told to accept the JSON forms of its own API.
+const IMPORT: &str = "import";
+
 /// The declared and the undeclared fields that a `load` dropped.
 pub(super) type Drops = (Vec<String>, Vec<String>);
 
@@ -75,6 +78,8 @@ pub(super) struct Loader<'a> {
     pub(super) cpu: Duration,
     /// Whether the guest's log records are discarded, because they would describe an upgrade that did not happen.
     pub(super) is_silent: bool,
+    /// Whether a person may have written the state.
+    pub(super) is_import: bool,
 }
 
 /// A state that `load` and `check` have accepted, in an instance that can become the grain's.
@@ -92,6 +97,7 @@ impl<'a> Loader<'a> {
             grain,
             cpu: copy_cpu(parts, state.len() as u64 * DECODED_PER_ENCODED),
             is_silent: true,
+            is_import: true,
         }
     }
 
@@ -185,7 +191,12 @@ impl<'a> Loader<'a> {
         state: Bytes,
     ) -> Result<(), StepError> {
         instance.limit_state_cpu(self.cpu);
-        let (key, request) = (self.grain.key.as_str(), REQUEST.to_string());
+        let key = self.grain.key.as_str();
+        let request = if self.is_import {
+            IMPORT.to_owned()
+        } else {
+            REQUEST.to_string()
+        };
         ended(
             ("load", of),
             instance.load(self.host(), key, &request, version, state).await,

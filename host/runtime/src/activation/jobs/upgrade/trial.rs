@@ -10,7 +10,7 @@ use granary_storage::Stored;
 
 use super::limits::step_cpu;
 use super::loading::Loader;
-use super::{Converted, convert_in_time};
+use super::{Converted, before, convert_in_time};
 use crate::activation::jobs::load::Before;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
@@ -19,7 +19,7 @@ use crate::modules::{Deployment, TypeRevisions};
 
 /// What an upgrade would do to a grain.
 pub enum Trial {
-    /// The grain has no state, or it already runs the module.
+    /// The grain has no state, already runs the module, or would get back the state that it had under it.
     Unneeded,
     /// Holds the declared and the undeclared fields that would be dropped, unless the module does not report them.
     /// Fields that a rollback strips count as declared.
@@ -51,6 +51,17 @@ pub async fn try_upgrade(
     if from.module == target.module {
         return Ok(Trial::Unneeded);
     }
+    let has_run_before = || {
+        parts
+            .modules
+            .history(&grain.kind)
+            .iter()
+            .any(|it| it.module == target.module)
+    };
+    if unsaved.is_none() && has_run_before() && before(parts, grain, target).await.is_some() {
+        // The earlier state comes back whole, even if the older code could not load the newer one.
+        return Ok(Trial::Unneeded);
+    }
     let mut deltas = stored.map(|stored| stored.parts).unwrap_or_default();
     deltas.extend(unsaved);
     reservation::charge(&mut room, &deltas, 0)?;
@@ -61,6 +72,7 @@ pub async fn try_upgrade(
         grain,
         cpu: step_cpu(parts, old.memory_bytes()),
         is_silent: true,
+        is_import: false,
     };
     let failure = match convert_in_time(loader, Some(revisions), target, old).await {
         Ok(Converted { loaded, stripped, .. }) => match loader.drops(loaded).await {

@@ -1,0 +1,128 @@
+//! A TypeScript application of two types, changed with `granary deploy` and `granary rollback`.
+
+use std::fs;
+use std::path::Path;
+
+use granary_tests::cli::{Ended, granary, granary_in};
+use granary_tests::{Host, Request, wait};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::own_crate::new;
+use crate::typescript::{has_tools, link_packages};
+
+const SCRIPT: &str = "
+import { formerly, grain } from 'granary-sdk';
+interface Leg { km: number; }
+@grain
+export class Trip {
+  legs: Leg[] = [];
+  booked = new Date(0);
+  pay(): number { return this.legs.push({ km: 1 }); }
+}
+@grain
+export class Card {
+  charge(): number { return 1; }
+}
+export const used = formerly;";
+
+fn deploy(host: &Host, project: &Path, script: &str, flags: &[&str]) -> Ended {
+    fs::write(project.join("src/index.ts"), script).unwrap();
+    granary_in(project, host, &[&["deploy"], flags].concat(), &[])
+}
+
+/// One test, because each build and each host that compiles the engine takes seconds.
+#[test]
+fn a_script_is_checked_against_its_pending_work_and_its_states() {
+    if !has_tools("changed_scripts::") {
+        return;
+    }
+    let (host, directory) = (Host::start(), TempDir::new().unwrap());
+    let project = new(directory.path(), &["trips", "--lang", "typescript"]);
+    link_packages(&project, "project", &["package.json"]);
+    deploy(&host, &project, SCRIPT, &[]).ok();
+    let call = |path: &str| host.client().call(path, "[]");
+    assert_eq!(call("trip/a/pay").integer(), 1);
+    granary(&host, &["deliveries", "pause", "trip/a"]).ok();
+    let send = |method: &str| {
+        host.client()
+            .send(&Request::new("POST", format!("/v1/send/trip/a/{method}")).body("[]"))
+    };
+    assert!(send("pay").status < 300);
+
+    let broken = SCRIPT
+        .replace("pay()", "settle()")
+        .replace("km: number;", "km: number; toll: number;");
+    let refused = deploy(
+        &host,
+        &project,
+        &broken.replace("km: 1", "km: 1, toll: 0"),
+        &["--allow=trip.pay"],
+    );
+    let said = &refused.expect(1).stderr;
+    assert!(
+        said.contains("pending work for `pay` would no longer fit: 1 message"),
+        "{said}"
+    );
+    assert!(
+        said.contains("trip/a would stay on revision 1") && said.contains("legs[0].toll"),
+        "{said}"
+    );
+
+    let renamed = SCRIPT.replace("pay()", "@formerly('pay') settle()");
+    let renamed = deploy(
+        &host,
+        &project,
+        &renamed.replacen("@grain", "@grain({ version: 2 })", 1),
+        &[],
+    );
+    assert!(renamed.ok().contains("trip revision 2 deployed"), "{renamed:?}");
+    assert_eq!((call("trip/a/pay").integer(), call("trip/a/settle").integer()), (2, 3));
+    assert!(send("settle").status < 300);
+
+    let refused = granary(&host, &["rollback"]);
+    assert!(
+        refused
+            .expect(1)
+            .stderr
+            .contains("the state version goes back from 2 to 1"),
+        "{refused:?}"
+    );
+    // Both messages run on the revision from before the rename.
+    granary(&host, &["rollback", "--allow=trip.version"]).ok();
+    let again = deploy(
+        &host,
+        &project,
+        &SCRIPT.replace("pay()", "gone()").replace("return 1;", "return 2;"),
+        &["--type=trip", "--allow=trip.pay,trip.typo", "--dry-run"],
+    );
+    assert!(
+        again
+            .expect(1)
+            .stdout
+            .contains("pending work for `settle` would no longer fit"),
+        "{again:?}"
+    );
+    for warning in ["`card` has changed too", "--allow trip.typo matches no"] {
+        assert!(again.stderr.contains(warning), "{again:?}");
+    }
+    granary(&host, &["deliveries", "resume", "trip/a"]).ok();
+    let legs = || {
+        let state = host.client().fetch("/v1/grains/trip/a?state=true").value();
+        state["state"]["legs"].as_array().unwrap().len()
+    };
+    wait::until_equal("both messages have run", 5, legs);
+    assert_eq!(
+        host.client().fetch("/v1/dead-letters").value()["dead_letters"],
+        json!([])
+    );
+
+    let import = |state: &str| {
+        let file = host.scratch().join("trips.jsonl");
+        fs::write(&file, format!(r#"{{"key":"b","state":{state}}}"#)).unwrap();
+        granary(&host, &["import", "trip", file.to_str().unwrap()])
+    };
+    let refused = import(r#"{"legs":[{"km":"1"}],"booked":"2026-01-01T00:00:00Z"}"#);
+    assert!(format!("{:?}", refused.expect(1)).contains("legs[0].km"), "{refused:?}");
+    import(r#"{"legs":[{"km":1}],"booked":"2026-01-01T00:00:00Z"}"#).ok();
+}
