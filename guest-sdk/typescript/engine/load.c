@@ -217,8 +217,10 @@ static bool read_entry(Reader *r, JSValueConst map, JSValueConst drops) {
     JSValueConst below = drops_below(r, drops, name);
     JS_FreeAtom(r->ctx, name);
     JSValue value = !JS_IsString(below) ? read_value(r, below) : drop(r, below) ? JS_UNDEFINED : JS_EXCEPTION;
+    // A codec may load two keys as one object.
+    bool may_repeat = JS_IsObject(key);
     if (JS_IsException(value) || JS_IsString(below)) JS_FreeValue(r->ctx, key);
-    else granary_put(r->ctx, map, key, value);
+    else if (!granary_put(r->ctx, map, key, value) && !may_repeat) return refuse(r, "a key twice in one `$map`", start), false;
     if (JS_IsException(value)) return false;
     return !granary_next_item(&r->at, false) || (refuse(r, problem, start), false);
 }

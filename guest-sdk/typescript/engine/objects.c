@@ -205,11 +205,14 @@ JSValue granary_new_collection(JSContext *ctx, Kind kind) {
     return js_map_constructor(ctx, JS_UNDEFINED, 0, NULL, kind == KIND_SET ? MAGIC_SET : 0);
 }
 
-void granary_put(JSContext *ctx, JSValueConst collection, JSValue key, JSValue value) {
+bool granary_put(JSContext *ctx, JSValueConst collection, JSValue key, JSValue value) {
+    const JSMapState *state = JS_VALUE_GET_OBJ(collection)->u.map_state;
+    uint32_t count = state->record_count;
     int magic = JS_VALUE_GET_OBJ(collection)->class_id == JS_CLASS_SET ? MAGIC_SET : 0;
     JS_FreeValue(ctx, js_map_set(ctx, collection, 2, (JSValueConst[]){key, value}, magic));
     JS_FreeValue(ctx, key);
     JS_FreeValue(ctx, value);
+    return state->record_count > count;
 }
 
 double granary_time_of(JSValueConst date) {

@@ -79,8 +79,8 @@ void granary_trim(JSContext *ctx, JSValueConst array);
 // An empty `Map` or `Set`.
 JSValue granary_new_collection(JSContext *ctx, Kind kind);
 
-// Adds to a `Map` or `Set`, and consumes `key` and `value`.
-void granary_put(JSContext *ctx, JSValueConst collection, JSValue key, JSValue value);
+// Adds to a `Map` or `Set`, and consumes `key` and `value`. Returns whether the key is new.
+bool granary_put(JSContext *ctx, JSValueConst collection, JSValue key, JSValue value);
 
 double granary_time_of(JSValueConst date);
 

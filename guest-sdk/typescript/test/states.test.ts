@@ -43,6 +43,8 @@ class Line {
   static note = (line: object) => line instanceof Line && [line[NOTE]];
 }
 
+const REPEATED_KEY = new Error('a key twice in one `$map`');
+
 /** A model of docs/reference/states.md. It throws for what it does not cover, which the reader may take or refuse. */
 function describeText(text: string): unknown {
   const { value, $objects = [], ...others } = parseExactly(text) as Json;
@@ -71,7 +73,9 @@ function describeText(text: string): unknown {
     for (const item of tag === '$set' ? given : []) object.add(read(item));
     for (const entry of tag === '$map' ? given : []) {
       assert.ok(Array.isArray(entry) && entry.length === 2);
-      object.set(read(entry[0]), read(entry[1]));
+      const key = read(entry[0]);
+      if (object.has(key) && Object(key) !== key) throw REPEATED_KEY;
+      object.set(key, read(entry[1]));
     }
     for (const key of Object.keys(json).filter((key) => key !== tag)) {
       assert.ok(tag !== '$class' || ['sku', '#note'].includes(key));
@@ -140,8 +144,13 @@ test('random states load as the model reads them, and are saved so that it reads
   const grain = box();
   for (let round = 0; round < 500; round++) {
     const text = randomState();
+    const result = grain.load(text);
+    if (typeof result !== 'string' && result.message.includes(REPEATED_KEY.message)) {
+      assert.throws(() => describeText(text), REPEATED_KEY, text);
+      continue;
+    }
     const expected = describeText(text);
-    assert.equal(grain.load(text), '', text);
+    assert.equal(result, '', text);
     assert.deepEqual(grain.run(DESCRIBE), expected, text);
     assert.deepEqual(describeText(grain.save()), expected, text);
   }
@@ -185,6 +194,11 @@ test('invalid tags and endless nesting are refused with their position', () => {
     ['[]', 'the state is not a JSON object'],
     ['{"value":{"$ref":1},"$objects":[{}]}', 'the state has an invalid `$ref` at byte 17'],
     ['{"value":{"$map":[[1]]}}', 'the state has an entry of `$map` that is not a key and a value at byte 18'],
+    ['{"value":{"$map":[["a",1],["a",2]]}}', 'the state has a key twice in one `$map` at byte 26'],
+    ...['"tomorrow"', '"2026-02-30T00:00:00Z"', '"03/04/2026"'].map((date) => [
+      `{"value":{"$date":${date}}}`,
+      `the state has a \`$date\` that is not a valid ISO 8601 date: ${date}`,
+    ]),
     ['{"value":{"$set":{}}}', 'the state has an invalid `$set` at byte 17'],
     [`{"value":${'['.repeat(100_000)}`, 'the state has too deep a nesting at byte 520'],
     [`{"value":{"$ref":0},"$objects":[${view}]}`, 'the state has too deep a nesting at byte 41'],

@@ -4,6 +4,7 @@ import { type Class, classByName, type Link, serializable, stem, Uncarried } fro
 import { CallError, EffectError, GrainError } from '../errors.ts';
 import { FetchResult } from '../fetch.ts';
 import { fromBase64 } from '../json.ts';
+import { isDateTime } from '../schema.ts';
 import { define, initializersOf, instantiate, TYPED_ARRAY } from './fields.ts';
 import { formatKey } from './paths.ts';
 
@@ -136,7 +137,7 @@ function createBuiltin(tags: Tags): object {
   if (tags.$map) return new Map();
   if (tags.$set) return new Set();
   if (tags.$array !== undefined) return new Array(tags.$array as number);
-  if (tags.$date !== undefined) return new Date((tags.$date as string | null) ?? Number.NaN);
+  if (tags.$date !== undefined) return readDate(tags.$date);
   if (tags.$regexp) return new RegExp(...(tags.$regexp as [string, string]));
   if (tags.$error !== undefined) {
     const error = new Error();
@@ -154,4 +155,17 @@ function createBuiltin(tags: Tags): object {
   const buffer = tags.$buffer;
   if (!TYPED_ARRAY.test(kind) || !(buffer instanceof ArrayBuffer)) return new Uncarried(`a ${kind} without a buffer`);
   return new (Reflect.get(globalThis, kind))(buffer, offset, length);
+}
+
+/** `new Date` would guess at other formats, and turn 30 February into a day in March. */
+function readDate(text: unknown): Date {
+  if (text === null) return new Date(Number.NaN);
+  if (typeof text === 'string') {
+    const date = new Date(text.toUpperCase());
+    const iso: string | null = date.toJSON();
+    if (iso && (iso === text || iso.split('T')[0] === text || isDateTime(text))) return date;
+  }
+  throw new Refusal(
+    `the state has a \`$date\` that is not a valid ISO 8601 date: ${JSON.stringify(text).slice(0, 60)}`,
+  );
 }

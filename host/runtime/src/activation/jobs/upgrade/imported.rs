@@ -23,6 +23,11 @@ pub async fn load_image(
     target: &Arc<Deployment>,
     state: SavedState,
 ) -> Result<GrainImage, CallFailure> {
+    // A script of edition 1 saves this after a failed `activate`. Elsewhere it is a mistake, which would reset the grain.
+    if state.bytes == b"null" && target.contract.undoes_failures() && !target.code().saves_exactly() {
+        let detail = "the state is null: correct it in the input, or remove its line";
+        return Err(CallFailure::before(Code::BadArguments, detail));
+    }
     let _one_of_few = parts.upgrades.acquire().await;
     let _room = reservation::of_bytes(&parts.budget, state.bytes.len() as u64).await?;
     let is_own_version = state.version == target.contract.description.version;
