@@ -90,9 +90,36 @@ fn a_script_is_checked_against_its_pending_work_and_its_states() {
     );
     // Both messages run on the revision from before the rename.
     granary(&host, &["rollback", "--allow=trip.version"]).ok();
+    work_under_the_undone_name_is_counted(&host, &project);
+    granary(&host, &["deliveries", "resume", "trip/a"]).ok();
+    let legs = || {
+        let state = host.client().fetch("/v1/grains/trip/a?state=true").value();
+        state["state"]["legs"].as_array().unwrap().len()
+    };
+    wait::until_equal("both messages have run", 5, legs);
+    assert_eq!(
+        host.client().fetch("/v1/dead-letters").value()["dead_letters"],
+        json!([])
+    );
+    imports_are_checked(&host);
+}
+
+fn imports_are_checked(host: &Host) {
+    let import = |state: &str| {
+        let file = host.scratch().join("trips.jsonl");
+        fs::write(&file, format!(r#"{{"key":"b","state":{state}}}"#)).unwrap();
+        granary(host, &["import", "trip", file.to_str().unwrap()])
+    };
+    let refused = import(r#"{"legs":[{"km":"1"}],"booked":"2026-01-01T00:00:00Z"}"#);
+    assert!(format!("{:?}", refused.expect(1)).contains("legs[0].km"), "{refused:?}");
+    import("null").expect(1);
+    import(r#"{"legs":[{"km":1}],"booked":"2026-01-01T00:00:00Z"}"#).ok();
+}
+
+fn work_under_the_undone_name_is_counted(host: &Host, project: &Path) {
     let again = deploy(
-        &host,
-        &project,
+        host,
+        project,
         &SCRIPT.replace("pay()", "gone()").replace("return 1;", "return 2;"),
         &["--type=trip", "--allow=trip.pay,trip.typo", "--dry-run"],
     );
@@ -106,23 +133,4 @@ fn a_script_is_checked_against_its_pending_work_and_its_states() {
     for warning in ["`card` has changed too", "--allow trip.typo matches no"] {
         assert!(again.stderr.contains(warning), "{again:?}");
     }
-    granary(&host, &["deliveries", "resume", "trip/a"]).ok();
-    let legs = || {
-        let state = host.client().fetch("/v1/grains/trip/a?state=true").value();
-        state["state"]["legs"].as_array().unwrap().len()
-    };
-    wait::until_equal("both messages have run", 5, legs);
-    assert_eq!(
-        host.client().fetch("/v1/dead-letters").value()["dead_letters"],
-        json!([])
-    );
-
-    let import = |state: &str| {
-        let file = host.scratch().join("trips.jsonl");
-        fs::write(&file, format!(r#"{{"key":"b","state":{state}}}"#)).unwrap();
-        granary(&host, &["import", "trip", file.to_str().unwrap()])
-    };
-    let refused = import(r#"{"legs":[{"km":"1"}],"booked":"2026-01-01T00:00:00Z"}"#);
-    assert!(format!("{:?}", refused.expect(1)).contains("legs[0].km"), "{refused:?}");
-    import(r#"{"legs":[{"km":1}],"booked":"2026-01-01T00:00:00Z"}"#).ok();
 }

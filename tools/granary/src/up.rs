@@ -81,7 +81,7 @@ pub(crate) struct Up {
     /// Maximum CPU time per turn [default: 5s]
     #[arg(long, env = "GRANARY_TURN_LIMIT", value_name = "DURATION")]
     turn_limit: Option<String>,
-    /// Maximum CPU time to save or load a state, per 4MiB of the grain's memory [default: --turn-limit]
+    /// Maximum CPU time to save or load a state, per 4MiB of the grain's memory [default: the turn limit]
     #[arg(long, env = "GRANARY_UPGRADE_TIMEOUT", value_name = "DURATION")]
     upgrade_timeout: Option<String>,
     /// Evict a grain from memory after it has been idle this long [default: 5m]

@@ -31,7 +31,7 @@ fn fields(part: usize) -> &'static [(&'static str, bool)] {
 #[derive(Clone, Copy, Default)]
 struct Record<const PART: usize>([u32; 4]);
 
-impl<const PART: usize> serde::Serialize for Record<PART> {
+impl<const PART: usize> Serialize for Record<PART> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut record = serializer.serialize_struct("Record", fields(PART).len())?;
         for (&(name, is_optional), value) in fields(PART).iter().zip(self.0) {
@@ -45,7 +45,7 @@ impl<const PART: usize> serde::Serialize for Record<PART> {
     }
 }
 
-impl<'de, const PART: usize> serde::Deserialize<'de> for Record<PART> {
+impl<'de, const PART: usize> Deserialize<'de> for Record<PART> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Self::default())
     }
