@@ -167,7 +167,7 @@ fn imports_migrate_older_states_and_survive_a_rollback() {
     let line = r#"{"key":"b-error","state":{"total":70,"adds":0}}"#;
     import(&host, "shape", line, &["--overwrite"]).ok();
     assert_eq!(call(&host, "shape/b-error/shape", ""), json!(2));
-    granary(&host, &["rollback", "shape"]).ok();
+    granary(&host, &["rollback", "shape", "--allow=shape.version"]).ok();
     assert_eq!(call(&host, "shape/b-error/get", ""), json!(70));
 }
 

@@ -194,7 +194,7 @@ fn a_type_is_restored_with_its_changed_deleted_and_new_grains() {
         report(&format!("restore --grain shape/new --at {then} --delete-new"), 0),
         [0, 0, 0, 1, 0]
     );
-    run("rollback shape").ok();
+    run("rollback shape --allow=shape.version").ok();
     assert_eq!(report(&format!("{restore} --yes --delete-new"), 0), [3, 0, 0, 1, 0]);
     assert_eq!(run("ls shape").ok(), "changed\ndeleted\nstuck-error");
     assert_eq!(call(&host, "shape/stuck-error/get", ""), json!(5));

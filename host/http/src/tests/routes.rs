@@ -18,6 +18,8 @@ const READ: &str = "read call unscoped";
 const CALL: &str = "call unscoped";
 const CALL_OR_USER: &str = "call unscoped ann";
 const DEPLOY: &str = "deploy unscoped";
+/// The handler checks each type that the body names.
+const DEPLOY_SOME: &str = "deploy other unscoped";
 const WATCH: &str = "read unscoped";
 const ADMIN: &str = "";
 
@@ -61,6 +63,9 @@ const ROWS: &[(&str, &str)] = &[
     ("DELETE /v1/deliveries/counter/ann", DEPLOY),
     ("POST /v1/deliveries/counter/ann/pause", DEPLOY),
     ("POST /v1/deliveries/counter/ann/resume", DEPLOY),
+    ("GET /v1/deploys", SERVICES),
+    ("POST /v1/deploys", DEPLOY_SOME),
+    ("POST /v1/deploys/rollback", DEPLOY_SOME),
     ("GET /v1/modules", SERVICES),
     ("GET /v1/modules/counter", DESCRIBE),
     ("PUT /v1/modules/counter", DEPLOY),

@@ -6,7 +6,7 @@ use std::hint::black_box;
 use granary_sdk::prelude::*;
 use granary_sdk::serde::de::{IgnoredAny, MapAccess, Visitor};
 use granary_sdk::serde::ser::SerializeStruct;
-use granary_sdk::serde::{self, Deserializer, Serializer};
+use granary_sdk::serde::{Deserializer, Serializer};
 
 /// `HEAD|ROW|`, each a list of up to four names, padded with spaces. A name that ends in `?` is not serialized while it is
 /// zero. With `endless` after the lists, the state's check never ends.
