@@ -229,6 +229,7 @@ pub use granary_sdk_macros::on_leave;
 /// ```
 /// use std::time::Duration;
 ///
+/// use granary_sdk::effects::EffectError;
 /// use granary_sdk::prelude::*;
 ///
 /// #[derive(Default, Serialize, Deserialize)]
