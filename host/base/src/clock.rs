@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use granary_core::time::Time;
@@ -49,8 +50,43 @@ fn steady_nanos() -> u64 {
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 
-/// Now, on the wall clock.
+/// Now, on the wall clock, unless the time is [pinned](pin).
 pub fn wall() -> SystemTime {
+    match PINNED.load(Ordering::Relaxed) {
+        UNPINNED => system_wall(),
+        boot_ms => {
+            UNIX_EPOCH + Duration::from_nanos(steady_nanos().saturating_add_signed(boot_ms.saturating_mul(1_000_000)))
+        }
+    }
+}
+
+/// When the machine booted, in Unix milliseconds, according to the system's wall clock. Only a step changes that.
+pub fn system_boot_ms() -> i64 {
+    // Read between two looks at the other clock, so that losing the processor in between is not taken for a step.
+    loop {
+        let (before, wall, after) = (steady_nanos(), system_wall(), steady_nanos());
+        if after - before < 5_000_000 {
+            let wall = wall.duration_since(UNIX_EPOCH).unwrap_or_default();
+            return ((wall.as_nanos() as i128 - i128::from(after)) / 1_000_000) as i64;
+        }
+    }
+}
+
+/// Milliseconds since the machine booted.
+pub fn uptime_ms() -> i64 {
+    (steady_nanos() / 1_000_000) as i64
+}
+
+/// Makes [`wall`] follow the monotonic clock, as if the machine had booted at `boot_ms`. A step of the system's clock
+/// then has no effect until the next call. `None` follows the system's clock again.
+pub fn pin(boot_ms: Option<i64>) {
+    PINNED.store(boot_ms.unwrap_or(UNPINNED), Ordering::Relaxed);
+}
+
+const UNPINNED: i64 = i64::MIN;
+static PINNED: AtomicI64 = AtomicI64::new(UNPINNED);
+
+fn system_wall() -> SystemTime {
     match BENT.get() {
         None => SystemTime::now(),
         Some(file) => bent(SystemTime::now(), file),

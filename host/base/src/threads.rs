@@ -40,6 +40,22 @@ pub fn exit_on_fault() -> ! {
     std::process::exit(EXIT_CODE);
 }
 
+/// Ends the process because its data directory is outdated, or replaces it as [`on_outdated`] has arranged.
+pub fn exit_as_outdated(why: &str) -> ! {
+    if let Some(replace) = ON_OUTDATED.get() {
+        outlet::last_words();
+        replace(why);
+    }
+    exit_on_fault()
+}
+
+/// Sets the function with which [`exit_as_outdated`] replaces the process. It returns only if it fails.
+pub fn on_outdated(replace: fn(&str)) {
+    ON_OUTDATED.get_or_init(|| replace);
+}
+
+static ON_OUTDATED: OnceLock<fn(&str)> = OnceLock::new();
+
 /// Ends the process like [`exit_on_fault`], where not even the code that usually runs at a process' end may run any more.
 pub fn abort() -> ! {
     outlet::last_words();

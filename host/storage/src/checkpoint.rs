@@ -9,21 +9,28 @@
 //! Rounds start when the log is a third full or holds commits of very many grains, and at close. A grain with so many
 //! commits that its activation would be slow starts one, too. So does a pause in commits while many grains are in the
 //! log: the next callers, or the next start, would pay for them. Rounds never touch activations or memories.
+//!
+//! **Not here:** when a round starts (`schedule`), what becomes of damaged grains (`damaged`).
 
+mod damaged;
 mod pace;
+mod schedule;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use granary_core::id::{GrainName, Lsn};
 use granary_core::system::SystemState;
 
 use self::pace::{LogExtent, Pace};
+use self::schedule::Wanted;
 use super::config::StorageConfig;
 use super::fatal::Fatal;
+use super::files::Files;
+use super::folder::space::Room;
 use super::grains::{Sources, merged};
 use super::heads::value::{BeforeImage, HeadValue, ImagePlace, ImageRef};
 use super::heads::{HeadChange, Heads, Table, grain_in_key, grain_key};
@@ -32,24 +39,18 @@ use super::images::compression::PackedImage;
 use super::images::rollback::RollbackImages;
 use super::index::Index;
 use super::log::{CommitLog, Incarnation, Records};
-use super::{Before, StorageError};
-
-/// The pause after a round that found the disk full.
-const RETRY: Duration = Duration::from_secs(1);
-/// A log without commits for so long is idle.
-const IDLE: Duration = Duration::from_secs(1);
-/// An idle log is freed while it holds more than this part of the grains that it may.
-const IDLE_SHARE: u64 = 8;
-
-const UNPOISONED: &str = "no thread panics while it holds the checkpointer's lock";
+use super::{Before, Damage, StorageError, StoredHead};
 
 /// Writes checkpoints. One thread runs it.
 pub(crate) struct Checkpointer {
+    /// Since when reads of damaged grains have been failing with an I/O error.
+    failing_since: Mutex<Option<Instant>>,
     pub(crate) log: Arc<CommitLog>,
     pub(crate) index: Arc<Index>,
     pub(crate) heads: Arc<dyn Heads>,
     pub(crate) images: Arc<ImageFiles>,
     pub(crate) fatal: Fatal,
+    pub(crate) disk: Disk,
     /// The log's bytes from which on segments are freed.
     free_from_bytes: u64,
     limit_bytes: u64,
@@ -57,6 +58,8 @@ pub(crate) struct Checkpointer {
     free_from_grains: u64,
     /// Whether freeing has been asked for.
     is_asked: AtomicBool,
+    /// Whether a grain was deleted since space was last reclaimed.
+    has_deleted: AtomicBool,
     batch_grains: usize,
     inline_limit: usize,
     rounds: AtomicU64,
@@ -65,13 +68,11 @@ pub(crate) struct Checkpointer {
     changed: Condvar,
 }
 
-#[derive(Default)]
-struct Wanted {
-    /// Whether segments have to be freed.
-    log: bool,
-    /// Grains with long chains of commits.
-    grains: Vec<GrainName>,
-    stop: bool,
+/// The disk that the checkpoints go to.
+pub(crate) struct Disk {
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) room: Arc<Room>,
+    pub(crate) damage: Arc<Damage>,
 }
 
 /// The changes of a batch.
@@ -93,16 +94,20 @@ impl Checkpointer {
         index: Arc<Index>,
         heads: Arc<dyn Heads>,
         images: Arc<ImageFiles>,
-        fatal: Fatal,
+        (disk, fatal): (Disk, Fatal),
         config: &StorageConfig,
     ) -> Result<Checkpointer, StorageError> {
         Ok(Checkpointer {
+            failing_since: Mutex::default(),
             held: RollbackImages::read(&*heads)?,
             log,
             index,
             heads,
             images,
             fatal,
+            disk,
+            // Deletions from before the start may be in the log.
+            has_deleted: AtomicBool::new(true),
             // The rest is room for what is appended while a checkpoint runs.
             free_from_bytes: config.log_limit_bytes / 3,
             limit_bytes: config.log_limit_bytes,
@@ -116,31 +121,6 @@ impl Checkpointer {
         })
     }
 
-    /// Asks for segments to be freed if the log holds too much. Returns at once.
-    pub(crate) fn log_grew(&self) {
-        if self.is_over(self.log.live_bytes()) && !self.is_asked.swap(true, Ordering::Relaxed) {
-            self.wanted.lock().expect(UNPOISONED).log = true;
-            self.changed.notify_one();
-        }
-    }
-
-    /// Whether a log of so many bytes is over its limits.
-    fn is_over(&self, bytes: u64) -> bool {
-        bytes > self.free_from_bytes || self.index.grains() > self.free_from_grains
-    }
-
-    /// Asks for a grain's chain of commits to be cut. Returns at once.
-    pub(crate) fn chain_grew(&self, grain: &GrainName) {
-        self.wanted.lock().expect(UNPOISONED).grains.push(grain.clone());
-        self.changed.notify_one();
-    }
-
-    /// Ends [`Checkpointer::run`] after the current round.
-    pub(crate) fn stop(&self) {
-        self.wanted.lock().expect(UNPOISONED).stop = true;
-        self.changed.notify_one();
-    }
-
     /// Rounds done.
     pub(crate) fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
@@ -151,70 +131,12 @@ impl Checkpointer {
         self.held.count()
     }
 
-    /// Runs rounds as asked for until stopped.
-    pub(crate) fn run(&self) {
-        while let Some((grains, is_idle_work)) = self.next_work() {
-            self.is_asked.store(false, Ordering::Relaxed);
-            let segments = self.segments_to_free(is_idle_work);
-            if !self.round_or_die(&segments, grains) {
-                return;
-            }
-            self.log_grew();
-        }
-    }
-
-    /// Waits for a round's reason. Returns the grains with long chains, and whether the log is idle; `None` at a stop.
-    fn next_work(&self) -> Option<(Vec<GrainName>, bool)> {
-        let is_nothing = |wanted: &mut Wanted| !wanted.stop && !wanted.log && wanted.grains.is_empty();
-        loop {
-            let (before, wanted) = (self.log.durable(), self.wanted.lock().expect(UNPOISONED));
-            let (mut wanted, wait) = self
-                .changed
-                .wait_timeout_while(wanted, IDLE, is_nothing)
-                .expect(UNPOISONED);
-            if !wait.timed_out() {
-                wanted.log = false;
-                return (!wanted.stop).then(|| (std::mem::take(&mut wanted.grains), false));
-            }
-            if self.log.durable() == before && self.index.grains() > self.free_from_grains / IDLE_SHARE {
-                return Some((Vec::new(), true));
-            }
-        }
-    }
-
     /// Writes images of all grains with commits in the log and frees the whole log. Nothing is appended any more.
     pub(crate) fn finish(&self) {
         if !self.log.drain() {
             return;
         }
-        self.log.seal();
-        let segments: Vec<_> = self
-            .log
-            .sealed()
-            .into_iter()
-            .map(|(incarnation, _)| incarnation)
-            .collect();
-        self.round_or_die(&segments, Vec::new());
-    }
-
-    /// The oldest segments that bring the log's bytes below their limit. For the limit on grains, and in an idle log,
-    /// only the oldest segment: the next look counts again.
-    fn segments_to_free(&self, is_idle_work: bool) -> Vec<Incarnation> {
-        let mut bytes = self.log.live_bytes();
-        let is_over = is_idle_work || self.is_over(bytes);
-        if is_over && self.log.sealed().is_empty() {
-            self.log.seal();
-        }
-        let mut segments = Vec::new();
-        for (incarnation, len) in self.log.sealed() {
-            let is_first = segments.is_empty();
-            if bytes <= self.free_from_bytes && !(is_first && is_over) {
-                break;
-            }
-            bytes -= len.min(bytes);
-            segments.push(incarnation);
-        }
-        segments
+        self.round_or_die(&self.all_segments(), Vec::new());
     }
 
     /// Runs a round; false when there can't be another.
@@ -252,18 +174,8 @@ impl Checkpointer {
         }
     }
 
-    fn wait_for_space(&self, grains: Vec<GrainName>) -> bool {
-        let mut wanted = self.wanted.lock().expect(UNPOISONED);
-        wanted.grains.extend(grains);
-        let (wanted, _) = self
-            .changed
-            .wait_timeout_while(wanted, RETRY, |wanted| !wanted.stop)
-            .expect(UNPOISONED);
-        !wanted.stop
-    }
-
-    /// Returns the grains that can't be written, since their stored state is damaged. Their commits stay in the log,
-    /// and so do the segments from the first that has one. All other grains are served as ever.
+    /// Returns the grains whose record in the snapshot store cannot be read. Their commits stay in the log, and so do the
+    /// segments from the first that has one.
     fn round<'a>(
         &self,
         segments: &[Incarnation],
@@ -282,7 +194,11 @@ impl Checkpointer {
             let (now, later) = rest.split_at(count);
             for grain in now {
                 give_way();
-                match self.write_grain(grain, &gathered, durable, &mut chunk) {
+                let written_or_lost = match self.write_grain(grain, &gathered, durable, &mut chunk) {
+                    Err(StorageError::Corrupt(cause)) => self.write_damaged(grain, &cause, segments, &mut chunk),
+                    written => written,
+                };
+                match written_or_lost {
                     Err(StorageError::Corrupt(what)) => {
                         tracing::error!(%grain, what, "cannot checkpoint a grain; stop the host and run `granary repair`");
                         stuck.push(*grain);
@@ -309,21 +225,25 @@ impl Checkpointer {
             .try_for_each(|segment| self.log.free(*segment))
             .map_err(unretryable)?;
         self.images.remove_doomed()?;
-        self.images.retire_sparse();
-        while let Some(sparse) = self.images.sparse() {
-            match self.empty_image_file(sparse) {
-                Err(StorageError::Corrupt(what)) => {
-                    tracing::error!(
-                        what,
-                        "cannot compact an image file; stop the host and run `granary repair`"
-                    );
-                    self.images.leave(sparse);
-                }
-                emptied => emptied?,
-            }
+        let is_full = self.disk.room.check().is_err();
+        self.images.retire_sparse(is_full);
+        while let Some(sparse) = self.images.sparse(is_full) {
+            self.empty_or_leave(sparse)?;
         }
         self.rounds.fetch_add(1, Ordering::Relaxed);
         Ok(stuck)
+    }
+
+    /// Empties an image file. One with a damaged image stays until all its grains have newer images.
+    fn empty_or_leave(&self, number: u64) -> Result<(), StorageError> {
+        match self.empty_image_file(number) {
+            Err(StorageError::Corrupt(what)) => {
+                tracing::warn!(what, "cannot compact a damaged image file");
+                self.images.leave(number);
+                Ok(())
+            }
+            emptied => emptied,
+        }
     }
 
     /// Returns what a round calls between its steps, with no lock held, to leave the processor to calls.
@@ -360,45 +280,50 @@ impl Checkpointer {
             Err(StorageError::Corrupt(_)) => None,
             before => before?.flatten(),
         };
-        let old = assembled.old_value;
+        let (old, is_unchanged) = (assembled.old_value, assembled.has_image_memory);
         chunk.written.push((grain.clone(), assembled.upto));
         let Some(stored) = assembled.stored else {
             self.remove(grain, old, chunk);
             return Ok(());
         };
-        // Whole heads are compared: another history may have used the same number.
-        if old
-            .as_ref()
-            .is_some_and(|old| old.stored_head() == stored.stored_head())
-        {
+        // Whole heads are compared: another history may have used the same number. A copy of the whole state is written
+        // even under the same head, because it may replace a damaged image.
+        let head = stored.stored_head();
+        if is_unchanged && old.as_ref().is_some_and(|old| old.stored_head() == head) {
             return Ok(());
         }
-        let key = grain_key(Table::Grain, grain);
-        let image = if stored.deleted {
+        if !stored.system.replies.is_empty() {
+            self.index.note_replies(grain, stored.system.replies.bytes());
+        }
+        let image = (!stored.deleted).then(|| PackedImage::pack(&merged(&stored.parts), &stored.system));
+        self.put_grain(grain, old, (head, image, before), chunk)
+    }
+
+    /// Adds a grain's new value to `chunk`. Without an image, that is a tombstone.
+    fn put_grain(
+        &self,
+        grain: &GrainName,
+        old: Option<HeadValue>,
+        (head, image, before): (StoredHead, Option<PackedImage>, Option<Before>),
+        chunk: &mut Chunk,
+    ) -> Result<(), StorageError> {
+        if image.is_none() {
             chunk
                 .together
                 .push((grain_key(Table::Tombstone, grain), Some(Vec::new())));
-            None
-        } else {
-            if old.as_ref().is_some_and(|old| old.image.is_none()) {
-                chunk.together.push((grain_key(Table::Tombstone, grain), None));
-            }
-            if !stored.system.replies.is_empty() {
-                self.index.note_replies(grain, stored.system.replies.bytes());
-            }
-            let packed = PackedImage::pack(&merged(&stored.parts), &stored.system);
-            Some(self.place(&key, packed, self.inline_limit, chunk)?)
-        };
-        let before = match before {
-            None => None,
-            Some(before) => Some(self.place_before(grain, before, image.as_ref(), chunk)?),
-        };
+        } else if old.as_ref().is_some_and(|old| old.image.is_none()) {
+            chunk.together.push((grain_key(Table::Tombstone, grain), None));
+        }
+        let key = grain_key(Table::Grain, grain);
+        let image = image.map(|packed| self.place(&key, packed, self.inline_limit, chunk));
+        let image = image.transpose()?;
+        let before = before.map(|before| self.place_before(grain, before, image.as_ref(), chunk));
         let value = HeadValue {
-            vacant: stored.is_vacant(),
-            agenda: stored.system.agenda(),
-            head: stored.head,
+            vacant: head.vacant,
+            agenda: head.agenda,
+            head: head.head,
             image,
-            before,
+            before: before.transpose()?,
         };
         self.replace(key, old.as_ref(), &value, chunk)
     }
@@ -534,6 +459,7 @@ impl Checkpointer {
             index: &self.index,
             heads: &*self.heads,
             images: &self.images,
+            damage: &self.disk.damage,
         }
     }
 }

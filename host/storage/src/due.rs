@@ -2,21 +2,42 @@
 //!
 //! **Not here:** waking the grains (`granary_runtime`).
 
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, OnceLock};
 
-use granary_base::clock::wall_millis;
+use granary_base::clock::{wall, wall_millis};
 use granary_core::commit::{COMMIT_FORMAT, Commit, CommitChange};
 use granary_core::id::GrainName;
-use granary_core::system::{Agenda, DueIndex};
+use granary_core::system::{Agenda, DueIndex, Header};
 
 /// The due index, shared between the threads that append and the task that wakes grains.
 #[derive(Default)]
 pub struct DueGrains {
     index: Mutex<DueIndex>,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// How far the clock was set back while the host was stopped.
+    set_back_ms: u64,
 }
 
 impl DueGrains {
+    /// The index for a log in `directory` that has not been written since the last process ended.
+    pub(crate) fn after(directory: &Path) -> DueGrains {
+        let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        let written = files.filter_map(|file| file.metadata().ok()?.modified().ok()).max();
+        let ahead = written
+            .and_then(|written| written.duration_since(wall()).ok())
+            .unwrap_or_default();
+        DueGrains {
+            set_back_ms: ahead.as_millis() as u64,
+            ..DueGrains::default()
+        }
+    }
+
+    /// Adds an agenda that an earlier process may have stored.
+    pub fn hint_stored(&self, grain: &GrainName, agenda: Agenda) {
+        self.hint(grain, agenda.set_back(self.set_back_ms));
+    }
+
     /// Sets the function to call when the first due time becomes earlier. It must not block.
     pub fn listen(&self, listener: impl Fn() + Send + Sync + 'static) {
         self.listener.get_or_init(|| Box::new(listener));
@@ -35,7 +56,7 @@ impl DueGrains {
 
     pub(crate) fn appended(&self, commit: &Commit) {
         let agenda = match (commit.system.header(), &commit.change) {
-            (Some(header), _) => header.agenda,
+            (Some(header), _) => agenda_of(&header),
             // Effects end only with the whole grain, so a grain with such a commit is not in the index.
             (None, CommitChange::Delta(_)) => return,
             (None, _) => Agenda::default(),
@@ -50,7 +71,7 @@ impl DueGrains {
         if (deletes || encoded.first() == Some(&COMMIT_FORMAT))
             && let Ok(summary) = Commit::summary(encoded)
         {
-            let agenda = summary.header.map(|header| header.agenda).unwrap_or_default();
+            let agenda = summary.header.as_ref().map(agenda_of).unwrap_or_default();
             let is_first = self.lock().set(&summary.grain, agenda, wall_millis());
             self.notify(is_first);
         }
@@ -61,4 +82,10 @@ impl DueGrains {
             listener();
         }
     }
+}
+
+fn agenda_of(header: &Header) -> Agenda {
+    header
+        .agenda
+        .set_back(header.stamp.wall_ms.saturating_sub(wall_millis()))
 }

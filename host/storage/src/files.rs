@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 pub(crate) use real::RealFiles;
 
+use crate::StorageError;
+
 /// The disk's room.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Space {
@@ -55,6 +57,17 @@ pub(crate) trait File: Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// The file's length.
     fn len(&self) -> io::Result<u64>;
+
+    /// Drops a range from the page cache, so that the next read comes from the disk. Only a hint.
+    fn uncache(&self, _offset: u64, _len: u64) {}
+}
+
+/// Turns the error of a read into damage if the disk has lost those bytes.
+pub(crate) fn read_error(error: io::Error, path: &str) -> StorageError {
+    match error.raw_os_error() == Some(libc::EIO) || error.kind() == io::ErrorKind::UnexpectedEof {
+        true => StorageError::Corrupt(format!("cannot read {path}: {error}")),
+        false => error.into(),
+    }
 }
 
 /// All of a file's bytes.

@@ -15,6 +15,7 @@ use granary_core::commit::{Commit, CommitChange, Delta};
 use granary_core::id::{GrainName, Lsn, Seq};
 use granary_core::system::SystemState;
 
+use super::damage::Damage;
 use super::heads::value::{BeforeImage, HeadValue, ImagePlace};
 use super::heads::{Heads, Table, grain_in_key, grain_key};
 use super::images::ImageFiles;
@@ -31,6 +32,8 @@ const GATHER_BYTES: u64 = 16 << 20;
 /// until all gathered grains are written.
 const GATHER_RECORD_BYTES: u32 = 256 << 10;
 
+const LOST: &str = "its image failed verification earlier, and was moved to the directory `quarantine`";
+
 /// The places where parts of a grain's state are.
 #[derive(Clone, Copy)]
 pub(crate) struct Sources<'a> {
@@ -38,6 +41,7 @@ pub(crate) struct Sources<'a> {
     pub(crate) index: &'a Index,
     pub(crate) heads: &'a dyn Heads,
     pub(crate) images: &'a ImageFiles,
+    pub(crate) damage: &'a Damage,
 }
 
 /// A grain's state, and its value in the snapshot store.
@@ -47,7 +51,7 @@ pub(crate) struct Assembled {
     /// The state from before the last change of memory, if that commit is in the log and upgraded the grain.
     before: Option<Before>,
     /// Whether no commit in the log has changed the memory, so that a pre-upgrade image in `old_value` still counts.
-    has_image_memory: bool,
+    pub(crate) has_image_memory: bool,
     pub(crate) old_value: Option<HeadValue>,
     /// The place of the last indexed commit in the state; 0 when none is.
     pub(crate) upto: Lsn,
@@ -62,6 +66,25 @@ impl Sources<'_> {
     /// A grain's state with all commits up to `upto`.
     pub(crate) fn assemble(&self, grain: &GrainName, upto: Lsn) -> Result<Assembled, StorageError> {
         self.assemble_of(&Records::default(), grain, upto)
+    }
+
+    /// A grain's state with all commits. Records whether it could be read.
+    pub(crate) fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError> {
+        let loaded = self.assemble(grain, Lsn(u64::MAX));
+        match &loaded {
+            Ok(_) => self.damage.set_grain(grain, None),
+            Err(StorageError::Corrupt(cause)) => self.damage.set_grain(grain, Some(cause)),
+            Err(_) => {}
+        }
+        Ok(loaded?.stored)
+    }
+
+    /// The hash that a commit in the log names as its predecessor's; `None` if its segment was freed.
+    pub(crate) fn prev_hash(&self, grain: &GrainName, entry: &Entry) -> Result<Option<[u8; 16]>, StorageError> {
+        let records = self.log.read(&[entry.position])?;
+        let body = records.as_ref().and_then(|records| records.at(entry.position.lsn));
+        body.map(|(body, _)| Ok(decode(grain, entry, body)?.prev_hash))
+            .transpose()
     }
 
     /// [`assemble`](Self::assemble) with gathered records; missing ones are read.
@@ -213,6 +236,9 @@ impl Sources<'_> {
             }
             match (grain_in_key(key), HeadValue::decode(value)) {
                 (Some(grain), Ok(value)) => {
+                    if value.is_lost() && !self.index.entries(&grain).iter().any(|it| it.whole || it.deletes) {
+                        self.damage.set_grain(&grain, Some(LOST));
+                    }
                     // Indexed grains come later, with their newest commits.
                     if self.index.head(&grain).is_none() {
                         visit(grain, value.stored_head());
@@ -293,6 +319,9 @@ impl Sources<'_> {
         let Some(place) = &value.image else {
             return Ok(Some(stored));
         };
+        if value.is_lost() {
+            return Err(StorageError::Corrupt(LOST.to_owned()));
+        }
         let Some(packed) = self.packed(place)? else {
             return Ok(None);
         };
@@ -321,9 +350,7 @@ fn unpacked(grain: &GrainName, packed: &PackedImage) -> Result<(Delta, SystemSta
 }
 
 fn missing_parts(grain: &GrainName) -> StorageError {
-    StorageError::Corrupt(format!(
-        "an image or commit of {grain} is missing; stop the host and run `granary repair`"
-    ))
+    StorageError::Corrupt(format!("an image or commit of {grain} is missing"))
 }
 
 /// Decodes a commit and checks that it is the indexed one.

@@ -49,6 +49,17 @@ pub(crate) trait Heads: Send + Sync {
     fn flush(&self) -> Result<(), StorageError>;
     /// Visits keys and values in order from `from` on until `visit` returns false.
     fn scan(&self, from: Bound<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), StorageError>;
+    /// Gives back as much disk as it can, even if that is slow.
+    fn reclaim(&self) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    /// Verifies the files that the next start depends on, and writes them again if they are damaged. Calls `pace`
+    /// between reads, and ends early if that returns false.
+    fn scrub(&self, _pace: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     /// Bytes on the disk.
     fn disk_bytes(&self) -> u64;
     /// Syncs so far that really reached the disk.

@@ -24,7 +24,7 @@ use granary_core::codec::{Reader, put_varint};
 
 use self::compression::PackedImage;
 use super::StorageError;
-use super::files::{File, Files, list_finished};
+use super::files::{File, Files, list_finished, read_error};
 use super::heads::value::ImageRef;
 use super::heads::{HeadChange, Heads, Table, image_file_key};
 use super::version::{NewerFormat, read_header};
@@ -205,29 +205,32 @@ impl ImageFiles {
         let mut state = self.lock();
         for number in std::mem::take(&mut state.doomed) {
             state.known.remove(&number);
-            self.files.remove(&path(&file_name(number)))?;
+            match self.files.remove(&path(&file_name(number))) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
         }
         Ok(())
     }
 
-    /// Closes the current file to new entries when it's mostly dead: then it can be emptied like the others. Not before
-    /// it has some length, as each file costs more than its bytes.
-    pub(crate) fn retire_sparse(&self) {
+    /// Closes the current file to new entries when it is sparse, so that it can be emptied like the others. A short file
+    /// stays open unless the disk `is_full`, because each file costs more than its bytes.
+    pub(crate) fn retire_sparse(&self, is_full: bool) {
         let mut state = self.lock();
         let Some(current) = state.current.map(|number| &state.known[&number]) else {
             return;
         };
-        if !state.unsynced && current.len * 4 >= self.file_limit && current.is_sparse() {
+        if !state.unsynced && (is_full || current.len * 4 >= self.file_limit) && current.is_sparse(is_full) {
             state.current = None;
         }
     }
 
-    /// Of the files less than half live, the one with the fewest live bytes.
-    pub(crate) fn sparse(&self) -> Option<u64> {
+    /// Of the sparse files, the one with the fewest live bytes.
+    pub(crate) fn sparse(&self, is_full: bool) -> Option<u64> {
         let state = self.lock();
         let is_closed = |number: &u64| Some(*number) != state.current && !state.left.contains(number);
         let others = state.known.iter().filter(|(number, _)| is_closed(number));
-        let sparse = others.filter(|(_, file)| file.live > 0 && file.is_sparse());
+        let sparse = others.filter(|(_, file)| file.is_sparse(is_full));
         sparse.min_by_key(|(_, file)| file.live).map(|(number, _)| *number)
     }
 
@@ -241,25 +244,26 @@ impl ImageFiles {
         self.lock().known.get(&number).is_some_and(|file| file.live > 0)
     }
 
-    /// Keys and places of all entries of a file, live or not.
+    /// Keys and places of all entries of a file, live or not; none if no entry is live.
     pub(crate) fn entries(&self, number: u64) -> Result<Vec<(Vec<u8>, ImageRef)>, StorageError> {
         let (file, len) = match self.lock().known.get(&number) {
-            Some(known) => (Arc::clone(&known.file), known.len),
-            None => return Ok(Vec::new()),
+            Some(known) if known.live > 0 => (Arc::clone(&known.file), known.len),
+            _ => return Ok(Vec::new()),
         };
         let mut entries = Vec::new();
-        let mut offset = 0;
+        let (mut offset, name) = (0, path(&file_name(number)));
         while offset < len {
             let mut header = [0; ENTRY_HEADER_LEN];
-            file.read_at(&mut header, offset)?;
+            file.read_at(&mut header, offset)
+                .map_err(|error| read_error(error, &name))?;
             let Some(header) = EntryHeader::decode(&header) else {
-                let name = path(&file_name(number));
                 return Err(StorageError::Corrupt(format!(
                     "invalid image header at byte {offset} of {name}"
                 )));
             };
             let mut key = vec![0; header.key_len];
-            file.read_at(&mut key, offset + ENTRY_HEADER_LEN as u64)?;
+            let read = file.read_at(&mut key, offset + ENTRY_HEADER_LEN as u64);
+            read.map_err(|error| read_error(error, &name))?;
             let place = ImageRef {
                 file: number,
                 offset,
@@ -280,6 +284,40 @@ impl ImageFiles {
         read_entry(&*file, place).map(Some)
     }
 
+    /// An entry's bytes as they are, unchecked.
+    pub(crate) fn raw(&self, place: &ImageRef) -> io::Result<Vec<u8>> {
+        let file = self.lock().known.get(&place.file).map(|known| Arc::clone(&known.file));
+        let mut bytes = vec![0; usize::try_from(place.entry_len).map_err(io::Error::other)?];
+        file.ok_or(io::ErrorKind::NotFound)?
+            .read_at(&mut bytes, place.offset)
+            .map(|()| bytes)
+    }
+
+    /// Makes the next read of an entry come from the disk.
+    pub(crate) fn uncache(&self, place: &ImageRef) {
+        let file = self.lock().known.get(&place.file).map(|known| Arc::clone(&known.file));
+        file.inspect(|file| file.uncache(place.offset, place.entry_len));
+    }
+
+    /// The files that are open but no longer in the directory, or shorter than they were. A start would refuse them.
+    pub(crate) fn vanished(&self) -> Vec<u64> {
+        let state = self.lock();
+        let has_vanished = |number: u64, len: u64| match self.files.open(&path(&file_name(number))) {
+            Ok(file) => file.len().is_ok_and(|found| found < len),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        };
+        let known = state.known.iter();
+        known
+            .filter(|(number, file)| has_vanished(**number, file.len))
+            .map(|(number, _)| *number)
+            .collect()
+    }
+
+    /// Closes a file to new entries.
+    pub(crate) fn retire(&self, number: u64) {
+        self.lock().current.take_if(|current| *current == number);
+    }
+
     /// Bytes of all files.
     pub(crate) fn bytes(&self) -> u64 {
         self.lock().known.values().map(|file| file.len).sum()
@@ -290,7 +328,7 @@ impl ImageFiles {
 pub(crate) fn read_entry(file: &dyn File, place: &ImageRef) -> Result<PackedImage, StorageError> {
     let damaged = || {
         StorageError::Corrupt(format!(
-            "the image at byte {} of {} fails its checksum; run `granary repair` to discard it",
+            "the image at byte {} of {} fails its checksum",
             place.offset,
             path(&file_name(place.file))
         ))
@@ -304,7 +342,8 @@ pub(crate) fn read_entry(file: &dyn File, place: &ImageRef) -> Result<PackedImag
         return Err(damaged());
     }
     let mut bytes = vec![0; len];
-    file.read_at(&mut bytes, place.offset)?;
+    let read = file.read_at(&mut bytes, place.offset);
+    read.map_err(|error| read_error(error, &path(&file_name(place.file))))?;
     let header = bytes.get(..ENTRY_HEADER_LEN).and_then(EntryHeader::decode);
     let header = header.filter(|header| header.hash == place.hash && header.entry_len() == place.entry_len);
     let image = header.map(|header| {
@@ -340,8 +379,9 @@ pub(crate) fn walk(file: &dyn File, len: u64) -> io::Result<(Vec<Vec<u8>>, bool)
 }
 
 impl ImageFile {
-    fn is_sparse(&self) -> bool {
-        self.live * 2 < self.len
+    /// Whether copying the live entries is worth it: half of the file is dead, or an eighth if the disk `is_full`.
+    fn is_sparse(&self, is_full: bool) -> bool {
+        self.len.saturating_sub(self.live) * if is_full { 8 } else { 2 } > self.len
     }
 
     /// The file's record in the snapshot store.

@@ -9,7 +9,7 @@
 //!
 //! **Not here:** bodies of commits: the log has them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,6 +71,15 @@ impl Entry {
 }
 
 impl Chain {
+    fn head(&self) -> StoredHead {
+        StoredHead {
+            head: self.last.clone(),
+            deleted: self.entries.last().is_some_and(|entry| entry.deletes),
+            vacant: self.entries.last().is_some_and(|entry| entry.vacates),
+            agenda: self.agenda,
+        }
+    }
+
     fn check(&self, grain: &GrainName, seq: Seq, prev_hash: [u8; 16]) -> Result<(), String> {
         if seq == self.last.seq.next() && prev_hash == self.last.hash {
             return Ok(());
@@ -229,13 +238,16 @@ impl Index {
     pub(crate) fn head(&self, grain: &GrainName) -> Option<(StoredHead, bool)> {
         let shard = self.shard(grain);
         let chain = shard.chains.get(grain)?;
-        let head = StoredHead {
-            head: chain.last.clone(),
-            deleted: chain.entries.last().is_some_and(|entry| entry.deletes),
-            vacant: chain.entries.last().is_some_and(|entry| entry.vacates),
-            agenda: chain.agenda,
-        };
-        Some((head, chain.entries.iter().any(|entry| entry.whole)))
+        Some((chain.head(), chain.entries.iter().any(|entry| entry.whole)))
+    }
+
+    /// A grain's last indexed commit, and the entries up to it.
+    pub(crate) fn chain(&self, grain: &GrainName) -> Option<(StoredHead, Vec<Entry>)> {
+        let shard = self.shard(grain);
+        shard
+            .chains
+            .get(grain)
+            .map(|chain| (chain.head(), chain.entries.clone()))
     }
 
     /// The names of all indexed grains.
@@ -246,9 +258,9 @@ impl Index {
             .collect()
     }
 
-    /// The modules of the last commits of a type's grains.
-    pub(crate) fn modules(&self, kind: &GrainType) -> HashSet<ModuleHash> {
-        let mut modules = HashSet::new();
+    /// A type's grains, each with the module of its last commit if that has left it a state.
+    pub(crate) fn modules(&self, kind: &GrainType) -> HashMap<GrainName, Option<ModuleHash>> {
+        let mut modules = HashMap::new();
         let first = GrainKey::new("\0").expect("a key of one byte is one");
         let first = GrainName::new(kind.clone(), first);
         for shard in &self.shards {
@@ -256,7 +268,8 @@ impl Index {
             let grains = shard
                 .range(Bound::Included(&first))
                 .take_while(|(grain, _)| grain.kind == *kind);
-            modules.extend(grains.map(|(_, chain)| chain.last.module));
+            let module = |chain: &Chain| chain.head().exists().then_some(chain.last.module);
+            modules.extend(grains.map(|(grain, chain)| (grain.clone(), module(chain))));
         }
         modules
     }

@@ -8,6 +8,7 @@
 
 mod checkpoint;
 pub mod config;
+mod damage;
 mod due;
 mod fatal;
 mod files;
@@ -22,6 +23,7 @@ mod listing;
 mod log;
 mod memory;
 mod repair;
+mod scrub;
 mod shared;
 mod store;
 mod tape;
@@ -35,14 +37,17 @@ use std::sync::Arc;
 use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 use granary_core::system::{Agenda, SystemState};
+use granary_protocol::replication::body::Body;
 
 pub use self::config::StorageConfig;
+pub use self::damage::Damage;
 pub use self::due::DueGrains;
 pub use self::folder::modules::read_module;
 pub use self::folder::type_config;
 pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
+pub use self::repair::set_aside::{pending_rejoin, rejoined, set_aside};
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::shared::{
     DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoredGrains,
@@ -53,6 +58,9 @@ pub use self::version::NewerFormat;
 
 /// The snapshot store's folder.
 const SNAPSHOT_DIR: &str = "snapshots";
+
+/// The file that marks a data directory as written by a restore.
+pub const RESTORED: &str = "restored";
 
 /// A grain as it is stored.
 #[derive(Debug, Clone)]
@@ -254,6 +262,12 @@ pub struct StorageStats {
     pub before_images: u64,
     /// Real syncs that the snapshot store asked for.
     pub snapshot_syncs: u64,
+    /// Bytes of log above which writes are refused.
+    pub log_limit_bytes: u64,
+    /// Free bytes on the disk.
+    pub free_bytes: u64,
+    /// Free bytes below which writes are refused.
+    pub reserve_bytes: u64,
 }
 
 /// A host's storage. All methods may be called from any thread.
@@ -366,6 +380,32 @@ pub trait Storage: Send + Sync {
 
     /// Each type's current revision, ordered by type.
     fn currents(&self) -> Result<Vec<(GrainType, Revision)>, StorageError>;
+
+    /// The grains and modules that are known to be damaged.
+    fn damage(&self) -> &Damage;
+
+    /// Offers another replica's state of a damaged grain, as an encoded [`Stored::to_commit`]. It is written in the
+    /// background if it belongs to the history stored here; [`Storage::damage`] shows the outcome. Never blocks.
+    fn repair(&self, _grain: &GrainName, _state: Body) {}
+
+    /// Reads and verifies everything that is stored. Files that have a good source on this host are written again, and
+    /// other findings go to [`Storage::damage`]. Calls `pace` between steps, and ends early if that returns false.
+    fn scrub(&self, _pace: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        Ok(())
+    }
+
+    /// Settles, and keeps the archive's part of the tape for the next start. Call it after the last append.
+    fn save_tape(&self) {
+        self.settle();
+    }
+
+    /// Lets a tiny module and its revisions use the disk's reserve.
+    fn exempt_from_reserve(&self, _module: ModuleHash) {}
+
+    /// Forgets a type's revisions below `first` that no grain here has, and removes their modules.
+    fn forget_revisions(&self, _kind: &GrainType, _first: Revision) -> Result<(), StorageError> {
+        Ok(())
+    }
 
     /// Figures for metrics.
     fn stats(&self) -> StorageStats;

@@ -271,6 +271,15 @@ impl CommitLog {
         !state.dead
     }
 
+    /// Waits until the record at `lsn` is durable. False when the disk failed.
+    pub(crate) fn wait_for(&self, lsn: Lsn) -> bool {
+        let mut state = self.shared.lock();
+        while !state.dead && self.durable() < lsn {
+            state = self.shared.progress.wait(state).expect(UNPOISONED);
+        }
+        !state.dead
+    }
+
     /// Seals the segment that is being filled: the next record goes to another.
     pub(crate) fn seal(&self) {
         let mut state = self.shared.lock();

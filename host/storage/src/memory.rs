@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use granary_core::commit::{Commit, CommitChange, NOTHING};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
 
+use super::damage::Damage;
 use super::due::DueGrains;
 use super::grains::{apply, merged};
 use super::tape::Tape;
@@ -25,6 +26,7 @@ const UNPOISONED: &str = "no thread panics while it holds the memory storage's l
 /// A storage that keeps everything in memory.
 pub struct MemoryStorage {
     shared: Arc<Shared>,
+    damage: Damage,
     due: DueGrains,
     tape: Tape,
     teller: Mutex<Option<JoinHandle<()>>>,
@@ -59,6 +61,7 @@ impl MemoryStorage {
         let teller = std::thread::spawn(move || teller.tell());
         Arc::new(MemoryStorage {
             shared,
+            damage: Damage::default(),
             due: DueGrains::default(),
             tape: Tape::default(),
             teller: Mutex::new(Some(teller)),
@@ -158,6 +161,10 @@ impl Storage for MemoryStorage {
 
     fn due(&self) -> &DueGrains {
         &self.due
+    }
+
+    fn damage(&self) -> &Damage {
+        &self.damage
     }
 
     fn tape(&self) -> &Tape {

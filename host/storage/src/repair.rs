@@ -7,6 +7,7 @@
 //! | `copied_heads`, `copy` | the snapshot store's copy, by which a stale store is known |
 //! | `examination`, `state`, `report` | `granary repair`: what is wrong and what it would cost |
 //! | `mending`, `quarantine` | doing it; nothing is deleted |
+//! | `set_aside` | a cluster member starts again as a new host |
 //! | `reserve_file`, `panics` | a full disk, threads that stop |
 
 pub(crate) mod copied_heads;
@@ -18,6 +19,7 @@ pub(crate) mod panics;
 pub(crate) mod quarantine;
 mod report;
 pub(crate) mod reserve_file;
+pub(crate) mod set_aside;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -65,6 +65,9 @@ pub trait SharedStore: StoredGrains {
     /// A `name:port` of the store, if it is reached over the network.
     fn server(&self) -> Option<String>;
 
+    /// Whether a grain's writes should wait, because its commits pile up faster than the store merges them.
+    fn is_behind(&self, grain: GrainId) -> bool;
+
     /// Executes a request of this start of a host.
     fn execute(&self, host: HostId, incarnation: u32, request: Arc<Request>) -> StoreFuture<Response>;
 

@@ -14,49 +14,42 @@
 //! modules/          modules' bytes by hash
 //! ```
 //!
-//! **Not here:** the parts themselves. This file starts their threads in order and stops them in reverse.
+//! **Not here:** the parts themselves. `opening` starts their threads, and this file stops them in reverse.
+
+mod opening;
 
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::ops::Bound;
-use std::panic::resume_unwind;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use granary_base::threads;
 use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{GrainKey, GrainName, GrainType, HostId, Lsn, ModuleHash, Revision};
+use granary_protocol::replication::body::Body;
 
 use super::checkpoint::Checkpointer;
 use super::config::StorageConfig;
 use super::due::DueGrains;
-use super::fatal::{Fatal, end_process};
-use super::files::{Files, RealFiles};
-use super::folder::identity;
-use super::folder::identity::{Identity, lock_folder};
-use super::folder::modules::{ModuleFiles, read_module};
+use super::folder::identity::{IDENTITY, Identity};
+use super::folder::modules::ModuleFiles;
 use super::folder::revisions::Revisions;
 use super::folder::space::Room;
-use super::formats::check_formats;
 use super::grains::Sources;
 use super::heads::value::HeadValue;
 use super::heads::{HeadChange, Heads, Table, grain_in_key, grain_key, type_key};
 use super::images::ImageFiles;
 use super::images::compression::encoded_len_hint;
 use super::index::{CommitLink, Entry, Index};
-use super::listing;
-use super::log::{CommitLog, LOG_DIR, Replayed, register};
-use super::repair::opening;
-use super::repair::opening::is_empty;
+use super::log::CommitLog;
 use super::repair::panics::Serving;
-use super::repair::reserve_file::ReserveFile;
 use super::tape::Tape;
 use super::{
-    Appended, Before, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored, StoredHead,
+    Appended, Before, Damage, DurableSink, Listing, ModuleRecord, Storage, StorageError, StorageStats, Stored,
+    StoredHead, listing, scrub,
 };
 
 /// A buffer that grew beyond this for one commit is given back.
@@ -78,10 +71,12 @@ pub struct SledStorage {
     images: Arc<ImageFiles>,
     modules: ModuleFiles,
     revisions: Revisions,
-    room: Arc<Room>,
+    /// Modules that may use the disk's reserve.
+    exempt: Mutex<HashSet<ModuleHash>>,
     checkpointer: Arc<Checkpointer>,
     due: DueGrains,
     tape: Tape,
+    files: Arc<dyn crate::files::Files>,
     appends: AtomicU64,
     append_bytes: AtomicU64,
     /// Empty once closed.
@@ -94,120 +89,10 @@ pub struct SledStorage {
 }
 
 impl SledStorage {
-    /// Opens the data folder, or makes it, and replays the log.
-    pub fn open(dir: &Path, config: StorageConfig) -> Result<Arc<SledStorage>, StorageError> {
-        SledStorage::open_with_module_visitor(dir, config, &mut |_, _| ())
-    }
-
-    /// [`SledStorage::open`], which shows `visit` the types' current modules on another thread while the log is read.
-    pub fn open_with_module_visitor(
-        dir: &Path,
-        config: StorageConfig,
-        visit: VisitModule<'_>,
-    ) -> Result<Arc<SledStorage>, StorageError> {
-        check_formats(dir)?;
-        opening::enter(dir)?;
-        let lock = lock_folder(dir)?;
-        let files = Arc::new(RealFiles::new(dir, config.sabotage));
-        let reserve_file = Arc::new(ReserveFile::new(files.clone(), config.ballast_bytes));
-        reserve_file.relieve();
-        let open_heads = |identity| {
-            let heads = opening::open_heads(dir, identity, &files, &reserve_file, &config)?;
-            // What can't be read is reported when it's needed.
-            let _ = show_modules(dir, heads.clone(), visit);
-            Ok(heads)
-        };
-        let mut storage = SledStorage::assemble(files.clone(), open_heads, config.clone(), end_process())?;
-        reserve_file.load();
-        storage._lock = Some(lock);
-        storage._serving = Some(Serving::begin());
-        Ok(Arc::new(storage))
-    }
-
-    /// Opens a storage whose files and snapshot store are given. `open_heads` runs while the log is read: either takes a
-    /// large part of a start.
-    pub(crate) fn assemble(
-        files: Arc<dyn Files>,
-        open_heads: impl FnOnce(Identity) -> Result<Arc<dyn Heads>, StorageError> + Send,
-        config: StorageConfig,
-        fatal: Fatal,
-    ) -> Result<SledStorage, StorageError> {
-        check_config(&config)?;
-        let identity = identity::next(&*files)?;
-        files.make_dir(LOG_DIR)?;
-        if !identity.is_new() && register::read(&*files)?.is_none() && files.list(LOG_DIR)?.is_empty() {
-            return Err(StorageError::Corrupt(format!(
-                "the commit log directory `{LOG_DIR}` is missing or empty; restore it, or run `granary repair` to \
-                 continue without the latest commits"
-            )));
-        }
-        let modules = ModuleFiles::open(Arc::clone(&files))?;
-        let room = Arc::new(Room::new(Arc::clone(&files), &config)?);
-        let index = Arc::new(Index::new(config.chain_limit_commits, config.chain_limit_bytes));
-        let mut long = Vec::new();
-        let (heads, log) = std::thread::scope(|scope| {
-            let heads = scope.spawn(|| open_heads(identity));
-            let log = CommitLog::open(Arc::clone(&files), &config, Arc::clone(&fatal), &mut |replayed| {
-                long.extend(enter_replayed(&index, &replayed)?);
-                Ok(())
-            });
-            (heads.join().unwrap_or_else(|panic| resume_unwind(panic)), log)
-        });
-        let (heads, log) = (heads?, log?);
-        let images = Arc::new(ImageFiles::open(Arc::clone(&files), config.image_file_bytes, &*heads)?);
-        if identity.is_new() && (log.durable() > Lsn(0) || !is_empty(&*heads)?) {
-            return Err(identity::missing());
-        }
-        identity.keep(&*files)?;
-        let log = Arc::new(log);
-        let checkpointer = Arc::new(Checkpointer::new(
-            Arc::clone(&log),
-            Arc::clone(&index),
-            Arc::clone(&heads),
-            Arc::clone(&images),
-            Arc::clone(&fatal),
-            &config,
-        )?);
-        long.iter().for_each(|grain| checkpointer.chain_grew(grain));
-        checkpointer.log_grew();
-        let revisions = Revisions::new(Arc::clone(&heads), fatal);
-        modules.sweep(&revisions.records()?)?;
-        let storage = SledStorage {
-            identity,
-            config,
-            revisions,
-            log,
-            index,
-            heads,
-            images,
-            modules,
-            room,
-            checkpointer,
-            due: DueGrains::default(),
-            tape: Tape::default(),
-            appends: AtomicU64::new(0),
-            append_bytes: AtomicU64::new(0),
-            threads: Mutex::default(),
-            closing: Mutex::new(false),
-            _lock: None,
-            _serving: None,
-        };
-        storage.start()?;
-        Ok(storage)
-    }
-
-    fn start(&self) -> io::Result<()> {
-        let (checkpointer, room) = (Arc::clone(&self.checkpointer), Arc::clone(&self.room));
-        let mut threads = self.threads.lock().expect(UNPOISONED);
-        threads.push(threads::start("checkpointer", move || checkpointer.run())?);
-        threads.push(threads::start("disk-room", move || room.run())?);
-        Ok(())
-    }
-
     /// Stops all threads without a last checkpoint.
     fn stop(&self) {
         self.checkpointer.stop();
-        self.room.stop();
+        self.room().stop();
         let threads = std::mem::take(&mut *self.threads.lock().expect(UNPOISONED));
         for thread in threads {
             // A thread that panicked has said so; there is nothing more to stop.
@@ -228,12 +113,43 @@ impl SledStorage {
             index: &self.index,
             heads: &*self.heads,
             images: &self.images,
+            damage: self.damage(),
         }
+    }
+
+    fn room(&self) -> &Room {
+        &self.checkpointer.disk.room
+    }
+
+    fn admit_module(&self, module: &ModuleHash) -> Result<(), StorageError> {
+        match self.exempt.lock().expect(UNPOISONED).contains(module) {
+            true => Ok(()),
+            false => self.room().check(),
+        }
+    }
+
+    /// Reads the modules that revisions name. Returns false if `pace` has ended that early.
+    fn scrub_modules(&self, pace: &mut dyn FnMut() -> bool) -> Result<bool, StorageError> {
+        let named = || Ok::<HashSet<_>, StorageError>(self.revisions()?.iter().map(|it| it.module).collect());
+        for module in named()?.into_iter().chain(self.damage().modules()) {
+            if !pace() {
+                return Ok(false);
+            }
+            let is_bad = match self.modules.read(&module) {
+                Ok(bytes) => bytes.is_none(),
+                Err(StorageError::Corrupt(_)) => true,
+                Err(error) => return Err(error),
+            };
+            // A revision may have been forgotten since, and its module removed.
+            self.damage().set_module(module, is_bad && named()?.contains(&module));
+        }
+        Ok(true)
     }
 
     /// The modules that grains of a type have, now or after a crash.
     fn modules_in_use(&self, kind: &GrainType) -> Result<HashSet<ModuleHash>, StorageError> {
-        let mut used = self.index.modules(kind);
+        let indexed = self.index.modules(kind);
+        let mut used: HashSet<_> = indexed.values().flatten().copied().collect();
         // After the drain a crash takes no grain back behind this look. Later commits have the current module.
         if !self.log.drain() {
             return Err(StorageError::Io(io::Error::other("cannot write the commit log")));
@@ -244,8 +160,9 @@ impl SledStorage {
             if !key.starts_with(&within) {
                 return false;
             }
+            let is_indexed = grain_in_key(key).is_some_and(|grain| indexed.contains_key(&grain));
             match HeadValue::decode(value) {
-                Ok(value) => used.insert(value.head.module),
+                Ok(value) => !is_indexed && value.stored_head().exists() && used.insert(value.head.module),
                 Err(_) => std::mem::replace(&mut damaged, true),
             };
             !damaged
@@ -274,7 +191,7 @@ impl Storage for SledStorage {
         {
             return Err(StorageError::Overloaded);
         }
-        self.room.check()
+        self.room().check()
     }
 
     fn append(&self, commit: &Commit) -> Appended {
@@ -321,6 +238,12 @@ impl Storage for SledStorage {
         }
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
         self.due.appended(commit);
+        if whole || entry.deletes {
+            self.damage().set_grain(&commit.grain, None);
+        }
+        if entry.deletes || entry.vacates {
+            self.checkpointer.grain_deleted();
+        }
         self.appends.fetch_add(1, Ordering::Relaxed);
         self.append_bytes.fetch_add(encoded.len() as u64, Ordering::Relaxed);
         if long {
@@ -360,6 +283,12 @@ impl Storage for SledStorage {
         self.log.pending_bytes() > 0
     }
 
+    fn save_tape(&self) {
+        if self.log.drain() {
+            self.tape.save(&*self.files, (self.incarnation(), self.log.durable()));
+        }
+    }
+
     fn settle(&self) -> bool {
         self.log.drain()
     }
@@ -369,7 +298,7 @@ impl Storage for SledStorage {
     }
 
     fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError> {
-        Ok(self.sources().assemble(grain, Lsn(u64::MAX))?.stored)
+        self.sources().load(grain)
     }
 
     fn head(&self, grain: &GrainName) -> Result<Option<StoredHead>, StorageError> {
@@ -403,23 +332,66 @@ impl Storage for SledStorage {
     }
 
     fn put_module(&self, bytes: &[u8]) -> Result<ModuleHash, StorageError> {
-        self.room.check()?;
-        self.modules.put(bytes)
+        self.admit_module(&ModuleHash(*blake3::hash(bytes).as_bytes()))?;
+        let module = self.modules.put(bytes)?;
+        self.damage().set_module(module, false);
+        Ok(module)
     }
 
     fn module(&self, module: &ModuleHash) -> Result<Option<Vec<u8>>, StorageError> {
-        self.modules.read(module)
+        let read = self.modules.read(module);
+        if matches!(read, Err(StorageError::Corrupt(_))) {
+            self.damage().set_module(*module, true);
+        }
+        read
     }
 
     fn put_revisions(&self, records: &[ModuleRecord]) -> Result<(), StorageError> {
         let stored = self.revisions.records()?;
         for record in records.iter().filter(|record| !stored.contains(record)) {
-            self.room.check()?;
+            self.admit_module(&record.module)?;
             if !self.modules.contains(&record.module)? {
                 return Err(StorageError::NoModule(record.module));
             }
         }
-        self.revisions.put(records, |kind| self.modules_in_use(kind))
+        self.revisions.put(records, |kind| self.modules_in_use(kind))?;
+        self.modules.recorded(records);
+        // The revisions are durable, so the deploy has succeeded whatever happens here.
+        if let Err(error) = self.modules.sweep(|| self.revisions.records()) {
+            tracing::warn!(%error, "cannot remove unused modules");
+        }
+        Ok(())
+    }
+
+    fn exempt_from_reserve(&self, module: ModuleHash) {
+        self.exempt.lock().expect(UNPOISONED).insert(module);
+    }
+
+    fn forget_revisions(&self, kind: &GrainType, first: Revision) -> Result<(), StorageError> {
+        self.revisions.forget_below(kind, first, || self.modules_in_use(kind))?;
+        self.modules.sweep(|| self.revisions.records())
+    }
+
+    fn damage(&self) -> &Damage {
+        &self.checkpointer.disk.damage
+    }
+
+    fn repair(&self, grain: &GrainName, state: Body) {
+        self.checkpointer.offer_repair(grain, state);
+    }
+
+    fn scrub(&self, pace: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        let files = &*self.checkpointer.disk.files;
+        if !self.identity.is_kept(files) {
+            self.identity.keep(files)?;
+            self.damage().file_repaired(IDENTITY);
+        }
+        self.checkpointer.scrub_log();
+        self.modules.sweep(|| self.revisions.records())?;
+        if self.scrub_modules(pace)? && scrub::grains(self.sources(), pace)? {
+            self.heads.scrub(pace)?;
+        }
+        Ok(())
     }
 
     fn switch(&self, kind: &GrainType, revision: Revision) -> Result<(), StorageError> {
@@ -435,7 +407,11 @@ impl Storage for SledStorage {
     }
 
     fn stats(&self) -> StorageStats {
+        let (free_bytes, reserve_bytes) = self.room().bytes();
         StorageStats {
+            free_bytes,
+            reserve_bytes,
+            log_limit_bytes: self.config.log_limit_bytes,
             log_bytes: self.log.live_bytes(),
             appends: self.appends.load(Ordering::Relaxed),
             append_bytes: self.append_bytes.load(Ordering::Relaxed),
@@ -466,75 +442,6 @@ impl Drop for SledStorage {
         self.stop();
         self.log.stop();
     }
-}
-
-/// Takes a module's hash and bytes.
-type VisitModule<'a> = &'a mut (dyn FnMut(ModuleHash, &[u8]) + Send);
-
-/// Shows `visit` the current module of each type.
-fn show_modules(dir: &Path, heads: Arc<dyn Heads>, visit: VisitModule<'_>) -> Result<(), StorageError> {
-    let revisions = Revisions::new(heads, end_process());
-    let currents: HashSet<_> = revisions.currents()?.into_iter().collect();
-    for record in revisions.records()? {
-        if currents.contains(&(record.kind, record.revision))
-            && let Some(bytes) = read_module(dir, &record.module)?
-        {
-            visit(record.module, &bytes);
-        }
-    }
-    Ok(())
-}
-
-/// Refuses limits that can't hold together and would stop the host later, under load.
-fn check_config(config: &StorageConfig) -> Result<(), StorageError> {
-    let wrong = |what: String| Err(StorageError::Io(io::Error::new(io::ErrorKind::InvalidInput, what)));
-    if config.segment_bytes < 1 << 14 {
-        return wrong(format!(
-            "a log segment size of {} bytes is too small: `segment_bytes` must be at least 16 KiB",
-            config.segment_bytes
-        ));
-    }
-    if config.log_limit_bytes < 4 * u64::from(config.segment_bytes) {
-        let least = 4 * u64::from(config.segment_bytes);
-        return wrong(format!(
-            "a log limit of {} bytes is too small: `log_limit_bytes` must be at least four segments ({least} bytes)",
-            config.log_limit_bytes
-        ));
-    }
-    if config.log_grains == 0 {
-        return wrong("`log_grains` must be at least 1".into());
-    }
-    if config.checkpoint_batch_grains == 0 {
-        return wrong("`checkpoint_batch_grains` must be at least 1".into());
-    }
-    Ok(())
-}
-
-/// Enters a commit of the log into the index; returns its grain when the chain just became too long.
-fn enter_replayed(index: &Index, replayed: &Replayed<'_>) -> Result<Option<GrainName>, StorageError> {
-    let lsn = replayed.position.lsn.0;
-    let summary = Commit::summary(replayed.body);
-    let summary = summary.map_err(|error| {
-        StorageError::Corrupt(format!(
-            "log record {lsn} has a valid checksum but is not a commit: {error}"
-        ))
-    })?;
-    let entry = Entry {
-        seq: summary.seq,
-        position: replayed.position,
-        deletes: summary.deletes,
-        vacates: summary.vacates,
-        whole: summary.copies.is_some(),
-    };
-    let link = CommitLink {
-        prev_hash: summary.prev_hash,
-        head: summary.head(replayed.hash),
-        agenda: summary.header.map(|header| header.agenda),
-    };
-    let long = index
-        .replay(&summary.grain, entry, link)
-        .map_err(StorageError::Corrupt)?;
-    Ok(long.then_some(summary.grain))
 }
 
 /// Tombstones that are removed in one batch, which the snapshot store holds in memory with copies of the changed

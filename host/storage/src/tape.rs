@@ -6,6 +6,8 @@
 //! record = kind: u8, Unix milliseconds: u64, hash: 16, length: u32, commit
 //! ```
 
+mod saved;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};

@@ -4,6 +4,7 @@
 
 mod copies;
 mod crashes;
+mod damage;
 mod effects;
 mod growth;
 mod limits;

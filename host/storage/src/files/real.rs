@@ -131,4 +131,9 @@ impl File for RealFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.inner.metadata()?.len())
     }
+
+    fn uncache(&self, offset: u64, len: u64) {
+        // A file system that ignores the hint is verified from its cache.
+        let _ = rustix::fs::fadvise(&self.inner, offset, len.try_into().ok(), rustix::fs::Advice::DontNeed);
+    }
 }

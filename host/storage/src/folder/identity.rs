@@ -47,6 +47,11 @@ impl Identity {
         format!("{lines}check {}\n", &check[..16])
     }
 
+    /// Whether the file has this identity.
+    pub(crate) fn is_kept(&self, files: &dyn Files) -> bool {
+        read_all(files, IDENTITY).is_ok_and(|bytes| bytes == self.text().as_bytes())
+    }
+
     /// Makes the identity last. Done when all else is open: a folder with an identity has all that belongs to one.
     pub(crate) fn keep(&self, files: &dyn Files) -> Result<(), StorageError> {
         let text = self.text();

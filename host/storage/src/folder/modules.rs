@@ -1,27 +1,33 @@
 //! Modules' bytes, a file each, named by their blake3.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
 
 use granary_core::id::ModuleHash;
 
 use crate::config::Sabotage;
-use crate::files::{Files, RealFiles, join, list_finished, read_all, write_atomically};
+use crate::files::{Files, RealFiles, join, list_finished, read_all, read_error, write_atomically};
 use crate::{ModuleRecord, StorageError};
 
 const MODULE_DIR: &str = "modules";
 
+/// How long a module is kept without a record. A deploy stores its module first, and may then wait for other hosts.
+const UNRECORDED_TIME: Duration = Duration::from_secs(15 * 60);
+
 /// The module files of a data folder.
 pub(crate) struct ModuleFiles {
     files: Arc<dyn Files>,
+    /// When the modules were stored whose record may still follow.
+    unrecorded: Mutex<HashMap<ModuleHash, Instant>>,
 }
 
 /// A module's bytes, read from the data folder of a host that may be running.
 pub fn read_module(data: &Path, module: &ModuleHash) -> Result<Option<Vec<u8>>, StorageError> {
     let files = Arc::new(RealFiles::new(data, Sabotage::default()));
-    ModuleFiles { files }.read(module)
+    ModuleFiles::new(files).read(module)
 }
 
 impl ModuleFiles {
@@ -30,17 +36,40 @@ impl ModuleFiles {
         files.make_dir(MODULE_DIR)?;
         files.sync_dir("")?;
         list_finished(&*files, MODULE_DIR)?;
-        Ok(ModuleFiles { files })
+        Ok(ModuleFiles::new(files))
     }
 
-    /// Removes modules that no record names, left by failed deploys and forgotten revisions. Only at a start, when no
-    /// deploy is under way. Without any record nothing is removed: then the records must be missing.
-    pub(crate) fn sweep(&self, records: &[ModuleRecord]) -> Result<(), StorageError> {
+    fn new(files: Arc<dyn Files>) -> ModuleFiles {
+        let unrecorded = Mutex::default();
+        ModuleFiles { files, unrecorded }
+    }
+
+    fn unrecorded(&self) -> MutexGuard<'_, HashMap<ModuleHash, Instant>> {
+        self.unrecorded.lock().expect("no panic under this lock")
+    }
+
+    /// Notes that these records are stored, and now keep their modules.
+    pub(crate) fn recorded(&self, records: &[ModuleRecord]) {
+        let mut unrecorded = self.unrecorded();
+        records.iter().for_each(|record| _ = unrecorded.remove(&record.module));
+    }
+
+    /// Removes modules that no record names, left by failed deploys and forgotten revisions. Without any record nothing
+    /// is removed: then the records must be missing.
+    pub(crate) fn sweep(
+        &self,
+        records: impl FnOnce() -> Result<Vec<ModuleRecord>, StorageError>,
+    ) -> Result<(), StorageError> {
+        // Held throughout, so that no module is stored and recorded between the two looks.
+        let mut unrecorded = self.unrecorded();
+        let records = records()?;
         if records.is_empty() {
             return Ok(());
         }
-        let named: HashSet<_> = records.iter().map(|record| record.module.to_string()).collect();
-        for name in list_finished(&*self.files, MODULE_DIR)? {
+        unrecorded.retain(|_, at| at.elapsed() < UNRECORDED_TIME);
+        let named = records.iter().map(|record| &record.module).chain(unrecorded.keys());
+        let named: HashSet<_> = named.map(ModuleHash::to_string).collect();
+        for name in self.files.list(MODULE_DIR)? {
             // Foreign files aren't ours to remove.
             if !is_module_name(&name) {
                 continue;
@@ -56,6 +85,7 @@ impl ModuleFiles {
     /// Keeps a module's bytes, durably on return. Replaces a damaged file.
     pub(crate) fn put(&self, bytes: &[u8]) -> Result<ModuleHash, StorageError> {
         let module = ModuleHash(*blake3::hash(bytes).as_bytes());
+        self.unrecorded().insert(module, Instant::now());
         if !matches!(self.read(&module), Ok(Some(_))) {
             write_atomically(&*self.files, MODULE_DIR, &module.to_string(), bytes)?;
         }
@@ -75,7 +105,7 @@ impl ModuleFiles {
     pub(crate) fn read(&self, module: &ModuleHash) -> Result<Option<Vec<u8>>, StorageError> {
         let bytes = match read_all(&*self.files, &path(module)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            bytes => bytes?,
+            bytes => bytes.map_err(|error| read_error(error, &path(module)))?,
         };
         if blake3::hash(&bytes).as_bytes() != &module.0 {
             return Err(StorageError::Corrupt(format!(
@@ -121,7 +151,7 @@ mod tests {
     fn modules_that_no_record_names_are_removed() {
         let modules = ModuleFiles::open(Arc::new(FaultyFiles::new(Power::steady()))).unwrap();
         let (named, other) = (modules.put(b"named").unwrap(), modules.put(b"other").unwrap());
-        modules.sweep(&[]).unwrap();
+        modules.sweep(|| Ok(Vec::new())).unwrap();
         assert!(
             modules.contains(&other).unwrap(),
             "no records at all: they are what's missing"
@@ -133,7 +163,10 @@ mod tests {
             at_ms: 0,
             follows: Revision(0),
         };
-        modules.sweep(&[record]).unwrap();
+        modules.sweep(|| Ok(vec![record.clone()])).unwrap();
+        assert!(modules.contains(&other).unwrap(), "its record may still follow");
+        modules.unrecorded().clear();
+        modules.sweep(|| Ok(vec![record])).unwrap();
         assert!(modules.contains(&named).unwrap() && !modules.contains(&other).unwrap());
     }
 }

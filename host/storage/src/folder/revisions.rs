@@ -89,6 +89,32 @@ impl Revisions {
         Ok(keys.map(|key| (key, None)).collect())
     }
 
+    /// Forgets a type's revisions below `first`, except the current one and those whose module is `used`.
+    pub(crate) fn forget_below(
+        &self,
+        kind: &GrainType,
+        first: Revision,
+        used: impl FnOnce() -> Result<HashSet<ModuleHash>, StorageError>,
+    ) -> Result<(), StorageError> {
+        let _one = self.writing.lock().expect(UNPOISONED);
+        let (mut records, currents) = (self.records()?, self.currents()?);
+        records.retain(|record| record.kind == *kind && record.revision < first);
+        records.retain(|record| !currents.contains(&(kind.clone(), record.revision)));
+        if !records.is_empty() {
+            let used = used()?;
+            records.retain(|record| !used.contains(&record.module));
+        }
+        let removals: Vec<HeadChange> = records
+            .iter()
+            .map(|record| (revision_key(kind, record.revision), None))
+            .collect();
+        if removals.is_empty() {
+            Ok(())
+        } else {
+            self.write(removals)
+        }
+    }
+
     /// Makes a revision current, see [`Storage::switch`](crate::Storage::switch).
     pub(crate) fn switch(&self, kind: &GrainType, revision: Revision) -> Result<(), StorageError> {
         let _one = self.writing.lock().expect(UNPOISONED);

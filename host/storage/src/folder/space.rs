@@ -45,9 +45,14 @@ impl Room {
         self.free.store(space.free, Ordering::Relaxed);
     }
 
+    /// The free bytes, and how many of them must stay free.
+    pub(crate) fn bytes(&self) -> (u64, u64) {
+        (self.free.load(Ordering::Relaxed), self.reserve.load(Ordering::Relaxed))
+    }
+
     /// Refuses writes when the free space is below the reserve.
     pub(crate) fn check(&self) -> Result<(), StorageError> {
-        let (free, reserve) = (self.free.load(Ordering::Relaxed), self.reserve.load(Ordering::Relaxed));
+        let (free, reserve) = self.bytes();
         if free < reserve {
             return Err(StorageError::DiskReserve { free, reserve });
         }

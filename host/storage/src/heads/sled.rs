@@ -129,6 +129,15 @@ impl SledHeads {
         if !is_outdated && !extent.is_sparse(&db, bytes)? {
             return Ok(());
         }
+        self.compact(extent, (db, bytes), is_outdated)
+    }
+
+    fn compact(
+        &self,
+        extent: &mut Extent,
+        (db, bytes): (sled::Db, u64),
+        is_outdated: bool,
+    ) -> Result<(), StorageError> {
         extent.copy_from = bytes + bytes / 4;
         let copied = match self.copy(&db) {
             Ok(copied) => copied,
@@ -277,6 +286,16 @@ impl Heads for SledHeads {
             }
         }
         Ok(())
+    }
+
+    fn reclaim(&self) -> Result<(), StorageError> {
+        let mut extent = self.writing.lock().expect(UNPOISONED);
+        let (db, bytes) = (self.db(), self.place.bytes());
+        // A fresh store takes about twice its live bytes, plus a few segments.
+        match bytes > 3 * live_bytes(&db)? + 4 * SEGMENT_SIZE as u64 {
+            true => self.compact(&mut extent, (db, bytes), false),
+            false => Ok(()),
+        }
     }
 
     fn disk_bytes(&self) -> u64 {

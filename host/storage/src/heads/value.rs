@@ -129,6 +129,11 @@ impl HeadValue {
         }
     }
 
+    /// Whether the grain's state was given up as damaged.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(&self.image, Some(ImagePlace::Inline(packed)) if *packed == PackedImage::LOST)
+    }
+
     /// The places of the image and of the one from before an upgrade.
     pub(crate) fn places(&self) -> impl Iterator<Item = &ImagePlace> {
         let before = self.before.as_ref().map(|before| &before.place);

@@ -24,6 +24,12 @@ pub(crate) fn encoded_len_hint(delta: &Delta) -> usize {
 }
 
 impl PackedImage {
+    /// Stands in for a damaged image whose commits had to leave the log. Every release reads it as damaged.
+    pub(crate) const LOST: PackedImage = PackedImage {
+        raw_len: u32::MAX as u64,
+        bytes: Vec::new(),
+    };
+
     /// Compresses a memory and its system state.
     pub(crate) fn pack(image: &Delta, system: &SystemState) -> PackedImage {
         let mut trailer = Vec::new();

@@ -13,6 +13,7 @@ use super::format::{RECORD_HEADER_LEN, read_record, record_len};
 use super::segment::Segment;
 use super::{CommitLog, LogState, Position};
 use crate::StorageError;
+use crate::files::read_error;
 
 /// The largest gap that is read over: copying so many bytes costs about as much as another system call.
 const GAP_BYTES: u64 = 4 << 10;
@@ -114,7 +115,8 @@ impl CommitLog {
         let file = segment
             .file()
             .expect("a segment has a file before anything is written to it");
-        file.read_at(bytes, start)?;
+        file.read_at(bytes, start)
+            .map_err(|error| read_error(error, &segment.path()))?;
         // Looked up again after the read: a segment that is still live wasn't reused meanwhile.
         if !self.shared.lock().live.contains_key(&run[0].incarnation) {
             return Ok(false);
@@ -151,7 +153,7 @@ fn checked<'a>(segment: &Segment, position: &Position, bytes: &'a [u8]) -> Resul
     let checked = record.and_then(|record| Some((record.body, record.checked_hash()?)));
     checked.ok_or_else(|| {
         StorageError::Corrupt(format!(
-            "the record at byte {} of {} fails its checksum; stop the host and run `granary repair`",
+            "the record at byte {} of {} fails its checksum",
             position.offset,
             segment.path()
         ))

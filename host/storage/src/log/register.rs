@@ -49,6 +49,16 @@ impl Register {
         self.change(|numbers| numbers.remove(&number))
     }
 
+    /// Writes the list again if the file differs from it, and then returns the file's path.
+    pub(super) fn verify(&self) -> io::Result<Option<String>> {
+        let numbers = self.numbers.lock().expect(UNPOISONED);
+        if read(&*self.files).is_ok_and(|found| found.as_ref() == Some(&*numbers)) {
+            return Ok(None);
+        }
+        write(&*self.files, &numbers)?;
+        Ok(Some(format!("{LOG_DIR}/{REGISTER}")))
+    }
+
     fn change(&self, change: impl FnOnce(&mut BTreeSet<u64>) -> bool) -> io::Result<()> {
         // Held over the write: two changes must not overtake each other on the disk.
         let mut numbers = self.numbers.lock().expect(UNPOISONED);

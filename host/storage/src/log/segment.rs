@@ -123,6 +123,17 @@ impl Segment {
         Ok(())
     }
 
+    /// Whether the file under the segment's name has its header and length, as the next start requires.
+    pub(super) fn is_intact(&self, files: &dyn Files) -> bool {
+        let (expected, file) = (self.header.encode(), files.open(&self.path()));
+        let mut found = vec![0; expected.len()];
+        file.is_ok_and(|file| {
+            file.uncache(0, u64::from(BODY_START));
+            let is_read = file.read_at(&mut found, 0).is_ok();
+            is_read && found[..] == expected[..] && file.len().is_ok_and(|len| len == self.header.file_len)
+        })
+    }
+
     /// Makes the start of the body look untouched.
     pub(super) fn wipe(&self) -> io::Result<()> {
         let file = self.file().expect("only segments with a file are wiped");

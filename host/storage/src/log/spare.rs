@@ -8,7 +8,7 @@ use granary_core::id::Lsn;
 
 use super::format::Incarnation;
 use super::segment::Segment;
-use super::{LogState, Shared, UNPOISONED};
+use super::{CommitLog, LogState, Shared, UNPOISONED};
 
 /// The pause after a failed try: the disk may be full, and the reserve refuses commits until it isn't.
 const RETRY: Duration = Duration::from_secs(1);
@@ -33,6 +33,55 @@ pub(super) fn run(shared: &Shared) {
     }
 }
 
+impl CommitLog {
+    /// Removes all spare segments but the one whose header has the highest floor.
+    pub(crate) fn remove_spares(&self) -> io::Result<()> {
+        loop {
+            let mut state = self.shared.lock();
+            let lowest = (0..state.free.len()).min_by_key(|at| state.free[*at].header.lsn_floor);
+            let Some(segment) = lowest
+                .filter(|_| state.free.len() > 1)
+                .and_then(|at| state.free.remove(at))
+            else {
+                return Ok(());
+            };
+            drop(state);
+            self.shared.remove(&segment)?;
+        }
+    }
+
+    /// Replaces the spare segments whose header on the disk is damaged or gone, and the register if it is. Returns the
+    /// paths of those files.
+    pub(crate) fn verify_spares(&self) -> io::Result<Vec<String>> {
+        let (shared, mut repaired) = (&*self.shared, Vec::new());
+        let spares = shared.lock().free.clone();
+        for spare in spares.iter().filter(|spare| !spare.is_intact(&*shared.files)) {
+            // The writer may have taken it since. Then the next pass frees it, which writes its header again.
+            let mut state = shared.lock();
+            let Some(at) = state.free.iter().position(|free| Arc::ptr_eq(free, spare)) else {
+                continue;
+            };
+            state.free.remove(at);
+            drop(state);
+            shared.make_spare()?;
+            shared.remove(spare)?;
+            repaired.push(spare.path());
+        }
+        repaired.extend(shared.register.verify()?);
+        Ok(repaired)
+    }
+
+    /// The segments with records whose header on the disk is damaged or gone.
+    pub(crate) fn damaged_segments(&self) -> Vec<String> {
+        let state = self.shared.lock();
+        let is_written = |segment: &&Arc<Segment>| !state.is_unwritten(segment.incarnation());
+        let live: Vec<_> = state.live.values().filter(is_written).cloned().collect();
+        drop(state);
+        let damaged = live.iter().filter(|segment| !segment.is_intact(&*self.shared.files));
+        damaged.map(|segment| segment.path()).collect()
+    }
+}
+
 impl Shared {
     /// Makes a new segment file and puts it behind the free ones.
     fn make_spare(&self) -> io::Result<()> {
@@ -49,14 +98,20 @@ impl Shared {
     pub(super) fn recycle(&self, segment: &Segment) -> io::Result<()> {
         if segment.header.file_len != u64::from(self.segment_bytes) {
             self.keep_floor()?;
-            self.register.strike(segment.number())?;
-            self.files.remove(&segment.path())?;
-            return self.files.sync_dir(super::LOG_DIR);
+            return self.remove(segment);
         }
         let next = self.lock().next_use(self, segment);
         next.prepare(&*self.files, &self.register)?;
         self.lock().free.push_back(Arc::new(next));
         Ok(())
+    }
+
+    fn remove(&self, segment: &Segment) -> io::Result<()> {
+        self.register.strike(segment.number())?;
+        match self.files.remove(&segment.path()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => self.files.sync_dir(super::LOG_DIR),
+        }
     }
 
     /// Keeps the next place in a spare's header while the log is empty.

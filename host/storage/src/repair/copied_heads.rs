@@ -13,14 +13,14 @@
 use std::collections::{HashMap, HashSet};
 use std::io;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use granary_core::id::HostId;
 
-use super::super::StorageError;
 use super::super::files::Files;
 use super::super::heads::filter::KeyFilter;
 use super::super::heads::{HeadChange, Heads};
+use super::super::{Damage, SNAPSHOT_DIR, StorageError};
 use super::copy::{self, Contents, Copy, Round};
 use super::reserve_file::ReserveFile;
 
@@ -31,13 +31,22 @@ const UNPOISONED: &str = "no thread panics while it holds the copy's lock";
 
 /// The snapshot store and its copy, joined.
 pub(crate) struct CopiedHeads {
-    inner: Arc<dyn Heads>,
+    /// Replaced, under the lock of `state`, when the store is rebuilt.
+    inner: RwLock<Arc<dyn Heads>>,
+    upkeep: Option<Upkeep>,
     files: Arc<dyn Files>,
     reserve_file: Arc<ReserveFile>,
     host: HostId,
     /// Gets each key before the store does.
     keys: Arc<KeyFilter>,
     state: Mutex<CopiedHeadsState>,
+}
+
+/// What a store needs to be repaired while it serves.
+pub(crate) struct Upkeep {
+    /// Quarantines the store, and opens an empty one in its place.
+    pub(crate) replace: Box<dyn Fn() -> Result<Arc<dyn Heads>, StorageError> + Send + Sync>,
+    pub(crate) damage: Arc<Damage>,
 }
 
 struct CopiedHeadsState {
@@ -90,7 +99,8 @@ impl CopiedHeads {
         }
         let copy = Copy::resume(&*files, contents)?;
         Ok(CopiedHeads {
-            inner,
+            inner: RwLock::new(inner),
+            upkeep: None,
             files,
             reserve_file,
             host: contents.host,
@@ -118,7 +128,8 @@ impl CopiedHeads {
         let keys = Arc::new(KeyFilter::new());
         let (copy, limit) = write_copy(&*inner, &*files, host, round, |key| keys.insert(key))?;
         Ok(CopiedHeads {
-            inner,
+            inner: RwLock::new(inner),
+            upkeep: None,
             files,
             reserve_file,
             host,
@@ -132,8 +143,76 @@ impl CopiedHeads {
         })
     }
 
+    pub(crate) fn with_upkeep(self, upkeep: Upkeep) -> CopiedHeads {
+        let upkeep = Some(upkeep);
+        CopiedHeads { upkeep, ..self }
+    }
+
     fn lock(&self) -> MutexGuard<'_, CopiedHeadsState> {
         self.state.lock().expect(UNPOISONED)
+    }
+
+    fn inner(&self) -> Arc<dyn Heads> {
+        Arc::clone(&self.inner.read().expect(UNPOISONED))
+    }
+
+    /// Runs a read, and once more on a rebuilt store if it finds damage.
+    fn read<T>(&self, mut read: impl FnMut(&dyn Heads) -> Result<T, StorageError>) -> Result<T, StorageError> {
+        let inner = self.inner();
+        read(&*inner).or_else(|error| {
+            let mut state = self.lock();
+            // Another reader may have rebuilt it first.
+            if Arc::ptr_eq(&inner, &self.inner()) {
+                self.rebuild(&mut state, error)?;
+            }
+            drop(state);
+            read(&*self.inner())
+        })
+    }
+
+    /// Rebuilds the store from the copy if `error` is damage, and otherwise returns it. The new store has every change
+    /// that was noted, so a write that has failed need not be repeated.
+    fn rebuild(&self, state: &mut CopiedHeadsState, error: StorageError) -> Result<(), StorageError> {
+        let is_damage = match &error {
+            StorageError::Io(error) => is_sleds(error) || error.raw_os_error() == Some(libc::EIO),
+            other => matches!(other, StorageError::Corrupt(_)),
+        };
+        let Some(upkeep) = self.upkeep.as_ref().filter(|_| is_damage) else {
+            return Err(error);
+        };
+        state.copy.sync(state.round)?;
+        if !copy::is_sound(&*self.files, state.copy.written(), &mut || true) {
+            return Err(error);
+        }
+        tracing::warn!(%error, "rebuilding the snapshot store from its mirror");
+        let inner = (upkeep.replace)()?;
+        restore(&*inner, &*self.files, true)?;
+        *self.inner.write().expect(UNPOISONED) = inner;
+        upkeep.damage.file_repaired(SNAPSHOT_DIR);
+        Ok(())
+    }
+
+    /// Ends the round that is under way, if there is one.
+    fn end_round(&self, state: &mut CopiedHeadsState) -> Result<(), StorageError> {
+        if state.changed {
+            state.copy.sync(state.round)?;
+        }
+        self.inner().flush().or_else(|error| self.rebuild(state, error))?;
+        if std::mem::take(&mut state.changed) {
+            state.copy.end(state.round)?;
+            state.round += 1;
+        }
+        Ok(())
+    }
+
+    /// Replaces the copy by one of the store's live values. No round may be under way.
+    fn rewrite_copy(&self, state: &mut CopiedHeadsState) -> Result<(), StorageError> {
+        match write_copy(&*self.inner(), &*self.files, self.host, state.round - 1, |_| ()) {
+            Ok(written) => (state.copy, state.limit) = written,
+            // The old copy still counts, and the next flush tries again.
+            Err(error) => self.rebuild(state, error)?,
+        }
+        Ok(())
     }
 }
 
@@ -208,13 +287,13 @@ pub(crate) fn compare(inner: &dyn Heads, files: &dyn Files) -> Result<(Contents,
     Ok((contents, compared))
 }
 
-/// Puts the copy's finished rounds into an empty store.
-pub(crate) fn restore(inner: &dyn Heads, files: &dyn Files) -> Result<Contents, StorageError> {
+/// Puts the copy's finished rounds into an empty store, and the round that is under way if `is_running`.
+pub(crate) fn restore(inner: &dyn Heads, files: &dyn Files, is_running: bool) -> Result<Contents, StorageError> {
     const BATCH: usize = 1024;
     let mut failed: Result<(), StorageError> = Ok(());
     let mut batch: Vec<HeadChange> = Vec::new();
     let contents = copy::read(files, &mut |change| {
-        if !change.ended || failed.is_err() {
+        if !(change.ended || is_running) || failed.is_err() {
             return;
         }
         batch.push((change.key.to_vec(), change.value.map(<[u8]>::to_vec)));
@@ -228,6 +307,11 @@ pub(crate) fn restore(inner: &dyn Heads, files: &dyn Files) -> Result<Contents, 
     }
     inner.flush()?;
     Ok(contents)
+}
+
+/// Whether an error is sled's own, not the operating system's.
+pub(super) fn is_sleds(error: &io::Error) -> bool {
+    error.raw_os_error().is_none() && error.kind() != io::ErrorKind::StorageFull
 }
 
 /// A key's hash: a start must not hold a million names.
@@ -255,7 +339,7 @@ pub(crate) fn with_round((key, value): HeadChange, round: Round) -> HeadChange {
 
 impl Heads for CopiedHeads {
     fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let value = self.inner.value(key)?;
+        let value = self.read(|inner| inner.value(key))?;
         Ok(value.map(|mut value| {
             value.truncate(bare(&value).len());
             value
@@ -273,7 +357,8 @@ impl Heads for CopiedHeads {
         let (key, value) = with_round((key, Some(value)), round);
         let change = (key, value);
         state.copy.note(round, &change)?;
-        self.inner.put(change.0, change.1.expect("just given"))
+        let written = self.inner().put(change.0, change.1.expect("just given"));
+        written.or_else(|error| self.rebuild(&mut state, error))
     }
 
     fn apply(&self, changes: Vec<HeadChange>) -> Result<(), StorageError> {
@@ -287,40 +372,85 @@ impl Heads for CopiedHeads {
         if changes.iter().any(|(_, value)| value.is_none()) {
             state.copy.sync(round)?;
         }
-        self.inner.apply(changes)
+        self.inner()
+            .apply(changes)
+            .or_else(|error| self.rebuild(&mut state, error))
     }
 
     fn flush(&self) -> Result<(), StorageError> {
         let mut state = self.lock();
-        let round = state.round;
-        if !state.changed {
-            return self.inner.flush();
+        self.end_round(&mut state)?;
+        match state.copy.bytes() > state.limit {
+            true => self.rewrite_copy(&mut state),
+            false => Ok(()),
         }
-        state.copy.sync(round)?;
-        self.inner.flush()?;
-        state.copy.end(round)?;
-        state.changed = false;
-        state.round += 1;
-        if state.copy.bytes() > state.limit {
-            (state.copy, state.limit) = write_copy(&*self.inner, &*self.files, self.host, round, |_| ())?;
+    }
+
+    fn scan(&self, from: Bound<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), StorageError> {
+        // After a rebuild the scan continues behind the last key that it has visited.
+        let mut last = Vec::new();
+        self.read(|inner| {
+            let after = last.clone();
+            let from = if after.is_empty() {
+                from
+            } else {
+                Bound::Excluded(&after[..])
+            };
+            inner.scan(from, &mut |key, value| {
+                key.clone_into(&mut last);
+                visit(key, bare(value))
+            })
+        })
+    }
+
+    fn reclaim(&self) -> Result<(), StorageError> {
+        let mut state = self.lock();
+        self.end_round(&mut state)?;
+        self.inner()
+            .reclaim()
+            .or_else(|error| self.rebuild(&mut state, error))?;
+        let mut live = 0;
+        let counted = self.inner().scan(Bound::Unbounded, &mut |key, value| {
+            live += (key.len() + value.len()) as u64;
+            true
+        });
+        counted.or_else(|error| self.rebuild(&mut state, error))?;
+        // The old copy stays until the new one is complete, and running out of space in between is fatal.
+        let fits = self.files.space()?.free > 2 * live;
+        match fits && state.copy.bytes() > live + live / 4 + (1 << 20) {
+            true => self.rewrite_copy(&mut state),
+            false => Ok(()),
+        }
+    }
+
+    /// Only the copy is verified: sled serves from its cache, and a start rebuilds a damaged store from the copy.
+    fn scrub(&self, pace: &mut dyn FnMut() -> bool) -> Result<(), StorageError> {
+        let (number, len) = self.lock().copy.written();
+        if copy::is_sound(&*self.files, (number, len), pace) {
+            return Ok(());
+        }
+        let mut state = self.lock();
+        // A copy that was replaced meanwhile is missing, not damaged.
+        if state.copy.number == number {
+            self.end_round(&mut state)?;
+            self.rewrite_copy(&mut state)?;
+            self.upkeep
+                .iter()
+                .for_each(|upkeep| upkeep.damage.file_repaired(&copy::path(number)));
         }
         Ok(())
     }
 
-    fn scan(&self, from: Bound<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), StorageError> {
-        self.inner.scan(from, &mut |key, value| visit(key, bare(value)))
-    }
-
     fn disk_bytes(&self) -> u64 {
-        self.inner.disk_bytes() + self.lock().copy.bytes()
+        self.inner().disk_bytes() + self.lock().copy.bytes()
     }
 
     fn syncs(&self) -> u64 {
-        self.inner.syncs()
+        self.inner().syncs()
     }
 
     fn copies(&self) -> u64 {
-        self.inner.copies()
+        self.inner().copies()
     }
 }
 

@@ -189,6 +189,11 @@ impl Copy {
         self.file.sync()
     }
 
+    /// The copy's number, and the bytes that are written.
+    pub(crate) fn written(&self) -> (u64, u64) {
+        (self.number, self.len)
+    }
+
     /// Bytes of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.len + self.pending.len() as u64
@@ -214,6 +219,26 @@ impl Copy {
         self.len += block.len() as u64;
         Ok(())
     }
+}
+
+/// Whether the `number`-th copy has only sound blocks up to `len`. Calls `pace` between blocks, and returns true at once
+/// if that returns false.
+pub(crate) fn is_sound(files: &dyn Files, (number, len): (u64, u64), pace: &mut dyn FnMut() -> bool) -> bool {
+    let Ok(file) = files.open(&path(number)) else {
+        return false;
+    };
+    file.uncache(0, len);
+    let Some((salt, _)) = read_header::<HEADER_LEN>(&*file).and_then(|header| decode_header(&header)) else {
+        return false;
+    };
+    let mut at = HEADER_LEN as u64;
+    while at < len && pace() {
+        let Ok(Some((.., block_len))) = read_block(&*file, &salt, at, len) else {
+            return false;
+        };
+        at += block_len;
+    }
+    true
 }
 
 /// Reads the newest copy and hands its changes on in order, each round after all of it was read. Damage is an error.

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use super::super::config::StorageConfig;
 use super::super::files::{Files, RealFiles};
 use super::super::heads::Heads;
-use super::super::{SNAPSHOT_DIR, StorageError};
-use super::copied_heads::{self, Comparison, CopiedHeads};
+use super::super::{Damage, SNAPSHOT_DIR, StorageError};
+use super::copied_heads::{self, Comparison, CopiedHeads, Upkeep, is_sleds};
 use super::copy::{self, Contents};
 use super::panics;
 use super::quarantine::Quarantine;
@@ -52,7 +52,7 @@ pub(crate) fn open_heads(
     identity: Identity,
     files: &Arc<RealFiles>,
     reserve_file: &Arc<ReserveFile>,
-    config: &StorageConfig,
+    (config, damage): (&StorageConfig, Arc<Damage>),
 ) -> Result<Arc<dyn Heads>, StorageError> {
     panics::watch();
     let files: Arc<dyn Files> = Arc::<RealFiles>::clone(files);
@@ -75,7 +75,12 @@ pub(crate) fn open_heads(
             Judged::Damaged(why) => renew(dir, files, Arc::clone(reserve_file), config, &why)?,
         },
     };
-    Ok(Arc::new(heads))
+    let (dir, config) = (dir.to_owned(), config.clone());
+    let replace = Box::new(move || {
+        Quarantine::new(&dir).take(SNAPSHOT_DIR)?;
+        open_sled(&dir, &config)
+    });
+    Ok(Arc::new(heads.with_upkeep(Upkeep { replace, damage })))
 }
 
 /// [`open_heads`] for a store that is no sled and can't be made anew: any difference is an error.
@@ -145,11 +150,6 @@ fn judge(opened: Result<Arc<dyn Heads>, StorageError>, files: &dyn Files) -> Res
     }
 }
 
-/// Whether an error is sled's own, not the operating system's.
-fn is_sleds(error: &io::Error) -> bool {
-    error.raw_os_error().is_none() && error.kind() != io::ErrorKind::StorageFull
-}
-
 /// Names the store in an error.
 fn unopened(error: StorageError) -> StorageError {
     match error {
@@ -172,7 +172,7 @@ fn renew(
     let quarantine = Quarantine::new(dir);
     quarantine.take(SNAPSHOT_DIR)?;
     let inner = open_sled(dir, config)?;
-    let contents = copied_heads::restore(&*inner, &*files)?;
+    let contents = copied_heads::restore(&*inner, &*files, false)?;
     let (_, compared) = copied_heads::compare(&*inner, &*files)?;
     if !compared.store_is_whole() {
         return Err(StorageError::Corrupt(

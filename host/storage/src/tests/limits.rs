@@ -14,13 +14,13 @@ use crate::*;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A disk in memory.
-struct Disk {
-    files: FaultyFiles,
+pub(super) struct Disk {
+    pub(super) files: FaultyFiles,
     heads: Arc<ModelHeads>,
 }
 
 impl Disk {
-    fn new() -> Disk {
+    pub(super) fn new() -> Disk {
         Disk {
             files: FaultyFiles::new(Power::steady()),
             heads: ModelHeads::new(Power::steady()),
@@ -31,7 +31,7 @@ impl Disk {
         self.open_with(small_config())
     }
 
-    fn open_with(&self, config: StorageConfig) -> SledStorage {
+    pub(super) fn open_with(&self, config: StorageConfig) -> SledStorage {
         let (files, fatal) = (
             Arc::new(self.files.clone()),
             Arc::new(|reason: &str| panic!("{reason}")),
