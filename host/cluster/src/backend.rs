@@ -4,7 +4,7 @@
 
 use std::sync::atomic::Ordering;
 
-use granary_core::id::{GrainId, HostId};
+use granary_core::id::{Ballot, GrainId, HostId};
 use granary_core::message::Token;
 use granary_core::time::Time;
 use granary_protocol::cluster::{Cluster, Input, Output};
@@ -47,6 +47,11 @@ pub(crate) trait Backend: Send {
     fn accepted(&self, _grain: GrainId) -> Option<Accepted> {
         None
     }
+
+    /// Whether no commit from before the activation `by` can still take effect. A shared store has no minority.
+    fn is_sealed(&self, _grain: GrainId, _by: Ballot) -> bool {
+        true
+    }
 }
 
 /// Commits are durable when a quorum of hosts has them in its log.
@@ -68,7 +73,9 @@ impl Backend for Replicated {
     fn end_round(&mut self, _: Time, counts: &Counts) -> bool {
         let journal = &self.files.journal;
         counts.journal_bytes.store(journal.waiting(), Ordering::Relaxed);
-        let is_long = journal.is_long();
+        let is_damaged = counts.is_journal_damaged.load(Ordering::Relaxed)
+            && counts.is_journal_damaged.swap(false, Ordering::Relaxed);
+        let is_long = journal.is_long() || is_damaged;
         self.cluster.tidy(is_long, &mut self.files);
         self.cluster.has_work()
     }
@@ -96,6 +103,11 @@ impl Backend for Replicated {
             isolated: protocols.proposers().isolated(),
             ..TaskStatus::default()
         }
+    }
+
+    fn is_sealed(&self, grain: GrainId, by: Ballot) -> bool {
+        let proposer = self.cluster.protocols().proposers().proposer(grain);
+        proposer.is_some_and(|proposer| proposer.ballot() == by && proposer.is_sealed())
     }
 
     fn accepted(&self, grain: GrainId) -> Option<Accepted> {

@@ -1,6 +1,6 @@
 //! Commands to the cluster task and its answers: the types between this task and the rest of the host.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use granary_core::id::{Ballot, GrainId, GrainName, HostId, Seq};
 use granary_core::message::Token;
 use granary_protocol::cluster::{self as machine, Input};
 pub use granary_protocol::cluster::{ActivationEvent, Edited};
-use granary_protocol::configuration::config::Config;
+use granary_protocol::configuration::config::{Config, ConfigNumber};
 use granary_protocol::placement::LoadReport;
 use granary_protocol::replication::messages::{Accepted, CommitHash, GrainState};
 use granary_protocol::routing::{self, ForwardState, RouteRequest};
@@ -123,6 +123,11 @@ pub(super) enum ClusterCommand {
         grains: Vec<GrainId>,
         reply: oneshot::Sender<Vec<Option<Accepted>>>,
     },
+    IsSealed {
+        grain: GrainId,
+        by: Ballot,
+        reply: oneshot::Sender<bool>,
+    },
     Freeze(Hold),
     Store(StoreEvent),
     Stop,
@@ -171,6 +176,10 @@ pub(super) struct Counts {
     pub(super) activations: AtomicUsize,
     /// Slots in which some replica may lack committed states.
     pub(super) lagging: Mutex<SlotSet>,
+    /// Slots of this configuration whose new replicas are known to serve them.
+    pub(super) served: Mutex<(ConfigNumber, SlotSet)>,
+    /// Whether the journal's file is damaged, and must be written again from memory.
+    pub(super) is_journal_damaged: AtomicBool,
 }
 
 /// Status of the cluster task.

@@ -42,6 +42,8 @@ pub struct ClusterConfig {
     pub join_after: Duration,
     /// Whether grains migrate from and to this host to even out load.
     pub balances: bool,
+    /// Whether a host that is told to stop drains first if slots would lose their quorum without it.
+    pub drains_on_stop: bool,
     /// The newest form of messages that this host speaks. Only a test has a reason for an older one.
     pub wire: WireVersion,
 }
@@ -62,6 +64,7 @@ impl ClusterConfig {
             remove_after: Duration::from_secs(60),
             join_after: Duration::from_secs(3),
             balances: true,
+            drains_on_stop: false,
             wire: WireVersion::default(),
         }
     }

@@ -13,8 +13,11 @@ use super::error::disowned;
 use super::handle::Handle;
 use super::keys::Keys;
 use super::membership_thread::MembershipHandle;
+use super::replacement;
 use super::transport::RpcHandler;
-use super::transport::quic::{Events, HandlerFuture, Held, JoinFuture, Quic, RpcOutcome, Telling};
+use super::transport::quic::{
+    Admitting, Consenting, Events, HandlerFuture, Held, JoinFuture, Quic, RpcOutcome, Telling,
+};
 use super::wire::{Topic, WireVersion};
 
 /// Bytes of a call that the network's thread decodes itself. A longer one would hold up frames and probes.
@@ -75,8 +78,35 @@ impl Events for Dispatch {
         Box::pin(async move { answer.await.unwrap_or(RpcOutcome::Lost) })
     }
 
-    fn disowned(&self, by: HostId, why: &str) {
-        disowned(&format!("rejected by host {by}: {why}"));
+    fn disowned(&self, by: HostId, why: &str, is_outdated: bool) {
+        disowned(&format!("rejected by host {by}: {why}"), is_outdated);
+    }
+
+    fn admits(&self, host: HostId, incarnation: u32) -> Admitting {
+        let link = self.handle.link().cloned();
+        Box::pin(async move {
+            match link {
+                Some(link) => link.has_enrolled(host, incarnation).await,
+                None => true,
+            }
+        })
+    }
+
+    fn replaces(&self, host: HostId, is_at_home: bool) -> Consenting {
+        let keys = self.quic.upgrade().map(|quic| Keys {
+            quic,
+            cluster_task: self.handle.clone(),
+        });
+        let consent = self
+            .runtime
+            .spawn(async move { Some(replacement::consent(&keys?, host, is_at_home).await) });
+        Box::pin(async move {
+            consent
+                .await
+                .ok()
+                .flatten()
+                .unwrap_or(Err("the member is shutting down".to_owned()))
+        })
     }
 
     fn rewound(&self, host: HostId, life: Life, durable: Lsn) -> Telling {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
-use granary_storage::{Storage, StorageError, type_config};
+use granary_storage::{RESTORED, Storage, StorageError, type_config};
 
 use super::config::ClusterConfig;
 use super::error::MemberError;
@@ -72,6 +72,12 @@ async fn by_secret(
         (joined, Some(met))
     } else if config.size.is_none() {
         // The operator enlarges a standalone host, which keeps its data and admits the others.
+        (standalone, None)
+    } else if data.join(RESTORED).exists() {
+        let process = u64::from_le_bytes(random()?);
+        if let Some(rival) = Identity::find_rival(config, secret, (me, process)).await? {
+            return Err(MemberError::RestoredSecond(rival));
+        }
         (standalone, None)
     } else {
         return Err(MemberError::HasStateAndSize);

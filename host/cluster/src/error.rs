@@ -30,6 +30,12 @@ pub enum MemberError {
          so that the others join it"
     )]
     HasStateAndSize,
+    /// The host has restored data, but another host has formed a cluster or has restored data too.
+    #[error(
+        "this data directory was restored, but the host at {0} already has a cluster or restored data, and clusters \
+         cannot be merged: stop all hosts, keep one restored directory, and empty the others"
+    )]
+    RestoredSecond(std::net::SocketAddr),
     /// The host is to use a shared store, but its directory has state that the store lacks.
     #[error(
         "the data directory holds state in embedded storage, which --storage would ignore; use an empty --data \
@@ -59,7 +65,10 @@ pub enum MemberError {
 
 /// Ends this process, as another one is this host: nothing more may be acknowledged. An orderly stop would still write,
 /// promise and hand over.
-pub(super) fn disowned(why: &str) {
+pub(super) fn disowned(why: &str, is_outdated: bool) {
     tracing::error!(why, "the cluster no longer accepts this process as this host; exiting");
-    threads::exit_on_fault();
+    match is_outdated {
+        true => threads::exit_as_outdated(why),
+        false => threads::exit_on_fault(),
+    }
 }

@@ -3,6 +3,8 @@
 mod durability;
 mod freeze;
 mod health;
+mod seal;
+mod slots;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -164,6 +166,14 @@ fn recover(start: &Start<'_>, handle: &Handle, now: Time) -> Result<(Box<dyn Bac
     let mut files = Files { storage, journal };
     let cluster = recovery.finish(now, founds.is_some(), &mut files);
     let cluster = cluster.map_err(|missing| StorageError::Corrupt(missing.to_string()))?;
+    let commands = handle.commands.clone();
+    files.storage.damage().listen(move |grain, is_damaged| {
+        // The cluster task may have closed.
+        let _ = commands.send(ClusterCommand::Tell(Input::Damaged {
+            grain: grain.id(),
+            is_damaged,
+        }));
+    });
     Ok((Box::new(Replicated { cluster, files }), founds))
 }
 

@@ -5,12 +5,13 @@
 mod forming;
 mod parting;
 mod sharing;
+mod status;
+mod upkeep;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -18,19 +19,15 @@ use std::time::{Duration, Instant};
 use granary_base::clock::Clock;
 use granary_base::threads;
 use granary_core::id::HostId;
-use granary_protocol::configuration::config::{ClusterId, Config, Member, SlotReplicas};
-use granary_protocol::configuration::event::Share;
-use granary_protocol::format_level::FormatLevel;
-use granary_protocol::membership::{self, MemberStatus};
+use granary_protocol::configuration::config::{ClusterId, Config, Member};
+use granary_protocol::membership;
 use granary_protocol::placement::LoadReport;
-use granary_protocol::readiness::slots_without_quorum;
-use granary_protocol::slot::{SLOTS, Slot, SlotSet};
 use granary_storage::{Storage, StorageError};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+pub use self::status::{ClusterView, HostView, MemberCounts};
 use super::addresses;
-use super::commands::TaskStatus;
 use super::config::ClusterConfig;
 use super::dispatch::Dispatch;
 use super::entry::{Entered, enter, random, was_cluster_member};
@@ -43,7 +40,7 @@ use super::rpc::Router;
 use super::shared::{self, heartbeat::Heart};
 use super::startup::Startup;
 use super::transport::RpcHandler;
-use super::transport::quic::{Authority, Origin, Quic, QuicSettings, TrafficBytes};
+use super::transport::quic::{Authority, Origin, Quic, QuicSettings};
 
 /// How long a starting host waits to be in a configuration before it takes calls all the same.
 const READY_PATIENCE: Duration = Duration::from_secs(15);
@@ -76,6 +73,9 @@ pub struct ClusterMember {
     /// The expected size, if this host has just entered by the cluster secret.
     forming: Option<u32>,
     startup: Startup,
+    folder: PathBuf,
+    /// Whether this process has told the others that the host leaves for good.
+    has_left: AtomicBool,
     /// Parts for taking part in the cluster; `None` once it does.
     rest: Mutex<Option<Rest>>,
     /// The membership thread, once the host takes part.
@@ -95,91 +95,11 @@ struct Rest {
     inbox: Inbox,
 }
 
-/// Counters of a host's part in its cluster.
-#[derive(Clone, Copy, Debug)]
-pub struct MemberCounts {
-    pub sent: u64,
-    pub received: u64,
-    pub refused: u64,
-    pub half_open: u64,
-    pub held_bytes: u64,
-    pub waiting_bytes: u64,
-    pub dropped_frames: u64,
-    pub relay: membership::RelayCounts,
-    pub journal_bytes: u64,
-    pub busy: u64,
-    pub others: u64,
-    pub configuration: u64,
-    pub degraded: u64,
-    pub without_quorum: u64,
-}
-
-/// One host of the cluster, as this host sees it.
-#[derive(Clone, Debug)]
-pub struct HostView {
-    /// The host's id.
-    pub host: HostId,
-    /// The address at which others reach the host.
-    pub address: Option<SocketAddr>,
-    /// Whether the host answers; this host itself does.
-    pub status: MemberStatus,
-    /// Whether the host is in the configuration.
-    pub is_member: bool,
-    /// The host's share relative to the others', and the zone that it may fail with, by the configuration.
-    pub share: Option<Share>,
-    /// Slots of which the host has a copy.
-    pub slots: usize,
-    /// The host's last load report.
-    pub load_report: Option<LoadReport>,
-}
-
-/// The cluster, as this host sees it.
-#[derive(Clone, Debug)]
-pub struct ClusterView {
-    /// The cluster's id.
-    pub cluster: ClusterId,
-    /// The number of the configuration in force; 0 before the first.
-    pub configuration: u64,
-    /// The cluster's format level.
-    pub format_level: FormatLevel,
-    /// All known hosts, by id.
-    pub hosts: Vec<HostView>,
-    /// Slots that this host serves.
-    pub serving: usize,
-    /// Slots that this host is taking over.
-    pub installing: usize,
-    /// Slots of the whole cluster that lack a copy: a host that should have one seems to be gone, may not have it
-    /// yet, or may have missed commits.
-    pub degraded: usize,
-    /// Slots of the whole cluster for which this host sees no quorum of replicas.
-    pub without_quorum: usize,
-    /// Grains of which this host has a copy.
-    pub copies: usize,
-    /// Activations on this host.
-    pub activations: usize,
-    /// Activations on this host without a quorum.
-    pub isolated: usize,
-    /// Routing's counters of requests.
-    pub requests: granary_protocol::routing::Counts,
-    /// Grains whose host routing remembers.
-    pub remembered: usize,
-    /// Links between live hosts that do not work directly.
-    pub broken_links: Vec<membership::BrokenLink>,
-    /// Connections that were refused.
-    pub refused: u64,
-}
-
 impl ClusterMember {
     /// Gets the identity for a cluster (the one that a token names, the host's own, or a new one) and the network's
     /// address. The host takes part in nothing yet.
     pub async fn open(settings: MemberSettings, handle: Handle, inbox: Inbox) -> Result<ClusterMember, MemberError> {
-        let MemberSettings {
-            data,
-            config,
-            storage,
-            memory,
-            ..
-        } = &settings;
+        let (data, config, storage) = (&settings.data, &settings.config, &settings.storage);
         let (folder, me) = (data.join(FOLDER), storage.host());
         let in_folder = |error| MemberError::File(folder.clone(), error);
         std::fs::create_dir_all(&folder).map_err(in_folder)?;
@@ -214,10 +134,13 @@ impl ClusterMember {
             durable: Box::new(move || log.durable()),
             identity,
             authority,
-            folder,
-            memory: *memory,
+            folder: folder.clone(),
+            memory: settings.memory,
             wire: config.wire,
         })?;
+        if handle.link().is_none() {
+            quic.recall_lives();
+        }
         if let Some(secret) = &config.secret {
             quic.accept_secret(secret.clone());
         }
@@ -234,6 +157,8 @@ impl ClusterMember {
             is_unknown,
             forming,
             startup,
+            folder,
+            has_left: AtomicBool::new(false),
             rest: Mutex::new(Some(Rest { settings, inbox })),
             members: Arc::default(),
             heart: OnceLock::new(),
@@ -308,6 +233,7 @@ impl ClusterMember {
         .map_err(|error| MemberError::System("cannot start the membership thread", error))?;
         self.start_heartbeat(&config, storage.incarnation(), self.members.get_or_init(|| members));
         self.spawn("keys", self.keys().keep_up(self.me));
+        self.spawn("lives", self.keep_lives());
         self.spawn("format-level", self.format.clone().run());
         *self.running.lock().expect("no panic under this lock") = Some((cluster_task, prober));
         Ok(())
@@ -385,10 +311,17 @@ impl ClusterMember {
 
     /// Asks the other hosts to go on without this one.
     pub fn leave(&self) {
+        self.has_left.store(true, Ordering::Release);
+        self.handle.leave();
         if let Some(members) = self.members.get() {
             members.leave();
         }
         self.resign();
+    }
+
+    /// Whether [`ClusterMember::leave`] was called. Only a restart undoes that.
+    pub fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Acquire)
     }
 
     /// Returns whether another host seems to be there.
@@ -409,120 +342,6 @@ impl ClusterMember {
         self.me
     }
 
-    /// Returns the counters that `/metrics` shows.
-    pub fn counts(&self) -> MemberCounts {
-        let TrafficBytes { sent, received } = self.quic.bytes();
-        let (held_bytes, waiting_bytes, dropped) = self.quic.memory();
-        let cluster_task = self.handle.counts();
-        let (members, config) = (self.seen(), self.config());
-        MemberCounts {
-            sent,
-            received,
-            refused: self.quic.refusals(),
-            half_open: self.quic.half_open() as u64,
-            held_bytes,
-            waiting_bytes,
-            relay: self.quic.relay_counts(),
-            dropped_frames: dropped + cluster_task.dropped.load(Ordering::Relaxed),
-            journal_bytes: cluster_task.journal_bytes.load(Ordering::Relaxed),
-            busy: cluster_task.busy.load(Ordering::Relaxed),
-            others: members.members().filter(|member| member.status.is_active()).count() as u64,
-            configuration: config.as_ref().map_or(0, |config| config.n.0),
-            degraded: config.as_ref().map_or(0, |config| self.degraded(config, &members)) as u64,
-            without_quorum: config.map_or(0, |config| self.without_quorum(&config, &members)) as u64,
-        }
-    }
-
-    fn without_quorum(&self, config: &Config, seen: &membership::MembershipView) -> usize {
-        slots_without_quorum(config, |host| host == self.me || seen.is_active(host))
-    }
-
-    /// Counts the slots that lack a copy, as far as this host knows.
-    fn degraded(&self, config: &Config, seen: &membership::MembershipView) -> usize {
-        let lagging = self
-            .handle
-            .counts()
-            .lagging
-            .lock()
-            .expect("no panic under this lock")
-            .clone();
-        degraded(config, &lagging, |host| host == self.me || seen.is_active(host))
-    }
-
-    /// Returns the cluster as this host sees it, unless the cluster task is silent.
-    pub async fn view(&self) -> Option<ClusterView> {
-        if self.members.get().is_none() {
-            return Some(self.describe_alone());
-        }
-        let cluster_task = self.handle.view(VIEW_PATIENCE).await?;
-        Some(self.describe(&cluster_task, &self.seen()))
-    }
-
-    /// Describes a cluster that nobody has joined: this host has all slots.
-    fn describe_alone(&self) -> ClusterView {
-        let mut view = self.describe(&TaskStatus::default(), &membership::MembershipView::default());
-        view.serving = usize::from(SLOTS);
-        for host in &mut view.hosts {
-            (host.is_member, host.slots) = (true, usize::from(SLOTS));
-        }
-        view
-    }
-
-    fn describe(&self, cluster_task: &TaskStatus, seen: &membership::MembershipView) -> ClusterView {
-        let config = cluster_task.config.as_deref();
-        let mut hosts: Vec<HostId> = seen.members().map(|member| member.host).collect();
-        hosts.extend(
-            config
-                .iter()
-                .flat_map(|config| config.members.iter().map(|member| member.host)),
-        );
-        hosts.push(self.me);
-        hosts.sort_unstable();
-        hosts.dedup();
-        let host_view = |host: HostId| {
-            let member = seen.member(host);
-            let is_me = host == self.me;
-            HostView {
-                host,
-                address: if is_me {
-                    Some(self.address())
-                } else {
-                    member.map(|member| member.address)
-                },
-                status: match member {
-                    _ if is_me => MemberStatus::Alive,
-                    Some(member) => member.status,
-                    None => MemberStatus::Down,
-                },
-                is_member: config.is_some_and(|config| config.member(host).is_some()),
-                share: config.and_then(|config| config.member(host)).map(Share::of),
-                slots: config.map_or(0, |config| slots_of(config, host)),
-                load_report: cluster_task
-                    .load_reports
-                    .iter()
-                    .find(|(of, _)| *of == host)
-                    .map(|(_, load_report)| *load_report),
-            }
-        };
-        ClusterView {
-            cluster: self.cluster,
-            configuration: config.map_or(0, |config| config.n.0),
-            format_level: self.handle.format_level(),
-            hosts: hosts.into_iter().map(host_view).collect(),
-            serving: cluster_task.serving,
-            installing: cluster_task.installing,
-            degraded: config.map_or(0, |config| self.degraded(config, seen)),
-            without_quorum: config.map_or(0, |config| self.without_quorum(config, seen)),
-            copies: cluster_task.registers,
-            activations: cluster_task.activations,
-            isolated: cluster_task.isolated,
-            requests: cluster_task.counts,
-            remembered: cluster_task.cached,
-            broken_links: self.quic.broken_links(),
-            refused: self.quic.refusals(),
-        }
-    }
-
     /// Closes the network and ends the threads, after everything that writes. `is_answered`: all questions that this
     /// host took on have answers.
     pub fn stop(&self, is_answered: bool) {
@@ -540,30 +359,8 @@ impl ClusterMember {
             self.quic.runtime().block_on(heart.stop());
         }
         self.quic.close(is_answered);
+        self.keep_last_lives();
     }
-}
-
-fn slots_of(config: &Config, host: HostId) -> usize {
-    let has = |slot: &&SlotReplicas| slot.replicas.position(host).is_some();
-    config.slots.iter().filter(has).count()
-}
-
-/// Counts the slots that lack a copy.
-fn degraded(config: &Config, lagging: &SlotSet, is_there: impl Fn(HostId) -> bool) -> usize {
-    let there: BTreeSet<HostId> = config
-        .members
-        .iter()
-        .map(|member| member.host)
-        .filter(|host| is_there(*host))
-        .collect();
-    let lacks = |slot: &SlotReplicas| {
-        // A new cluster's slots have no earlier copies to take over.
-        let is_arriving = !slot.sources.is_empty() && !slot.is_settled();
-        is_arriving || !slot.replicas.hosts().iter().all(|host| there.contains(host))
-    };
-    Slot::all()
-        .filter(|slot| lagging.contains(*slot) || lacks(config.slot(*slot)))
-        .count()
 }
 
 impl fmt::Debug for ClusterMember {

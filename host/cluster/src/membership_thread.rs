@@ -263,10 +263,13 @@ impl MembershipThread {
                 Output::Renewed { renewal } => {
                     tracing::warn!(renewal, "other hosts had declared this host dead");
                 }
-                Output::Superseded { by } => disowned(&format!(
-                    "a later incarnation ({by}) of this host exists, so its data directory was copied; use the newest \
+                Output::Superseded { by } => disowned(
+                    &format!(
+                        "a later incarnation ({by}) of this host exists, so its data directory was copied; use the newest \
                      directory, or wipe this one and rejoin with --join"
-                )),
+                    ),
+                    true,
+                ),
                 Output::Refused { from, reason } => tracing::warn!(%from, %reason, "dropped a datagram"),
                 Output::Gone => {
                     tracing::info!("notified the other hosts that this host is leaving");

@@ -4,6 +4,7 @@
 //! the rest of the host whether the store is working.
 
 pub(crate) mod backend;
+mod enrolment;
 pub(crate) mod entry;
 pub(crate) mod heartbeat;
 pub(crate) mod link;

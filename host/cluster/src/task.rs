@@ -252,6 +252,7 @@ impl ClusterTask {
                 let accepted = |grain| self.backend.accepted(grain);
                 let _ = reply.send(grains.into_iter().map(accepted).collect());
             }
+            ClusterCommand::IsSealed { grain, by, reply } => _ = reply.send(self.backend.is_sealed(grain, by)),
             asked => self.take_ask(now, asked),
         }
     }
@@ -317,6 +318,7 @@ impl ClusterTask {
             | ClusterCommand::Tell(_)
             | ClusterCommand::Loaded { .. }
             | ClusterCommand::Accepted { .. }
+            | ClusterCommand::IsSealed { .. }
             | ClusterCommand::Freeze(_)
             | ClusterCommand::Store(_)
             | ClusterCommand::Stop => {}
@@ -358,6 +360,7 @@ impl ClusterTask {
         match output {
             Output::Send { to, message } => self.mail.entry(to).or_default().push(message),
             Output::Load { name } => self.reader.read(name),
+            Output::Repair { name, state } => self.storage.repair(&name, state),
             Output::Opened { token, opened } => return self.opened(token, opened),
             Output::Event { token, event } => self.tell(token, event),
             Output::Confirmed { token, is_confirmed } => {
@@ -385,6 +388,7 @@ impl ClusterTask {
                 *self.config.lock().expect("no panic under this lock") = Some(config);
             }
             Output::Lagging(slots) => *self.counts.lagging.lock().expect("no panic under this lock") = slots,
+            Output::Served(n, slots) => *self.counts.served.lock().expect("no panic under this lock") = (n, slots),
             Output::Unsound { from } => {
                 tracing::error!(%from, "rejected a commit from a peer: it does not match its metadata");
             }

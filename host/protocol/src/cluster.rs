@@ -12,6 +12,7 @@
 //! - [`garbage`] says when to look for leftovers of grains that are gone.
 //! - [`persistence`] says which record goes into which file, and what may be durable before what; [`recovery`] reads
 //!   both at a start.
+//! - `repairs` fetches states in the place of damaged ones.
 //! - [`soundness`] checks what peers send before a replica sees it.
 //!
 //! **Not here:** membership (it probes on a thread of its own), turns, threads, sockets and files.
@@ -22,6 +23,7 @@ pub mod garbage;
 pub mod persistence;
 pub mod protocols;
 pub mod recovery;
+mod repairs;
 pub mod soundness;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -36,7 +38,8 @@ use self::garbage::Rounds;
 use self::persistence::{Files, Persistence};
 pub use self::protocols::Settings;
 use self::protocols::{Output as Said, Protocols};
-use crate::replication::messages::{CommitHash, GrainState};
+use self::repairs::Repairs;
+use crate::replication::messages::{CommitHash, GrainState, Handover, Message};
 use crate::replication::proposer;
 use crate::routing::ForwardState;
 use crate::slot::Slot;
@@ -49,6 +52,7 @@ pub struct Cluster {
     activations: Activations,
     persistence: Persistence,
     garbage: Rounds,
+    repairs: Repairs,
     /// Grains whose whole state a proposer wants, for a replica that is far behind.
     images: BTreeSet<GrainId>,
     /// Inputs that the protocols still have to take in.
@@ -62,6 +66,7 @@ impl Cluster {
             activations: Activations::default(),
             persistence,
             garbage: Rounds::default(),
+            repairs: Repairs::default(),
             images: BTreeSet::new(),
             inputs: VecDeque::new(),
         }
@@ -87,6 +92,12 @@ impl Cluster {
                 self.inputs.extend(marks.into_iter().map(protocols::Input::Persisted));
             }
             Input::Loaded { grain, state } => self.loaded(grain, state),
+            Input::Damaged { grain, is_damaged } => {
+                let (slot, is_damaged) = (Slot::of(grain), self.repairs.set(grain, is_damaged));
+                self.inputs.push_back(protocols::Input::Damaged { slot, is_damaged });
+            }
+            Input::Leave => self.inputs.push_back(protocols::Input::Leave),
+            Input::Evict { host, is_lost } => self.inputs.push_back(protocols::Input::Evict { host, is_lost }),
             Input::Seen(change) => self.inputs.push_back(protocols::Input::Seen(change)),
             Input::Load(load_report) => self.inputs.push_back(protocols::Input::Load(load_report)),
             Input::Open { token, name } => self.open(now, token, name.id(), files, out),
@@ -94,6 +105,7 @@ impl Cluster {
             Input::Read { token, grain, by, sees } => {
                 self.activations(out, |lives, to| lives.read(token, grain, (by, sees), to));
             }
+            Input::Seal(grain) => self.activations(out, |lives, to| lives.seal(grain, to)),
             Input::Close { grain, to } => self.activations(out, |lives, effects| lives.close(grain, to, effects)),
             Input::Edit { token, table } => {
                 let had = self.persistence.table(table).map(|state| state.hash);
@@ -109,6 +121,13 @@ impl Cluster {
             }
         }
         self.run(now, files, out);
+        if let Some(config) = self.protocols.config() {
+            let requests = self.repairs.requests(now, self.protocols.me(), config).into_iter();
+            out.extend(requests.map(|(to, message)| Output::Send {
+                to,
+                message: PeerMessage::Replication(message),
+            }));
+        }
     }
 
     /// Returns where a new request goes if routing's cache alone decides that; otherwise give [`Input::Route`].
@@ -122,6 +141,7 @@ impl Cluster {
             .deadline()
             .into_iter()
             .chain(self.garbage.deadline())
+            .chain(self.repairs.deadline())
             .min()
     }
 
@@ -142,7 +162,10 @@ impl Cluster {
     /// Whether this host's storage has `grain` with `last` as its newest commit, counting all that was written so far.
     /// Always true for zeros, which name no commit.
     pub fn has(&self, grain: GrainId, last: CommitHash) -> bool {
-        let stored = self.persistence.stored(grain);
+        let stored = self
+            .persistence
+            .stored(grain)
+            .filter(|_| !self.repairs.is_damaged(grain));
         stored.is_some_and(|stored| stored.hash == last) || last == [0; 16]
     }
 
@@ -157,6 +180,15 @@ impl Cluster {
     }
 
     fn received(&mut self, from: HostId, message: Checked, out: &mut Vec<Output>) {
+        if let Some(PeerMessage::Replication(Message::Handover(Handover::Pulled { grain, body, .. }))) = &message.0
+            && self.repairs.is_damaged(*grain)
+            && let Some(name) = self.persistence.name_of(*grain)
+        {
+            out.push(Output::Repair {
+                name: name.clone(),
+                state: body.clone(),
+            });
+        }
         match message.0 {
             Some(message) => self.inputs.push_back(protocols::Input::Received { from, message }),
             None => out.push(Output::Unsound { from }),
@@ -202,6 +234,7 @@ impl Cluster {
                 self.activations(out, |lives, to| lives.end_tombstones(&grains, to));
             }
             Said::Lagging(slots) => out.push(Output::Lagging(slots)),
+            Said::Served(n, slots) => out.push(Output::Served(n, slots)),
             Said::Configured(config) => out.push(Output::Configured(config)),
             Said::Outdated { grain, .. } => self.activations(out, |lives, to| lives.drop_it(grain, to)),
             Said::Forked { n, host, is_odd } => out.push(Output::Forked { n, host, is_odd }),
@@ -213,7 +246,10 @@ impl Cluster {
         // The end of the earlier activation has to take effect first.
         self.run(now, files, out);
         let stored = self.persistence.stored(grain).filter(|stored| !stored.deleted);
-        let had = stored.map(|stored| stored.hash);
+        // An activation on a damaged replica gets its state from another one.
+        let had = stored
+            .filter(|_| !self.repairs.is_damaged(grain))
+            .map(|stored| stored.hash);
         let is_busy = self.protocols.proposers().proposer(grain).is_some();
         self.activations(out, |lives, to| lives.open(token, grain, had, is_busy, to));
     }

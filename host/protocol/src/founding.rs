@@ -71,6 +71,17 @@ pub enum Answer {
     },
 }
 
+impl Answer {
+    /// Whether this response keeps the restored host `me` from serving its data: another cluster exists, or another
+    /// restored host goes first. Like `me`, that one waits without an expected size.
+    pub fn rules_out_restored(&self, me: HostId) -> bool {
+        match self {
+            Answer::Member { .. } => true,
+            Answer::Waiting(report) => report.size.is_none() && report.host < me,
+        }
+    }
+}
+
 /// The result of asking every known address once. A survey starts only after the previous one's outputs are executed.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {

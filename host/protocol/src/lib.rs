@@ -17,7 +17,9 @@
 
 pub mod archive;
 pub mod assignment;
+pub mod availability;
 pub mod balance;
+pub mod clocks;
 pub mod cluster;
 pub mod configuration;
 pub mod directory;

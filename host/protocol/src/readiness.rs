@@ -48,7 +48,7 @@ pub fn check(me: HostId, config: Option<&Config>, peers: &BTreeSet<HostId>) -> R
 }
 
 /// Counts the slots whose grains cannot be served, because too few of their replicas are reachable.
-pub fn slots_without_quorum(config: &Config, is_reachable: impl Fn(HostId) -> bool) -> usize {
+fn slots_without_quorum(config: &Config, is_reachable: impl Fn(HostId) -> bool) -> usize {
     // Probes are frequent and unauthenticated, so a healthy cluster answers them without looking at the slots.
     if config.members.iter().all(|member| is_reachable(member.host)) {
         return 0;

@@ -42,7 +42,7 @@ impl Handle {
     /// Whether there is room for a commit of the grain. `local` is this host's own storage.
     pub fn admit_commit(&self, local: &dyn Storage, now: Time, grain: GrainId) -> Result<(), StorageError> {
         match self.link() {
-            Some(link) if link.is_backlogged() => Err(StorageError::Backlogged),
+            Some(link) if link.is_backlogged() || link.store().is_behind(grain) => Err(StorageError::Backlogged),
             Some(_) => Ok(()),
             None => match local.admit() {
                 // One low disk does not stop a write that the other replicas can commit.

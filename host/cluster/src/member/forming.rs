@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use granary_protocol::configuration::config::Config;
 use granary_protocol::slot::SlotSet;
 
-use super::{ClusterMember, READY_PATIENCE, degraded};
+use super::status::degraded;
+use super::{ClusterMember, READY_PATIENCE};
 
 const POLL: Duration = Duration::from_millis(20);
 

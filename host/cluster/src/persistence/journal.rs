@@ -182,6 +182,26 @@ pub(crate) fn check_format(dir: &Path) -> Result<(), StorageError> {
     }
 }
 
+/// Whether the journal in `dir`, which is in use, would fail a start or lose its end there. May take a second.
+pub(crate) fn is_damaged(dir: &Path) -> bool {
+    let path = dir.join(NAME);
+    let sound_end = || {
+        let bytes = std::fs::read(&path).ok()?;
+        match replay(&path, &bytes, &mut |_| Ok(())) {
+            Ok(Found::Sound(end)) => Some((end, bytes.len())),
+            _ => None,
+        }
+    };
+    match sound_end() {
+        // A group that is being written is complete a moment later.
+        Some((end, len)) if end < len => {
+            std::thread::sleep(SLOW);
+            sound_end().is_none_or(|(later, len)| later == end && later < len)
+        }
+        found => found.is_none(),
+    }
+}
+
 /// Decodes a record of the journal in `dir`. Its checksum has matched, so an unknown record is newer, not damaged.
 pub(crate) fn decode(dir: &Path, record: &[u8]) -> Result<ClusterRecord, StorageError> {
     wire::decode(record).ok_or_else(|| {

@@ -51,6 +51,10 @@ impl Heart {
                 expires: may_expire.then_some(EXPIRY),
                 version: known.version,
             };
+            // If a failover loses that change before a heartbeat has shown it, the tables would look unchanged.
+            if self.link.has_edited.swap(false, Ordering::Relaxed) {
+                known.tables = u64::MAX;
+            }
             match self.link.store().heartbeat(heartbeat).await {
                 Ok(roster) => {
                     if was_away {
@@ -62,6 +66,7 @@ impl Heart {
                         self.handle.store_event(StoreEvent::Displaced);
                     }
                     self.link.renew(asked);
+                    self.link.enrolments.note(&roster);
                     self.take(&roster, &known).await;
                     (known, answered) = (roster, Some(asked));
                 }

@@ -1,16 +1,18 @@
 //! Whether this host can use its shared store, readable without a round trip to the cluster task.
 
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_base::clock::Clock;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::GrainId;
+use granary_core::id::{GrainId, HostId};
 use granary_core::time::Time;
 use granary_storage::{SharedStore, StorageError};
 use tokio::sync::{Notify, watch};
 
+use super::enrolment::Enrolments;
 use super::proposals::Proposals;
 use crate::commands::{Edit, Edited};
 
@@ -19,6 +21,17 @@ use crate::commands::{Edit, Edited};
 pub(crate) const LEASE: Duration = Duration::from_secs(3);
 /// A failure that lasts is logged again after this time.
 const REMINDER_NANOS: u64 = 10_000_000_000;
+
+/// How many earlier versions of a table are recognized after a failover.
+const VERSIONS_KEPT: usize = 256;
+
+#[derive(Clone, Default)]
+struct KnownTable {
+    version: u64,
+    bytes: Arc<[u8]>,
+    /// The hashes of this version and of those before it.
+    seen: VecDeque<blake3::Hash>,
+}
 
 /// This host's connection to the shared store of its cluster.
 pub struct Link {
@@ -31,8 +44,14 @@ pub struct Link {
     pending_bytes: AtomicU64,
     /// The last error, its time, and when one was last logged.
     failure: Mutex<Option<(String, Time, Time)>>,
+    /// The newest version of each table that the store has confirmed.
+    newest: Mutex<HashMap<GrainId, KnownTable>>,
+    has_lost: AtomicBool,
+    /// Whether this host has changed a table since its last heartbeat.
+    pub(crate) has_edited: AtomicBool,
     pub(crate) is_member: AtomicBool,
     pub(crate) proposals: Proposals,
+    pub(crate) enrolments: Enrolments,
     /// Asks for a heartbeat now.
     pub(crate) hurry: Notify,
     pub(crate) tables: watch::Sender<u64>,
@@ -49,8 +68,12 @@ impl Link {
             is_stalled: AtomicBool::new(false),
             pending_bytes: AtomicU64::new(0),
             failure: Mutex::default(),
+            newest: Mutex::default(),
+            has_lost: AtomicBool::new(false),
+            has_edited: AtomicBool::new(false),
             is_member: AtomicBool::new(true),
             proposals: Proposals::default(),
+            enrolments: Enrolments::default(),
             hurry: Notify::new(),
             tables: watch::Sender::default(),
         }
@@ -96,6 +119,11 @@ impl Link {
         self.tables.subscribe()
     }
 
+    /// Whether this start of a host uses the same database, rather than a copy of it.
+    pub(crate) async fn has_enrolled(&self, host: HostId, incarnation: u32) -> bool {
+        self.enrolments.has(host, incarnation, || self.hurry.notify_one()).await
+    }
+
     pub(crate) fn now(&self) -> Time {
         self.clock.time()
     }
@@ -125,15 +153,69 @@ impl Link {
         *failure = Some((error.to_string(), now, logged.unwrap_or(now)));
     }
 
+    /// Whether a failover has lost changes of a table since the last call. The modules of lost deploys are missing too.
+    pub fn take_loss(&self) -> bool {
+        self.has_lost.swap(false, Ordering::Relaxed)
+    }
+
+    /// Reads a table, after writing back what an asynchronous failover has lost of it. Hosts never go back to an older
+    /// version, so their grains would otherwise use revisions that the store does not know.
+    async fn read_table(&self, table: GrainId) -> Result<(u64, Option<Vec<u8>>), StorageError> {
+        let known = self
+            .newest
+            .lock()
+            .expect("no panic under this lock")
+            .get(&table)
+            .cloned();
+        loop {
+            let (version, bytes) = self.store.table(table).await?;
+            let is_behind = |known: &&KnownTable| {
+                version < known.version || (version == known.version && bytes.as_deref() != Some(&known.bytes))
+            };
+            let Some(known) = known.as_ref().filter(is_behind) else {
+                bytes.iter().for_each(|bytes| self.remember(table, version, bytes));
+                return Ok((version, bytes));
+            };
+            let next = bytes.filter(|bytes| !known.seen.contains(&blake3::hash(bytes)));
+            if next.is_some() {
+                // That change was acknowledged too. A higher version makes all hosts follow it.
+                tracing::error!(
+                    "a failover has lost deploys or configuration changes, and others were made since: repeat the lost ones"
+                );
+            }
+            let next = next.unwrap_or_else(|| known.bytes.to_vec());
+            if !self.has_lost.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    "the database has lost deploys or configuration changes in a failover; storing them again"
+                );
+            }
+            self.store.replace_table(table, version, next).await?;
+        }
+    }
+
+    fn remember(&self, table: GrainId, version: u64, bytes: &[u8]) {
+        let mut newest = self.newest.lock().expect("no panic under this lock");
+        let known = newest.entry(table).or_default();
+        if known.version < version {
+            (known.version, known.bytes) = (version, bytes.into());
+            known.seen.truncate(VERSIONS_KEPT);
+            known.seen.push_front(blake3::hash(bytes));
+        }
+    }
+
     /// Changes a table by compare-and-swap.
     pub(crate) async fn edit(&self, table: GrainId, edit: Edit) -> Edited {
         let edited = async {
-            let (version, bytes) = self.store.table(table).await?;
+            let (version, bytes) = self.read_table(table).await?;
             let Some(next) = edit(bytes.as_deref()) else {
                 return Ok(Edited::Done(version, bytes));
             };
             Ok(match self.store.replace_table(table, version, next.clone()).await? {
-                true => Edited::Done(version + 1, Some(next)),
+                true => {
+                    self.remember(table, version + 1, &next);
+                    self.has_edited.store(true, Ordering::Relaxed);
+                    Edited::Done(version + 1, Some(next))
+                }
                 false => Edited::Again,
             })
         };

@@ -186,6 +186,12 @@ impl Activations {
         }
     }
 
+    pub(super) fn seal(&self, grain: GrainId, to: &mut Effects<'_>) {
+        if self.is_active(grain) {
+            to.proposer(grain, proposer::Input::Seal);
+        }
+    }
+
     pub(super) fn close(&mut self, grain: GrainId, migration_target: Option<HostId>, to: &mut Effects<'_>) {
         if self.lives.contains_key(&grain) {
             to.proposer(grain, proposer::Input::Release { to: migration_target });

@@ -12,6 +12,7 @@ use crate::configuration::event::Share;
 use crate::directory::DirectoryMessage;
 use crate::membership::MemberChange;
 use crate::placement::LoadReport;
+use crate::replication::body::Body;
 use crate::replication::messages::{Accepted, GrainState, Message, Proposal};
 use crate::replication::{anti_entropy, record};
 use crate::routing;
@@ -80,6 +81,24 @@ pub enum Input {
         /// The state after all commits that the log was given before the request, or after later ones; `None` when it
         /// can't be read.
         state: Option<GrainState>,
+    },
+    /// A grain's stored state has turned out to be damaged, or can be read again.
+    Damaged {
+        /// The grain.
+        grain: GrainId,
+        /// Whether it is damaged now.
+        is_damaged: bool,
+    },
+    /// Has the activation of this grain [sealed](crate::replication::proposer::Proposer::is_sealed).
+    Seal(GrainId),
+    /// This host leaves for good. Membership tells only the others, and this one may be the only voter.
+    Leave,
+    /// An operator removes a host that is down.
+    Evict {
+        /// The host.
+        host: HostId,
+        /// Whether its disk is given up even though slots need it.
+        is_lost: bool,
     },
     /// Membership sees a member change.
     Seen(MemberChange),
@@ -154,6 +173,13 @@ pub enum Output {
         /// The grain to read.
         name: GrainName,
     },
+    /// Offer storage this state of a damaged grain; answer with [`Input::Damaged`] if it was taken.
+    Repair {
+        /// The grain.
+        name: GrainName,
+        /// Another replica's state.
+        state: Body,
+    },
     /// Answers [`Input::Open`], once.
     Opened {
         /// As in [`Input::Open`].
@@ -196,6 +222,9 @@ pub enum Output {
     Route(routing::Output),
     /// This configuration is in force, durably.
     Configured(Arc<Config>),
+    /// These slots of this configuration are known to be served by a quorum of their replicas, although the
+    /// configuration does not say so yet.
+    Served(ConfigNumber, SlotSet),
     /// These are now the slots in which some replica may lack committed states.
     Lagging(SlotSet),
     /// A peer has sent a state or commit that doesn't match its description; the message is dropped.

@@ -21,13 +21,14 @@
 //! ([`activations`](super::activations)), what goes into which file ([`persistence`](super::persistence)).
 
 mod event;
+mod eviction;
 mod replicas;
 mod shares;
 #[cfg(test)]
 mod tests;
 mod write_tickets;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainId, HostId};
@@ -38,7 +39,7 @@ use self::shares::Shares;
 use self::write_tickets::{Owner, WriteTickets};
 use super::event::{ClusterRecord, PeerMessage};
 use crate::configuration::chain::Chain;
-use crate::configuration::config::{ClusterId, Config, SlotReplicas};
+use crate::configuration::config::{ClusterId, Config};
 use crate::configuration::event as chain;
 use crate::configuration::event::Share;
 use crate::configuration::settings::{Settings as ChainSettings, Times};
@@ -49,7 +50,7 @@ use crate::replication::anti_entropy::{self, AntiEntropy};
 use crate::replication::messages::{CommitHash, Message};
 use crate::replication::mutation::Rules;
 use crate::replication::proposers::Proposers;
-use crate::replication::replica_set::{Assignment, ReplicaSet};
+
 use crate::replication::replicas::Replicas;
 use crate::replication::{proposer, replica};
 use crate::routing::{self, Routing};
@@ -118,6 +119,8 @@ pub struct Protocols {
     /// Grains that are being activated, with the hash of their stored state.
     activating: BTreeMap<GrainId, Option<CommitHash>>,
     tickets: WriteTickets,
+    /// Hosts whose disks an operator has given up.
+    lost: BTreeSet<HostId>,
     /// This host's messages to itself.
     local: VecDeque<PeerMessage>,
     rules: Rules,
@@ -144,6 +147,7 @@ impl Protocols {
             config: None,
             activating: BTreeMap::new(),
             tickets: WriteTickets::default(),
+            lost: BTreeSet::new(),
             local: VecDeque::new(),
             rules: settings.rules,
         }
@@ -193,6 +197,11 @@ impl Protocols {
                 self.replica(now, None, Slot::of(grain), input, out);
             }
             Input::Seen(change) => self.seen(now, change, out),
+            Input::Damaged { slot, is_damaged } => {
+                self.anti_entropy(now, anti_entropy::Input::Damaged(slot, is_damaged), out);
+            }
+            Input::Leave => self.leave(now, out),
+            Input::Evict { host, is_lost } => self.evict(now, host, is_lost, out),
             Input::Load(load_report) => self.load_report(load_report, out),
             Input::Activate { grain, have } => {
                 self.activating.insert(grain, have);
@@ -223,6 +232,11 @@ impl Protocols {
             self.routing.deadline(),
         ];
         machines.into_iter().flatten().min()
+    }
+
+    /// This host.
+    pub fn me(&self) -> HostId {
+        self.me
     }
 
     /// The newest configuration that is in force here.
@@ -300,6 +314,9 @@ impl Protocols {
             MemberStatus::Down => chain::Presence::Down,
             MemberStatus::Left => chain::Presence::Leaving,
         };
+        if change.now.status.is_active() {
+            self.lost.remove(&host);
+        }
         if change.now.status.is_active()
             && let Some(share) = self.is_news()
         {
@@ -384,6 +401,7 @@ impl Protocols {
                     let record = ClusterRecord::Chain(record);
                     out.push(Output::Persist { mark, record });
                 }
+                chain::Output::Served(n, slots) => out.push(Output::Served(n, slots)),
                 chain::Output::Installed(config) => self.configured(now, config, out),
                 chain::Output::Forked { n, host, is_odd } => out.push(Output::Forked { n, host, is_odd }),
             }
@@ -395,11 +413,14 @@ impl Protocols {
         let config = Arc::new(config);
         self.config = Some(config.clone());
         self.forget_shares(now, &config, out);
+        if !self.lost.is_empty() {
+            self.lost = &self.lost & &config.holders();
+        }
         let input = directory::Input::Configured(config.clone());
         self.route(now, routing::Input::Directory(input), out);
         for slot in Slot::all() {
             let here = config.slot(slot);
-            let assignment = assignment(here);
+            let assignment = self.assignment(here);
             let mut said = Vec::new();
             self.proposers.assign(now, slot, &assignment.set, &mut said);
             self.apply_proposers(now, None, said, out);
@@ -513,21 +534,5 @@ impl Protocols {
                 | directory::Output::Moved { .. } => {}
             }
         }
-    }
-}
-
-/// A slot of a configuration as its replicas read it.
-fn assignment(slot: &SlotReplicas) -> Assignment {
-    let set = |n, hosts: &[HostId]| ReplicaSet {
-        n,
-        hosts: hosts.to_vec(),
-    };
-    Assignment {
-        set: set(slot.since, slot.replicas.hosts()),
-        sources: slot
-            .sources
-            .iter()
-            .map(|source| set(source.n, source.replicas.hosts()))
-            .collect(),
     }
 }

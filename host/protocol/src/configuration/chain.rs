@@ -3,7 +3,8 @@
 //! - **Voting.** A voter makes promises and acceptances durable before it responds. Only a host that knows
 //!   configuration n votes on n+1: asked about another one, it sends the newer one or fetches it.
 //! - **Proposing.** Any voter may propose. So that two don't outbid each other, a voter waits half a second for each
-//!   live voter before it, by id. An outbid voter backs off. The proposer picks a configuration after a majority has
+//!   live voter before it, by id, and for a proposer that it has voted for. An outbid voter backs off. Timeouts grow
+//!   when attempts fail, so that one succeeds on a link of any speed. The proposer picks a configuration after a majority has
 //!   promised and left it free. There are three reasons to propose. The roster wishes other members; all hand-overs are
 //!   known to be served, so that sources can be forgotten; or an accepted configuration seems abandoned.
 //! - **When the next may follow.** For safety, always: a slot that isn't known to be served keeps its sources
@@ -22,6 +23,7 @@
 //! **Not here:** handing over slots (`replication`), who is alive (`membership`).
 
 mod learning;
+mod pacing;
 mod proposing;
 mod throttle;
 mod voting;
@@ -31,6 +33,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use granary_core::id::{Ballot, HostId};
 use granary_core::time::Time;
 
+use self::pacing::Pacing;
 use self::throttle::Throttle;
 use super::config::{Config, ConfigHash, ConfigNumber};
 use super::event::{ChainRecord, Input, Message, Output};
@@ -60,6 +63,7 @@ pub struct Chain {
     attempt: Option<Attempt<Config>>,
     began_at: Time,
     retry_at: Time,
+    pacing: Pacing,
     /// Since when something is to be proposed.
     wished_at: Option<Time>,
     /// Nothing is proposed before: an outbid voter backs off.
@@ -74,6 +78,10 @@ pub struct Chain {
     serving: BTreeMap<Slot, ConfigNumber>,
     report_at: Option<Time>,
     served: Served,
+    /// The last [`Output::Served`].
+    published: SlotSet,
+    /// When members that do not vote are next told which slots are served here.
+    report_to_all_at: Time,
     all_served_at: Option<Time>,
     compare_at: Option<Time>,
     /// Hosts that were recently asked for a newer configuration.
@@ -110,6 +118,7 @@ impl Chain {
             attempt: None,
             began_at: Time::default(),
             retry_at: Time::default(),
+            pacing: Pacing::default(),
             wished_at: None,
             backed_off_to: Time::default(),
             lost: 0,
@@ -119,6 +128,8 @@ impl Chain {
             serving: BTreeMap::new(),
             report_at: None,
             served: Served::new(),
+            published: SlotSet::new(),
+            report_to_all_at: Time::default(),
             all_served_at: None,
             compare_at: None,
             fetched: Throttle::default(),
@@ -263,6 +274,7 @@ impl Chain {
             Message::Outbid { of, ballot, promised } => {
                 if self.attempts(of, ballot) {
                     self.counter = self.counter.max(promised.counter);
+                    self.pacing.failed(&self.settings.times, now.nanos_since(self.began_at));
                     self.back_off(now);
                 }
             }

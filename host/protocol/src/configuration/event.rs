@@ -37,6 +37,11 @@ pub enum Presence {
     Down,
     /// The host has said that it goes.
     Leaving,
+    /// The host is down, and an operator has removed it.
+    Evicted {
+        /// Whether its vote is given up even if there is no majority without it.
+        is_lost: bool,
+    },
 }
 
 /// An event for the chain.
@@ -95,6 +100,8 @@ pub enum Output {
     },
     /// This configuration is in force, durably. Numbers rise, some may be left out. This host need not be a member.
     Installed(Config),
+    /// A quorum is known to serve these slots as this configuration gives them.
+    Served(ConfigNumber, SlotSet),
     /// Another host has a different configuration of the same number. Agreement is broken, by a bug or a copied data
     /// directory: a person has to look. Told once a host, whose votes and proposals count no more until a newer
     /// configuration is known here.

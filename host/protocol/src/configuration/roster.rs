@@ -85,12 +85,23 @@ impl Roster {
 
     /// Whether a host is expected to respond: membership doesn't call it down.
     pub(super) fn is_responsive(&self, host: HostId) -> bool {
-        !matches!(self.seen.get(&host), Some((Presence::Down, _)))
+        !matches!(
+            self.seen.get(&host),
+            Some((Presence::Down | Presence::Evicted { .. }, _))
+        )
     }
 
-    /// Whether a host has said that it goes.
+    /// Whether an operator has given up a host's vote.
+    pub(super) fn is_lost(&self, host: HostId) -> bool {
+        matches!(self.seen.get(&host), Some((Presence::Evicted { is_lost: true }, _)))
+    }
+
+    /// Whether a host has said that it goes, or an operator has.
     pub(super) fn leaves(&self, host: HostId) -> bool {
-        matches!(self.seen.get(&host), Some((Presence::Leaving, _)))
+        matches!(
+            self.seen.get(&host),
+            Some((Presence::Leaving | Presence::Evicted { .. }, _))
+        )
     }
 
     /// Whether a host is there.
@@ -118,7 +129,7 @@ impl Roster {
         let mut left = config.members.iter().filter(|member| !self.leaves(member.host)).count();
         for member in &config.members {
             match self.seen.get(&member.host) {
-                Some((Presence::Leaving, _)) => wish.leaves = true,
+                Some((Presence::Leaving | Presence::Evicted { .. }, _)) => wish.leaves = true,
                 Some((Presence::Alive(Some(share)), _)) => {
                     let sized = sized(member.host, share);
                     wish.joins |= sized != *member;

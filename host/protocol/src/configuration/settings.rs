@@ -32,7 +32,7 @@ pub struct Times {
     pub stagger_nanos: u64,
     /// A request without a response is retried after this time.
     pub retry_nanos: u64,
-    /// After this time an attempt without a majority is given up.
+    /// After this time an attempt without a majority is given up. Longer on a slow link.
     pub attempt_nanos: u64,
     /// After this time an accepted configuration is usually decided. If not, its proposer may be gone.
     pub finish_nanos: u64,

@@ -183,6 +183,7 @@ impl Cluster {
         let incarnation = self.hosts[&id].incarnation;
         for output in out {
             match output {
+                Output::Served(..) => {}
                 Output::Send { to, message } => {
                     self.messages += 1;
                     assert_ne!(to, id);

@@ -14,11 +14,14 @@
 //!   tells the others. Otherwise a host that missed the last acknowledgement would take this life for the host, and
 //!   refuse the host itself from then on.
 //!
+//! A machine that is resumed from a snapshot with its memory keeps its life. It is rewound if a new connection calls its
+//! log durable up to an earlier place than an older connection did.
+//!
 //! Hence all acknowledgements that one host counts for another come from one disk (**invariant 7** of
 //! [`crate::replication`]).
 //!
-//! **Not here:** connections and certificates. The known lives last as long as this process: docs/operations/cluster.md says what
-//! that leaves open.
+//! **Not here:** connections and certificates, and the file that keeps the known lives across a restart.
+//! docs/operations/cluster.md says what remains undetectable.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,6 +138,28 @@ impl Lives {
         }
         *known = Known::new(life, address, known.durable.max(life.began));
         Ok(())
+    }
+
+    /// Each host's life, and up to where it has called its log durable.
+    pub fn remembered(&self) -> Vec<(HostId, Life, Lsn)> {
+        self.0
+            .iter()
+            .map(|(host, known)| (*host, known.life, known.durable))
+            .collect()
+    }
+
+    /// Takes in what [`Lives::remembered`] returned in an earlier process.
+    pub fn recall(&mut self, remembered: Vec<(HostId, Life, Lsn)>) {
+        for (host, life, durable) in remembered.into_iter().take(HOSTS_MOST) {
+            let connections = 0;
+            self.0.insert(
+                host,
+                Known {
+                    connections,
+                    ..Known::new(life, None, durable)
+                },
+            );
+        }
     }
 
     /// A connection with a life has ended.

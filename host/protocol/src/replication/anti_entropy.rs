@@ -86,6 +86,8 @@ pub enum Input {
         /// The message.
         message: Message,
     },
+    /// Whether any grain of the slot is damaged on this host. Such a slot counts as lagging.
+    Damaged(Slot, bool),
     /// A slot's repair has progressed.
     Repair(Slot, RepairEvent),
     /// [`AntiEntropy::deadline`] has passed.
@@ -124,6 +126,8 @@ pub struct AntiEntropy {
     peers: BTreeMap<HostId, Peer>,
     /// Slots on which this host lags, or is not known to be current.
     lagging: SlotSet,
+    /// Slots with a damaged state on this host. Their digests do not show that.
+    damaged: SlotSet,
     /// For each slot, the earliest time of its next repair.
     repair_after: Vec<Time>,
     blocked: BTreeSet<GrainId>,
@@ -157,6 +161,7 @@ impl AntiEntropy {
             config: None,
             peers: BTreeMap::new(),
             lagging: SlotSet::new(),
+            damaged: SlotSet::new(),
             repair_after: vec![Time(0); usize::from(SLOTS)],
             blocked: BTreeSet::new(),
             published: SlotSet::new(),
@@ -170,6 +175,8 @@ impl AntiEntropy {
         match input {
             Input::Configured(config) => self.configure(now, config),
             Input::Seen(change) => self.seen(now, &change),
+            Input::Damaged(slot, true) => drop(self.damaged.insert(slot)),
+            Input::Damaged(slot, false) => self.damaged.remove(slot),
             Input::Received { from, message } => self.receive(now, from, message, replicas, out),
             // These come once for each slot, and are published by the next tick.
             Input::Repair(slot, event) => return self.repaired(now, slot, event),
@@ -177,6 +184,7 @@ impl AntiEntropy {
             Input::Wake => return,
         }
         let mut all = self.lagging.clone();
+        all.extend(&self.damaged);
         let reports = self.peers.values().map(|peer| &peer.report);
         reports
             .filter(|(_, until)| now < *until)
@@ -339,7 +347,7 @@ impl AntiEntropy {
     fn tick(&mut self, now: Time, replicas: &Replicas, out: &mut Vec<Output>) {
         self.tick_at = Some(now.plus_nanos(TICK_NANOS));
         self.notice_silence(now);
-        let lagging = self.lagging.clone();
+        let mut lagging = self.lagging.clone();
         for slot in lagging.iter().take(lagging.len()) {
             let serves = self.serves(slot, replicas);
             if serves && now < self.repair_after[slot.index()] {
@@ -355,6 +363,7 @@ impl AntiEntropy {
         }
         self.asked_at.retain(|at| now.nanos_since(*at) <= RESPONSE_NANOS);
         self.asked_at.push_back(now);
+        lagging.extend(&self.damaged);
         let Some(config) = &self.config else { return };
         for (to, peer) in &self.peers {
             let digests = peer.shared.iter().map(|slot| replicas.digest(*slot));

@@ -23,6 +23,7 @@
 mod event;
 mod preparing;
 mod reads;
+mod sealing;
 mod sending;
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ use granary_core::time::Time;
 pub use self::event::{Input, Limits, Output};
 use self::preparing::Preparing;
 use self::reads::Read;
+use self::sealing::Absences;
 use self::window::Window;
 use super::messages::{
     Accepted, CommitHash, GrainState, Message, NackReason, Proposal, ReplicaRequest, ReplicaResponse,
@@ -88,6 +90,7 @@ pub struct Proposer {
     /// The last stamp that a quorum has responded to, in this configuration or an earlier one.
     lease_from: u64,
     isolated: bool,
+    absences: Absences,
     image_asked: bool,
     reads: VecDeque<Read>,
     attempts: u32,
@@ -124,6 +127,7 @@ impl Proposer {
             rival: None,
             lease_from: 0,
             isolated: false,
+            absences: Absences::default(),
             image_asked: false,
             reads: VecDeque::new(),
             attempts: 0,
@@ -168,6 +172,7 @@ impl Proposer {
                 Phase::Draining(_) if self.committed >= self.window.last().seq => self.let_go(to, out),
                 Phase::Draining(_) | Phase::Released | Phase::Fenced => {}
             },
+            Input::Seal => self.seal(now, out),
             Input::Wake => self.wake(now, out),
         }
     }
@@ -266,6 +271,7 @@ impl Proposer {
         }
         self.set = set;
         self.window.forget_replicas();
+        self.absences = Absences::default();
         // Responses from two configurations make no quorum of either.
         self.confirmed.clear();
         self.rejected_by.clear();
@@ -287,6 +293,7 @@ impl Proposer {
                 state,
                 ..
             } if is_current && ballot == self.ballot => {
+                self.note_promise(from, accepted);
                 self.promised(now, from, accepted, state, out);
             }
             ReplicaResponse::Busy {

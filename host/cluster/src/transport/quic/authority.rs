@@ -8,10 +8,7 @@
 //! (`crate::keys`).
 
 use std::fmt;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use granary_core::id::HostId;
 use granary_protocol::configuration::config::ClusterId;
@@ -23,8 +20,9 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde::{Deserialize, Serialize};
 use time::Duration;
 
+use super::files::AuthorityError;
+use super::mirror;
 use super::names::host_name;
-use crate::wire;
 
 /// A secret file in the cluster's folder: readable by its owner only.
 pub(super) const AUTHORITY_FILE: &str = "authority";
@@ -42,29 +40,6 @@ pub(crate) struct Authority {
     key: Vec<u8>,
 }
 
-/// Why there is no authority or no identity.
-#[derive(Debug, thiserror::Error)]
-pub enum AuthorityError {
-    /// A file can't be read or written.
-    #[error("{}: {}", .0.display(), .1)]
-    File(PathBuf, io::Error),
-    /// A file or a certificate is damaged.
-    #[error(
-        "cluster/identity or cluster/authority is damaged: restore it from a backup, or delete both files and start \
-         the host once with --join and a token from another host"
-    )]
-    Damaged,
-    /// The file is of another host.
-    #[error(
-        "cluster/identity belongs to host {0}: the data directory mixes files from two hosts; restore this host's own \
-         files"
-    )]
-    Foreign(HostId),
-    /// A certificate can't be made.
-    #[error("cannot create a certificate: {0}")]
-    Certificate(#[from] rcgen::Error),
-}
-
 impl Authority {
     /// Makes a new authority for a cluster.
     pub(crate) fn found(cluster: ClusterId) -> Result<Authority, AuthorityError> {
@@ -79,12 +54,14 @@ impl Authority {
 
     /// Reads the authority from a cluster's folder, if there is one.
     pub(crate) fn open(folder: &Path) -> Result<Option<Authority>, AuthorityError> {
-        read(folder, AUTHORITY_FILE)
+        // A rotation changes both the key and the certificate.
+        let replaces = |new: &Authority, old: &Authority| new.key != old.key && new.certificate != old.certificate;
+        mirror::read(folder, AUTHORITY_FILE, replaces)
     }
 
     /// Writes the authority to a cluster's folder.
     pub(crate) fn keep(&self, folder: &Path) -> Result<(), AuthorityError> {
-        keep(folder, AUTHORITY_FILE, self)
+        mirror::keep(folder, AUTHORITY_FILE, self)
     }
 
     /// Returns the hash that tells this authority from others.
@@ -158,38 +135,4 @@ fn signer(name: String, below: BasicConstraints) -> Result<CertificateParams, Au
     params.not_before = date_time_ymd(1970, 1, 1);
     params.not_after = date_time_ymd(9999, 12, 31);
     Ok(params)
-}
-
-/// Reads a file of the cluster's folder, if there is one.
-pub(super) fn read<T: serde::de::DeserializeOwned>(folder: &Path, name: &str) -> Result<Option<T>, AuthorityError> {
-    let path = folder.join(name);
-    let bytes = match std::fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(AuthorityError::File(path, error)),
-        Ok(bytes) => bytes,
-    };
-    wire::decode(&bytes).map(Some).ok_or(AuthorityError::Damaged)
-}
-
-/// Writes a value to a file in the cluster's folder.
-pub(super) fn keep<T: Serialize>(folder: &Path, name: &str, value: &T) -> Result<(), AuthorityError> {
-    let kept = keep_bytes(folder, name, &wire::encode(value));
-    kept.map_err(|error| AuthorityError::File(folder.join(name), error))
-}
-
-/// Writes a file in the cluster's folder, readable by its owner only. After a crash the file is complete, or as it was
-/// before.
-pub(crate) fn keep_bytes(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    std::fs::create_dir_all(folder)?;
-    let new = folder.join(name).with_extension("new");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(new, folder.join(name))?;
-    File::open(folder)?.sync_all()
 }

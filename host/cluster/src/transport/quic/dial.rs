@@ -13,6 +13,7 @@ use quinn::{Connection, SendStream};
 use tokio::time::{sleep, timeout};
 
 use super::Quic;
+use super::known::OTHER_DATABASE;
 use super::lane::Lane;
 use super::link::{Link, Path};
 use super::tls::wire_version;
@@ -137,6 +138,9 @@ impl Dialler {
     }
 
     async fn establish(&self, path: Path, connection: Connection) -> Result<Dialled, String> {
+        if !self.quic.admits(self.peer, &connection).await {
+            return Err(OTHER_DATABASE.to_owned());
+        }
         let link = Arc::new(Link::new(&self.quic, self.peer, path, connection)?);
         if self.lane != Lane::Short {
             link.connection.set_send_window(BULK_WINDOW);

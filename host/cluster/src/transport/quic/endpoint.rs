@@ -20,9 +20,10 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::allowance::Allowance;
-use super::authority::{Authority, AuthorityError};
+use super::authority::{AUTHORITY_FILE, Authority};
 use super::desk::Desk;
 use super::events::Events;
+use super::files::AuthorityError;
 use super::identity::{Identity, LEAF};
 use super::incoming::{Refusals, accept};
 use super::known::Known;
@@ -40,6 +41,7 @@ use super::token_book::TokenBook;
 use super::traffic;
 use super::traffic::Traffic;
 use super::{HeldBytes, Quic, Shown};
+use super::{identity, mirror};
 use crate::transport::{CallError, RpcFuture, Transport};
 use crate::wire::WireVersion;
 
@@ -560,5 +562,18 @@ impl fmt::Debug for Quic {
         f.debug_struct("Quic")
             .field("advertised", &self.advertised)
             .finish_non_exhaustive()
+    }
+}
+
+impl Quic {
+    /// Repairs the files of the identity and the authority from memory, and returns the names of the damaged ones.
+    pub(crate) fn verify_files(&self) -> Result<Vec<&'static str>, AuthorityError> {
+        let _one = self.changes.lock().expect("no panic under this lock");
+        let mut damaged =
+            Vec::from_iter(mirror::verify(&self.folder, identity::FILE, &self.identity())?.then_some(identity::FILE));
+        if let Some(authority) = self.authority() {
+            damaged.extend(mirror::verify(&self.folder, AUTHORITY_FILE, &authority)?.then_some(AUTHORITY_FILE));
+        }
+        Ok(damaged)
     }
 }

@@ -8,6 +8,7 @@ use granary_core::id::{HostId, Lsn};
 use granary_protocol::membership::Life;
 
 use super::allowance::Held;
+use super::replace::Consent;
 use crate::wire::WireVersion;
 
 /// An answer on its way.
@@ -54,6 +55,12 @@ pub type JoinFuture = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 /// Ends when the other hosts were told.
 pub(crate) type Telling = Pin<Box<dyn Future<Output = ()> + Send>>;
 
+/// Ends with a member's response to a host that asks to be replaced.
+pub(crate) type Consenting = Pin<Box<dyn Future<Output = Consent> + Send>>;
+
+/// Ends with whether a peer may connect.
+pub(crate) type Admitting = Pin<Box<dyn Future<Output = bool> + Send>>;
+
 /// Takes the messages of other hosts, each known by its certificate.
 pub(crate) trait Events: Send + Sync {
     /// Takes a frame, with its share of held bytes.
@@ -67,7 +74,16 @@ pub(crate) trait Events: Send + Sync {
     /// Prepares for a host that is about to join.
     fn joins(&self, host: HostId, from: std::net::SocketAddr) -> JoinFuture;
     /// Ends this process before it does any harm: host `by` takes another process for this host, for good.
-    fn disowned(&self, by: HostId, why: &str);
+    /// `is_outdated`: this process has an old directory, rather than a rival.
+    fn disowned(&self, by: HostId, why: &str, is_outdated: bool);
+    /// Whether this start of a host belongs to the cluster, beyond having its certificate.
+    fn admits(&self, _host: HostId, _incarnation: u32) -> Admitting {
+        Box::pin(std::future::ready(true))
+    }
+    /// Decides whether a host may set its directory aside. `is_at_home`: it asks from its known address.
+    fn replaces(&self, _host: HostId, _is_at_home: bool) -> Consenting {
+        Box::pin(std::future::ready(Err("this host replaces no others".to_owned())))
+    }
     /// Tells others that the process `life` shows the identity of `host` and lacks commits that `host` has
     /// acknowledged, which were durable up to `durable`. Ends when they know.
     fn rewound(&self, host: HostId, life: Life, durable: Lsn) -> Telling;

@@ -21,14 +21,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
 use time::{Duration, OffsetDateTime};
 
-use super::authority;
-use super::authority::{Authority, AuthorityError, SKEW, host_params};
+use super::authority::{Authority, SKEW, host_params};
+use super::files::AuthorityError;
 use super::names::{host_name, life_name};
 use super::token::JoinToken;
-use super::verifier;
+use super::{mirror, verifier};
 
 /// A secret file in the cluster's folder: readable by its owner only.
-const FILE: &str = "identity";
+pub(super) const FILE: &str = "identity";
 /// How long a host's certificate for others holds. The host renews it after half of that.
 pub(super) const LEAF: Duration = Duration::hours(24);
 /// How many authorities are believed at a time: one, another one while it takes over, and one more after an interrupted
@@ -129,17 +129,27 @@ impl Identity {
 
     /// Reads the host's identity from a cluster's folder, if there is one.
     pub(crate) fn open(folder: &Path, host: HostId) -> Result<Option<Identity>, AuthorityError> {
-        let identity: Option<Identity> = authority::read(folder, FILE)?;
-        match identity {
+        match Identity::read(folder)? {
             Some(identity) if identity.host != host => Err(AuthorityError::Foreign(identity.host)),
-            Some(identity) if identity.roots.is_empty() => Err(AuthorityError::Damaged),
+            found => Ok(found),
+        }
+    }
+
+    /// Reads the identity from a cluster's folder, whichever host it belongs to.
+    pub(super) fn read(folder: &Path) -> Result<Option<Identity>, AuthorityError> {
+        let is_sound = |identity: &Identity| !identity.roots.is_empty() && identity.check().is_ok();
+        // Every change brings another certificate or another number of trusted authorities.
+        let differs =
+            |new: &Identity, old: &Identity| new.certificate != old.certificate || new.roots.len() != old.roots.len();
+        match mirror::read(folder, FILE, |new, old| differs(new, old) && is_sound(new))? {
+            Some(identity) if !is_sound(&identity) => Err(AuthorityError::Damaged),
             found => Ok(found),
         }
     }
 
     /// Writes the identity to a cluster's folder.
     pub(crate) fn keep(&self, folder: &Path) -> Result<(), AuthorityError> {
-        authority::keep(folder, FILE, self)
+        mirror::keep(folder, FILE, self)
     }
 
     /// Returns the certificates of believed authorities; the first has signed this host's.

@@ -4,17 +4,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use granary_core::id::Lsn;
+use granary_core::id::{HostId, Lsn};
+use granary_protocol::membership::{Doubt, Life};
 use quinn::{Connection, ConnectionError, Incoming, RecvStream, TransportErrorCode, VarInt};
 
-use super::allowance::Allowance;
-use super::events::{Events, RpcOutcome};
-use super::known::Met;
+use super::events::RpcOutcome;
+use super::known::{Met, OTHER_DATABASE};
 use super::link::{Link, Path};
 use super::message::{HEAD_BYTES, frame_most, read_head};
 use super::strangers::{Admission, Stranger};
 use super::tls::{Protocol, host_of, life_of, protocol, welcome_peer, wire_version};
-use super::{Quic, join, message};
+use super::{Quic, join, message, replace};
 use crate::wire::from_peer;
 
 /// How many connections of peers there may be; more are refused.
@@ -45,6 +45,8 @@ pub(super) async fn accept(quic: Arc<Quic>) {
 
 async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
     let remote = incoming.remote_address();
+    // Whatever the peer sends on this connection, it sends after everything that was heard up to now.
+    let heard = quic.lives();
     let handshake = async { incoming.accept()?.await };
     let connection = match tokio::time::timeout(HANDSHAKE_PATIENCE, handshake).await {
         Ok(Ok(connection)) => connection,
@@ -64,25 +66,26 @@ async fn greet(quic: Arc<Quic>, stranger: Stranger, incoming: Incoming) {
     match protocol(&connection) {
         Some(Protocol::Join(supported)) => join::welcome(&quic, connection, supported).await,
         Some(Protocol::Peers(_)) => {
-            let Some(link) = identify(&quic, path, connection) else {
+            let Some(link) = identify(&quic, path, connection).await else {
                 return;
             };
             drop(stranger);
-            serve_peer(&quic, link).await;
+            serve_peer(&quic, link, &heard).await;
         }
         Some(Protocol::Hop) => {
-            let Some(hop) = identify(&quic, path, connection) else {
+            let Some(hop) = identify(&quic, path, connection).await else {
                 return;
             };
             drop(stranger);
-            Box::pin(serve_hop(&quic, hop)).await;
+            Box::pin(serve_hop(&quic, hop, &heard)).await;
         }
+        Some(Protocol::Replace) => replace::respond(&quic, connection).await,
         None => connection.close(STRANGER, b"unknown protocol"),
     }
 }
 
 /// Accepts a connection from another host of this cluster, and closes any other.
-fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
+async fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
     let (logged, sent) = match host_of(&connection, quic.cluster()) {
         None => (
             "the peer presented no certificate from this cluster",
@@ -101,7 +104,8 @@ fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
             "this release is too old for the cluster's format level: upgrade it",
         ),
         Some(_) if quic.traffic().open() >= PEERS_MOST => ("too many connections", "too many connections"),
-        Some(host) => return Link::new(quic, host, path, connection).ok(),
+        Some(host) if quic.admits(host, &connection).await => return Link::new(quic, host, path, connection).ok(),
+        Some(_) => (OTHER_DATABASE, OTHER_DATABASE),
     };
     match path {
         Path::Direct(remote) => quic.refused(&remote, logged),
@@ -112,12 +116,12 @@ fn identify(quic: &Quic, path: Path, connection: Connection) -> Option<Link> {
 }
 
 /// Relays a circuit, or serves the peer that connects through it.
-async fn serve_hop(quic: &Quic, hop: Link) {
+async fn serve_hop(quic: &Arc<Quic>, hop: Link, heard: &[(HostId, Life, Lsn)]) {
     let from = hop.peer;
     match quic.accept_hop(hop).await {
         Ok(Some(connection)) if matches!(protocol(&connection), Some(Protocol::Peers(_))) => {
-            if let Some(link) = identify(quic, Path::Relayed(from), connection) {
-                serve_peer(quic, link).await;
+            if let Some(link) = identify(quic, Path::Relayed(from), connection).await {
+                serve_peer(quic, link, heard).await;
             }
         }
         Ok(Some(connection)) => connection.close(STRANGER, b"only peer connections may be relayed"),
@@ -126,16 +130,21 @@ async fn serve_hop(quic: &Quic, hop: Link) {
     }
 }
 
-async fn serve_peer(quic: &Quic, link: Link) {
+/// `heard` is what this host knew of the others' logs before the handshake.
+async fn serve_peer(quic: &Arc<Quic>, link: Link, heard: &[(HostId, Life, Lsn)]) {
+    let known = heard
+        .iter()
+        .find(|(host, life, _)| (*host, *life) == (link.peer, link.met.life));
+    let floor = known.map_or(Lsn(0), |(.., durable)| *durable);
     let link = Arc::new(link);
     welcome_peer(&link.connection);
     quic.peers().meet(link.peer, link.path.address());
-    let end = listen(quic, &link).await;
+    let end = listen(quic, &link, floor).await;
     quic.judged(link.peer, &end);
 }
 
 /// Passes a peer's messages on until its connection ends.
-async fn listen(quic: &Quic, link: &Arc<Link>) -> ConnectionError {
+async fn listen(quic: &Arc<Quic>, link: &Arc<Link>, floor: Lsn) -> ConnectionError {
     let (events, from, connection) = (quic.events(), link.peer, &link.connection);
     let version = wire_version(connection);
     loop {
@@ -150,7 +159,7 @@ async fn listen(quic: &Quic, link: &Arc<Link>) -> ConnectionError {
             },
             stream = connection.accept_uni() => match stream {
                 Ok(stream) => {
-                    tokio::spawn(hear_frames(events.clone(), link.clone(), stream, quic.held().frames.clone()));
+                    tokio::spawn(hear_frames(quic.clone(), link.clone(), stream, floor));
                 }
                 Err(error) => return error,
             },
@@ -193,7 +202,9 @@ fn hear(met: &Met, durable: Lsn, connection: &Connection) -> bool {
     counts
 }
 
-async fn hear_frames(events: Arc<dyn Events>, link: Arc<Link>, mut stream: RecvStream, allowance: Allowance) {
+/// Passes a stream's frames on. The peer has called its log durable up to `floor` before.
+async fn hear_frames(quic: Arc<Quic>, link: Arc<Link>, mut stream: RecvStream, floor: Lsn) {
+    let (events, allowance) = (quic.events(), quic.held().frames.clone());
     let (from, wire) = (link.peer, wire_version(&link.connection));
     loop {
         let mut head = [0; HEAD_BYTES];
@@ -201,6 +212,19 @@ async fn hear_frames(events: Arc<dyn Events>, link: Arc<Link>, mut stream: RecvS
             return;
         }
         let (len, durable) = read_head(head);
+        if durable < floor {
+            let life = link.met.life;
+            quic.warn(from, life, floor);
+            quic.reject(
+                (from, life),
+                link.path.address(),
+                &link.connection,
+                Doubt::Rewound(floor, durable),
+            );
+            // The connection stays open until the other hosts are warned.
+            link.connection.closed().await;
+            return;
+        }
         if len > frame_most(wire) {
             tracing::warn!(%from, len, "frame exceeds the size limit");
             link.connection.close(STRANGER, b"frame exceeds the size limit");

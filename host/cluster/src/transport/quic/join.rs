@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use self::exchange::{Rejection, Request, Response, Role};
 use super::Quic;
-use super::authority::AuthorityError;
+use super::files::AuthorityError;
 use super::identity::{Applicant, Identity, Origin};
 use super::names::cluster_name;
 use super::tls::first_contact;

@@ -30,6 +30,9 @@ const RIVAL_PATIENCE: Duration = Duration::from_secs(10);
 /// How long it may take to tell the others of a process that lacks commits that its host has acknowledged.
 const TELLING: Duration = Duration::from_secs(1);
 
+pub(super) const OTHER_DATABASE: &str =
+    "one host has no heartbeat in the other's database: it is drained, cannot reach the database, or uses a copy of it";
+
 /// This host's own life, and the lives of others.
 pub(super) struct Known {
     /// The life of this process.
@@ -48,12 +51,12 @@ struct Doubts(HashMap<HostId, (Instant, Instant)>);
 pub(super) struct Met {
     known: Arc<Known>,
     host: HostId,
-    life: Life,
+    pub(super) life: Life,
 }
 
 /// The reason that another host gave when it closed a connection to this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Verdict {
+pub(super) enum Verdict {
     /// Another process is this host. The verdict can change: the other process may have died a moment ago.
     Rival(String),
     /// This process isn't its host any more.
@@ -80,7 +83,7 @@ impl Known {
         (self.durable)()
     }
 
-    fn lives(&self) -> MutexGuard<'_, Lives> {
+    pub(super) fn lives(&self) -> MutexGuard<'_, Lives> {
         self.others.lock().expect("no panic under this lock")
     }
 }
@@ -124,28 +127,37 @@ impl Quic {
             host,
             life,
         })
-        .map_err(|doubt| {
-            let why = doubt.to_string();
-            let code = if doubt.is_final() { OVER } else { RIVAL };
-            match doubt {
-                // The others hear of the process first: when it has ended, the host itself may start at once.
-                Doubt::Rewound(durable, _) => {
-                    let told = self.events().rewound(host, life, durable);
-                    let (connection, why) = (connection.clone(), why.clone());
-                    self.spawn(async move {
-                        let _ = tokio::time::timeout(TELLING, told).await;
-                        connection.close(code, why.as_bytes());
-                    });
-                }
-                Doubt::Rival(_) | Doubt::Superseded(_) => connection.close(code, why.as_bytes()),
+        .map_err(|doubt| self.reject((host, life), address, connection, doubt))
+    }
+
+    /// Closes a connection whose peer is not believed, and returns the reason.
+    pub(super) fn reject(
+        &self,
+        (host, life): (HostId, Life),
+        address: Option<SocketAddr>,
+        connection: &Connection,
+        doubt: Doubt,
+    ) -> String {
+        let why = doubt.to_string();
+        let code = if doubt.is_final() { OVER } else { RIVAL };
+        match doubt {
+            // The others hear of the process first: when it has ended, the host itself may start at once.
+            Doubt::Rewound(durable, _) => {
+                let told = self.events().rewound(host, life, durable);
+                let (connection, why) = (connection.clone(), why.clone());
+                self.spawn(async move {
+                    let _ = tokio::time::timeout(TELLING, told).await;
+                    connection.close(code, why.as_bytes());
+                });
             }
-            let claim = format!("the peer claims to be host {host}: {why}");
-            match address {
-                Some(address) => self.refused(&address, &claim),
-                None => self.refused(&"behind a relay", &claim),
-            }
-            why
-        })
+            Doubt::Rival(_) | Doubt::Superseded(_) => connection.close(code, why.as_bytes()),
+        }
+        let claim = format!("the peer claims to be host {host}: {why}");
+        match address {
+            Some(address) => self.refused(&address, &claim),
+            None => self.refused(&"behind a relay", &claim),
+        }
+        why
     }
 
     /// Looks why a connection with another host has ended: that host may take another process for this one.
@@ -156,15 +168,24 @@ impl Quic {
             Some(Verdict::Rival(why)) => {
                 tracing::error!(%by, why, "a peer is connected to another process with this host's identity");
                 if doubts.hear(Instant::now(), by) {
-                    self.events().disowned(by, &why);
+                    self.events().disowned(by, &why, false);
                 }
             }
-            Some(Verdict::Over(why)) => self.events().disowned(by, &why),
+            Some(Verdict::Over(why)) => self.events().disowned(by, &why, true),
         }
     }
 }
 
 impl Quic {
+    /// Whether the process at the other end belongs to this cluster, beyond having its certificate.
+    pub(super) async fn admits(&self, host: HostId, connection: &Connection) -> bool {
+        match life_of(connection, self.cluster()) {
+            Some(life) => self.events().admits(host, life.incarnation).await,
+            // `meet` refuses it, with a better reason.
+            None => true,
+        }
+    }
+
     /// Notes another host's warning: the process `rewound` lacks commits that `host` has acknowledged.
     pub(crate) fn warn(&self, host: HostId, rewound: Life, durable: Lsn) {
         self.known().lives().warn(host, rewound, durable);
@@ -185,7 +206,7 @@ impl Drop for Met {
 }
 
 /// Returns what the other side said when it closed a connection.
-fn verdict_of(end: &ConnectionError) -> Option<Verdict> {
+pub(super) fn verdict_of(end: &ConnectionError) -> Option<Verdict> {
     let ConnectionError::ApplicationClosed(close) = end else {
         return None;
     };

@@ -84,7 +84,7 @@ impl Events for Heard {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    fn disowned(&self, by: HostId, why: &str) {
+    fn disowned(&self, by: HostId, why: &str, _: bool) {
         self.disowned.lock().unwrap().push((by, why.to_owned()));
         self.news.notify_waiters();
     }
@@ -544,5 +544,7 @@ fn the_authority_is_kept_for_its_owner_only() {
     let file = folder.path().join("authority");
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
     std::fs::write(&file, b"rubbish").unwrap();
+    assert!(Authority::open(folder.path()).unwrap().is_some(), "from the mirror");
+    std::fs::write(folder.path().join("authority-mirror"), b"rubbish").unwrap();
     assert!(matches!(Authority::open(folder.path()), Err(AuthorityError::Damaged)));
 }

@@ -22,7 +22,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version;
 
-use super::authority::AuthorityError;
+use super::files::AuthorityError;
 use super::identity::{Identity, Leaf};
 use super::names::{cluster_name, host_name};
 use super::verifier::{Believed, HostVerifier, OwnTime, store};
@@ -38,6 +38,9 @@ const JOINS: [(&[u8], FormatLevel); 3] = [
 ];
 /// Protocol of a hop to or from a relay. Hosts speak it since wire version 6.
 const HOP: &[u8] = b"granary-relay/1";
+/// Protocol in which a host asks to be replaced. Hosts speak it since wire version 7.
+const REPLACE: &[u8] = b"granary-replace/1";
+
 /// Send and receive window of a hop. Bounds what a relay holds when one side of a circuit is slow.
 const HOP_WINDOW: u32 = 256 << 10;
 /// A connection on which nothing is heard for this long is over.
@@ -69,6 +72,8 @@ pub(super) struct Credentials {
     pub(super) client: ClientConfig,
     /// For dialling a hop of a relayed circuit.
     pub(super) hop: ClientConfig,
+    /// For asking to be replaced.
+    pub(super) replace: ClientConfig,
 }
 
 impl Credentials {
@@ -106,6 +111,9 @@ impl Credentials {
         server
             .alpn_protocols
             .extend((wire >= WireVersion::V6).then(|| HOP.to_vec()));
+        server
+            .alpn_protocols
+            .extend((wire >= WireVersion::V7).then(|| REPLACE.to_vec()));
         server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(|_: NoInitialCipherSuite| AuthorityError::Damaged)?;
         let mut server = ServerConfig::with_crypto(Arc::new(server));
@@ -119,6 +127,7 @@ impl Credentials {
         Ok(Credentials {
             server,
             hop,
+            replace: quic_client(client.clone(), vec![REPLACE.to_vec()])?,
             client: quic_client(client, wire.protocols().collect())?,
         })
     }
@@ -224,6 +233,8 @@ pub(super) enum Protocol {
     Peers(WireVersion),
     /// Both are hosts of a cluster, and the connection carries a tunnel.
     Hop,
+    /// A host with a damaged or outdated directory asks to be replaced.
+    Replace,
 }
 
 /// Returns the agreed protocol.
@@ -231,6 +242,7 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
     let data = connection.handshake_data()?.downcast::<HandshakeData>().ok()?;
     match data.protocol?.as_slice() {
         HOP => Some(Protocol::Hop),
+        REPLACE => Some(Protocol::Replace),
         other => match JOINS.into_iter().find(|(name, _)| *name == other) {
             Some((_, level)) => Some(Protocol::Join(level)),
             None => WireVersion::agreed(other).map(Protocol::Peers),
@@ -242,7 +254,7 @@ pub(super) fn protocol(connection: &Connection) -> Option<Protocol> {
 pub(super) fn wire_version(connection: &Connection) -> WireVersion {
     match protocol(connection) {
         Some(Protocol::Peers(version)) => version,
-        Some(Protocol::Join(_) | Protocol::Hop) | None => WireVersion::default(),
+        Some(Protocol::Join(_) | Protocol::Hop | Protocol::Replace) | None => WireVersion::default(),
     }
 }
 

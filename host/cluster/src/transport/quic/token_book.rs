@@ -13,7 +13,7 @@ use std::sync::{Mutex, OnceLock};
 use granary_base::clock::wall_millis;
 use granary_core::id::HostId;
 
-use super::authority::keep_bytes;
+use super::files::keep_bytes;
 use crate::secret::Secret;
 
 /// Name of the file in the cluster's folder.

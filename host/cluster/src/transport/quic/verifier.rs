@@ -15,7 +15,7 @@ use rustls::server::ParsedCertificate;
 use rustls::time_provider::TimeProvider;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
-use super::authority::AuthorityError;
+use super::files::AuthorityError;
 use super::names::{cluster_name, host_name};
 
 /// Makes a store of believed authorities.

@@ -12,7 +12,7 @@ use crate::placement::LoadReport;
 use crate::replication::messages::{CommitHash, GrainState};
 use crate::replication::proposer;
 use crate::routing;
-use crate::slot::SlotSet;
+use crate::slot::{Slot, SlotSet};
 
 /// An event for the protocols.
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +37,22 @@ pub enum Input {
         grain: GrainId,
         /// The state after all records given out before; `None` when it can't be read.
         state: Option<GrainState>,
+    },
+    /// Whether any grain of a slot is damaged on this host.
+    Damaged {
+        /// The slot.
+        slot: Slot,
+        /// Whether it has damage now.
+        is_damaged: bool,
+    },
+    /// This host leaves for good. Membership tells only the others, and this one may be the only voter.
+    Leave,
+    /// An operator removes a host that is down.
+    Evict {
+        /// The host.
+        host: HostId,
+        /// Whether its disk is given up even though slots need it.
+        is_lost: bool,
     },
     /// Membership sees a member change.
     Seen(MemberChange),
@@ -99,6 +115,9 @@ pub enum Output {
     Tombstones(Vec<GrainId>),
     /// Inactive grains whose states this host's replica has missed and can accept only under a new ballot.
     Missed(Vec<GrainId>),
+    /// These slots of this configuration are known to be served by a quorum of their replicas, although the
+    /// configuration does not say so yet.
+    Served(ConfigNumber, SlotSet),
     /// These are now the slots in which some replica may lack committed states.
     Lagging(SlotSet),
     /// This configuration is in force, durably.

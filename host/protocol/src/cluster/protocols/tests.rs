@@ -422,7 +422,7 @@ fn tombstones_are_told_of_when_all_replicas_can_be_reached_and_by_one_of_them_at
     }
     let turns: Vec<Vec<u8>> = (0..3).map(|round| tell(&mut world, round)).collect();
     assert!(turns.iter().all(|told| told.len() == 1), "{turns:?}");
-    let all: std::collections::BTreeSet<u8> = turns.into_iter().flatten().collect();
+    let all: BTreeSet<u8> = turns.into_iter().flatten().collect();
     assert_eq!(all.len(), 3);
     world.kill(3);
     let turns: Vec<Vec<u8>> = (0..3).map(|round| tell(&mut world, round)).collect();

@@ -11,7 +11,7 @@ use crate::configuration::config::{Config, ConfigHash, ConfigNumber};
 use crate::configuration::event::{ChainRecord, Message, Output};
 use crate::configuration::paxos::Acceptor;
 use crate::configuration::successor;
-use crate::slot::SlotSet;
+use crate::slot::{Slot, SlotSet};
 
 impl Chain {
     pub(super) fn start(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -51,6 +51,9 @@ impl Chain {
         self.backed_off_to = now;
         self.lost = 0;
         self.served.clear();
+        self.published = SlotSet::new();
+        self.report_to_all_at = now.plus_nanos(10 * self.settings.times.report_nanos);
+        self.pacing.deferred = None;
         self.rivals.clear();
         (self.fetched, self.told) = (Throttle::default(), Throttle::default());
         self.all_served_at = config.is_settled().then_some(now);
@@ -158,7 +161,13 @@ impl Chain {
             return;
         };
         let slots = self.served_here(&config);
-        for voter in &config.voters {
+        // The other members need the report only for their status, and so less often.
+        let is_for_all = !config.is_settled() && self.report_to_all_at <= now;
+        if is_for_all {
+            self.report_to_all_at = now.plus_nanos(10 * self.settings.times.report_nanos);
+        }
+        let members = config.members.iter().map(|member| &member.host);
+        for voter in members.filter(|host| is_for_all || config.is_voter(**host)) {
             let message = Message::Serving {
                 n: config.n,
                 slots: slots.clone(),
@@ -186,7 +195,14 @@ impl Chain {
         else {
             return;
         };
-        self.served.insert(from, slots);
+        if self.served.insert(from, slots.clone()) != Some(slots) && !config.is_settled() {
+            let is_served = |slot: &Slot| successor::is_served(*slot, config.slot(*slot), &self.served);
+            let served: SlotSet = Slot::all().filter(is_served).collect();
+            if served != self.published {
+                self.published = served.clone();
+                out.push(Output::Served(n, served));
+            }
+        }
         if self.all_served_at.is_none() && successor::all_served(config, &self.served) {
             self.all_served_at = Some(now);
         }

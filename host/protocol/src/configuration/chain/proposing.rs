@@ -86,7 +86,12 @@ impl Chain {
         let before =
             voters.filter(|host| **host != self.settings.me && self.roster.is_responsive(**host) && rank(**host) < me);
         let wait = before.count() as u64 * self.settings.times.stagger_nanos;
-        wished_at.plus_nanos(wait).max(self.backed_off_to)
+        let deferred = self
+            .pacing
+            .deferred
+            .filter(|(host, _)| self.roster.is_responsive(*host));
+        let deferred = deferred.map_or(wished_at, |(_, until)| until);
+        wished_at.plus_nanos(wait).max(self.backed_off_to).max(deferred)
     }
 
     fn begin(&mut self, now: Time, out: &mut Vec<Output>) {
@@ -97,15 +102,30 @@ impl Chain {
             host: self.settings.me,
             incarnation: self.settings.incarnation,
         };
-        self.attempt = Some(Attempt::new(ballot, config.voters.clone()));
+        // Without the voters that an operator has given up, there may be no majority. Then the others decide.
+        let mut voters = config.voters.clone();
+        voters.retain(|voter| !self.roster.is_lost(*voter));
+        let voters = if voters.len() < config.voter_quorum() {
+            voters
+        } else {
+            config.voters.clone()
+        };
+        self.attempt = Some(Attempt::new(ballot, voters));
+        self.pacing.next_phase();
         self.began_at = now;
         self.ask(now, out);
     }
 
     /// Asks the voters that haven't responded.
     fn ask(&mut self, now: Time, out: &mut Vec<Output>) {
-        self.retry_at = now.plus_nanos(self.settings.times.retry_nanos);
         let Some(attempt) = &self.attempt else { return };
+        let pause = self.pacing.sent(&self.settings.times, attempt.value().is_some());
+        let timeout = self
+            .began_at
+            .plus_nanos(self.pacing.attempt_nanos(&self.settings.times));
+        self.retry_at = now
+            .plus_nanos(pause)
+            .min(timeout.max(now.plus_nanos(self.settings.times.retry_nanos)));
         let (of, ballot) = (self.number(), attempt.ballot());
         let message = match attempt.value().cloned() {
             None => Message::Prepare { of, ballot },
@@ -121,7 +141,13 @@ impl Chain {
         if now < self.retry_at {
             return;
         }
-        if now >= self.began_at.plus_nanos(self.settings.times.attempt_nanos) {
+        let (times, took) = (&self.settings.times, now.nanos_since(self.began_at));
+        if took >= self.pacing.attempt_nanos(times) {
+            // Voters that have not even promised are out of reach rather than slow, unless round trips take seconds.
+            let attempt = self.attempt.as_ref();
+            if attempt.is_some_and(|it| it.value().is_some() || it.missing().all(|host| self.roster.is_alive(host))) {
+                self.pacing.failed(times, took);
+            }
             self.back_off(now);
         } else {
             self.ask(now, out);
@@ -155,6 +181,7 @@ impl Chain {
         match (value, &mut self.attempt) {
             (Some(config), Some(attempt)) => {
                 attempt.propose(config);
+                self.pacing.next_phase();
                 self.ask(now, out);
             }
             // Nothing is left to change, or hand-overs have to get on first.
@@ -189,10 +216,12 @@ impl Chain {
             .collect();
         hosts.sort_unstable();
         hosts.dedup();
-        self.learn(now, decided.clone(), out);
+        self.pacing
+            .succeeded(&self.settings.times, now.nanos_since(self.began_at));
+        self.learn(now, decided, out);
         let me = self.settings.me;
         for host in hosts.into_iter().filter(|host| *host != me) {
-            self.send(host, Message::Decided(decided.clone()), out);
+            self.tell(now, host, out);
         }
     }
 }

@@ -68,6 +68,9 @@ impl Chain {
     /// Responds once the vote is durable. A promise that was given before is on the disk or on its way there.
     fn respond(&mut self, now: Time, to: HostId, before: Option<Ballot>, message: Message, out: &mut Vec<Output>) {
         self.voted_at = now;
+        if to != self.settings.me {
+            self.pacing.deferred = Some((to, now.plus_nanos(self.pacing.attempt_nanos(&self.settings.times))));
+        }
         let promised = self.acceptor.promised();
         self.counter = self.counter.max(promised.map_or(0, |ballot| ballot.counter));
         if before.is_some() && before == promised {

@@ -71,6 +71,8 @@ pub enum Input {
     Propose(Proposal),
     /// Answers [`Output::NeedImage`].
     Image(GrainState),
+    /// Rule out that a commit of an earlier activation still takes effect. It may be lost, and repeated.
+    Seal,
     /// A read has arrived: it must see all that was acknowledged before.
     Read {
         /// The read's number.

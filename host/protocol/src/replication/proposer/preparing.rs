@@ -42,6 +42,7 @@ impl Proposer {
         // The highest known counter is as old as the last pause. Where others take the grain in turn, the next number
         // is theirs by now: each attempt in vain asks further above.
         self.ballot.counter = self.seen + (1 << (2 * self.outbids).min(LEAP_MOST));
+        self.absences = Default::default();
         let stamp = self.next_stamp(now);
         self.phase = Phase::Preparing(Preparing {
             stamp,

@@ -375,3 +375,38 @@ fn a_deleted_grain_is_forgotten_everywhere_and_begins_again() {
         });
     }
 }
+
+/// The first attempt of a keyed write is on one replica, and its retry has found no stored reply on the other two.
+#[test]
+fn a_commit_on_one_replica_can_win_until_the_next_activation_is_sealed() {
+    for (seed, is_sealed) in (0..SEEDS).map(|seed| (seed, seed % 2 == 0)) {
+        let mut cluster = Cluster::new(seed);
+        cluster.is_bad = false;
+        let sealed = |cluster: &Cluster, at| cluster.hosts[&host(at)].proposers.proposer(GRAIN).unwrap().is_sealed();
+        cluster.activate(1, false);
+        cluster.run(200);
+        assert!(sealed(&cluster, 1), "no replica has anything");
+        cluster.proposer(host(1), proposer::Input::Propose(proposal(1, 0, 1)));
+        cluster.run(200);
+        cluster.cut.extend([host(2), host(3)]);
+        cluster.proposer(host(1), proposer::Input::Propose(proposal(2, 1, 2)));
+        cluster.run(200);
+        cluster.proposer(host(1), proposer::Input::Release { to: None });
+        cluster.cut = [host(1)].into();
+        cluster.activate(2, true);
+        cluster.until(2, is_active);
+        if is_sealed {
+            cluster.proposer(host(2), proposer::Input::Seal);
+        }
+        cluster.run(200);
+        assert_eq!(sealed(&cluster, 2), is_sealed);
+
+        cluster.cut = [host(2)].into();
+        cluster.activate(3, true);
+        let found = if is_sealed { 1 } else { 2 };
+        cluster.until(
+            3,
+            |it| matches!(it, proposer::Output::Active { head: Some(head), .. } if head.seq.0 == found),
+        );
+    }
+}

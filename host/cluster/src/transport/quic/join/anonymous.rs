@@ -14,7 +14,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme, version};
 
-use super::super::authority::AuthorityError;
+use super::super::files::AuthorityError;
 use super::super::tls::{JOIN, STRANGERS_WINDOW};
 use super::super::verifier::OwnTime;
 

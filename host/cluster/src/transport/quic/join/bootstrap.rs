@@ -3,13 +3,13 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_core::id::HostId;
 use granary_protocol::founding::{Candidacy, Founding, Obstacle, Output};
 
-use super::super::authority::{self, AuthorityError};
 use super::super::endpoint::BindError;
+use super::super::files::{self, AuthorityError};
 use super::super::identity::{Applicant, Identity, Origin};
 use super::exchange::{Request, Response};
 use super::lobby::Lobby;
@@ -23,6 +23,9 @@ const VOTE_FILE: &str = "vote";
 const ELECTION_PAUSE: Duration = Duration::from_millis(150);
 /// The pause between surveys while the host waits for other hosts or for the operator.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Longer than a host takes from its last survey to answering as a member, so that two that start together meet.
+const RIVAL_SEARCH: Duration = Duration::from_secs(3);
+
 /// How many unreachable addresses a log line names.
 const PROBLEMS_SHOWN: usize = 8;
 
@@ -45,6 +48,35 @@ impl Identity {
         lobby.close().await;
         Ok((identity, peers))
     }
+
+    /// Looks for a host at the seeds that has a cluster already, or restored data like this one. Meanwhile this host
+    /// shows no expected size, which keeps the empty hosts from electing a founder.
+    pub(crate) async fn find_rival(
+        config: &ClusterConfig,
+        secret: &Secret,
+        (me, process): (HostId, u64),
+    ) -> Result<Option<SocketAddr>, BindError> {
+        let (addresses, report) = (
+            (config.listen, config.advertise),
+            Founding::new(me, process, None, None).report(),
+        );
+        let lobby = Lobby::open(addresses, anonymous::configs()?, secret, report);
+        let lobby = lobby.map_err(|error| BindError::Listen(config.listen, error))?;
+        config
+            .startup
+            .waiting("checking that no other host has data", &config.seeds.join(", "));
+        let (began, mut rival) = (Instant::now(), None);
+        while rival.is_none() && began.elapsed() < RIVAL_SEARCH {
+            tokio::time::sleep(ELECTION_PAUSE).await;
+            let answers = lobby.survey(&config.seeds).await.0.answers;
+            rival = answers
+                .iter()
+                .find(|(_, answer)| answer.rules_out_restored(me))
+                .map(|(address, _)| *address);
+        }
+        lobby.close().await;
+        Ok(rival)
+    }
 }
 
 async fn run(
@@ -61,7 +93,7 @@ async fn run(
         founding.handle(&survey, &mut out);
         for output in out {
             match output {
-                Output::SaveVote(vote) => authority::keep(folder, VOTE_FILE, &vote)?,
+                Output::SaveVote(vote) => files::keep(folder, VOTE_FILE, &vote)?,
                 Output::Publish(report) => lobby.publish(report),
                 Output::Found => return Ok(None),
                 Output::Join(address) => {
@@ -99,7 +131,7 @@ async fn join(lobby: &Lobby, member: SocketAddr, applicant: Applicant, host: Hos
 }
 
 fn read_vote(folder: &Path) -> Result<Option<Candidacy>, AuthorityError> {
-    match authority::read::<Option<Candidacy>>(folder, VOTE_FILE) {
+    match files::read::<Option<Candidacy>>(folder, VOTE_FILE) {
         Ok(vote) => Ok(vote.flatten()),
         Err(AuthorityError::Damaged) => {
             let why = "the file is damaged; this host has no data yet, so start it on an empty data directory";

@@ -1,0 +1,49 @@
+//! Which slots can be served, and the removal of hosts that are down.
+
+use granary_core::id::HostId;
+use granary_protocol::availability::{Availability, slots_without_replica};
+use granary_protocol::cluster::Input;
+use granary_protocol::configuration::config::Config;
+use granary_protocol::slot::SlotSet;
+
+use super::Handle;
+
+impl Handle {
+    /// The state of the slots if exactly these hosts are reachable. With a shared store no slot needs any host's disk.
+    pub fn availability(&self, is_reachable: impl Fn(HostId) -> bool) -> Availability {
+        match self.config() {
+            Some(config) if self.link.is_none() => Availability::of(&config, &self.served(&config), is_reachable),
+            _ => Availability::default(),
+        }
+    }
+
+    /// Counts the slots that would have no data left if only these hosts remained.
+    pub fn slots_without_replica(&self, is_left: impl Fn(HostId) -> bool) -> usize {
+        self.config().map_or(0, |config| {
+            slots_without_replica(&config, &self.served(&config), is_left)
+        })
+    }
+
+    /// Removes a host that is down. With `is_lost`, slots that need its disk continue without it.
+    pub fn evict(&self, host: HostId, is_lost: bool) {
+        self.tell(Input::Evict { host, is_lost });
+    }
+
+    pub(crate) fn leave(&self) {
+        self.tell(Input::Leave);
+    }
+
+    /// Whether any host has reported a replica that is damaged or lacks commits.
+    pub(crate) fn has_damage(&self) -> bool {
+        !self.counts.lagging.lock().expect("no panic under this lock").is_empty()
+    }
+
+    fn served(&self, config: &Config) -> SlotSet {
+        let served = self.counts.served.lock().expect("no panic under this lock");
+        if served.0 == config.n {
+            served.1.clone()
+        } else {
+            SlotSet::new()
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Keeps the files in the cluster's directory sound, and this host from voting with an outdated one.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use granary_storage::Damage;
+
+use super::ClusterMember;
+use crate::error::{MemberError, disowned};
+use crate::membership_thread::read_book;
+use crate::persistence::journal;
+
+/// How much this host forgets of the others' acknowledgements if it crashes. Each write is a sync.
+const LIVES_INTERVAL: Duration = Duration::from_secs(2);
+
+impl ClusterMember {
+    /// Ends the process if a reachable peer knows that the data directory is outdated. Call it before taking part.
+    pub async fn present(&self) {
+        if self.handle.link().is_none()
+            && let Some((by, why)) = self.quic.present(read_book(&self.folder)).await
+        {
+            disowned(&format!("rejected by host {by}: {why}"), true);
+        }
+    }
+
+    /// Verifies the files that this host needs to start again, and writes damaged ones from memory. Waits for the disk.
+    pub fn scrub(&self, damage: &Damage) -> Result<(), MemberError> {
+        if self.handle.link().is_some() {
+            return Ok(());
+        }
+        let mut repaired = self.quic.verify_files()?;
+        if self.members.get().is_some() && journal::is_damaged(&self.folder) {
+            self.handle.counts().is_journal_damaged.store(true, Ordering::Relaxed);
+            repaired.push(journal::NAME);
+        }
+        repaired
+            .iter()
+            .for_each(|name| damage.file_repaired(&format!("cluster/{name}")));
+        Ok(())
+    }
+
+    /// Stores the lives of other hosts whenever they have changed. With a shared store no host's disk matters.
+    pub(super) fn keep_lives(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (quic, has_replicas) = (self.quic.clone(), self.handle.link().is_none());
+        async move {
+            let mut kept = Vec::new();
+            if !has_replicas {
+                return;
+            }
+            loop {
+                tokio::time::sleep(LIVES_INTERVAL).await;
+                let (lives, quic) = (quic.lives(), quic.clone());
+                if lives != kept {
+                    kept.clone_from(&lives);
+                    // A panic there has been logged.
+                    let _ = tokio::task::spawn_blocking(move || warn_of(quic.keep_lives(&lives))).await;
+                }
+            }
+        }
+    }
+
+    pub(super) fn keep_last_lives(&self) {
+        let lives = self.quic.lives();
+        if self.handle.link().is_none() && !lives.is_empty() {
+            warn_of(self.quic.keep_lives(&lives));
+        }
+    }
+}
+
+fn warn_of(kept: std::io::Result<()>) {
+    if let Err(error) = kept {
+        tracing::warn!(%error, "cannot write cluster/lives");
+    }
+}
