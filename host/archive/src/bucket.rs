@@ -3,12 +3,14 @@
 use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
+use granary_core::backoff::Backoff;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
 use serde::{Deserialize, Serialize};
 
 use crate::seal::{seal, unseal};
@@ -17,6 +19,10 @@ use crate::{ArchiveError, Key, Options, location};
 /// The newest format that this release reads, and the one that it writes.
 const FORMAT: u32 = 1;
 const HEADER: &str = "granary-archive.json";
+
+/// How long a request is repeated while the server asks its clients to slow down.
+const THROTTLE_LIMIT: Duration = Duration::from_secs(60);
+const THROTTLE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 
 /// The only object that is neither compressed nor encrypted.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +34,9 @@ struct Header {
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
     store: Arc<dyn ObjectStore>,
+    /// The same store with a checksum header on each write, and whether to use it. Object Lock requires that header,
+    /// and some other servers refuse it.
+    checksummed: Arc<(Arc<dyn ObjectStore>, AtomicBool)>,
     pub(crate) url: Arc<str>,
     pub(crate) key: Option<Key>,
     pub(crate) requests: Arc<AtomicU64>,
@@ -36,7 +45,8 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub(crate) fn new(url: &str, options: &Options, creates: bool) -> Result<Bucket, ArchiveError> {
         Ok(Bucket {
-            store: location::open(url, options, creates)?,
+            store: location::open(url, options, creates, false)?,
+            checksummed: Arc::new((location::open(url, options, creates, true)?, AtomicBool::new(false))),
             url: url.into(),
             key: options.key.clone(),
             requests: Arc::default(),
@@ -68,6 +78,10 @@ impl Bucket {
             let message = format!("{} is not empty: choose a new directory or prefix", self.url);
             return Err(ArchiveError::Invalid(message));
         }
+        self.write_header().await
+    }
+
+    pub(crate) async fn write_header(&self) -> Result<(), ArchiveError> {
         let header = Header {
             format: FORMAT,
             key_id: self.key.as_ref().map(Key::id),
@@ -77,21 +91,49 @@ impl Bucket {
     }
 
     async fn is_empty(&self) -> Result<bool, ArchiveError> {
-        let first = self.counted().list(None).next().await.transpose();
+        // A folder that was made in a console is an empty object with the name of the prefix.
+        let is_content =
+            |object: &ObjectMeta| std::future::ready(object.size > 0 || !object.location.as_ref().is_empty());
+        let first = patiently(|| async {
+            self.counted()
+                .list(None)
+                .try_filter(is_content)
+                .next()
+                .await
+                .transpose()
+        })
+        .await;
         Ok(first.map_err(|error| self.failed("list", "", &error))?.is_none())
     }
 
     /// The names in a directory, in ascending order.
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<String>, ArchiveError> {
-        let objects = self.counted().list(Some(&Path::from(directory)));
-        let names = objects.map_ok(|object| object.location.to_string()).try_collect().await;
+        let path = Path::from(directory);
+        let names = patiently(|| {
+            self.counted()
+                .list(Some(&path))
+                .map_ok(|object| object.location.to_string())
+                .try_collect()
+        })
+        .await;
         let mut names: Vec<String> = names.map_err(|error| self.failed("list", directory, &error))?;
         names.sort_unstable();
         Ok(names)
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), ArchiveError> {
-        let put = self.counted().put(&Path::from(name), bytes.into()).await;
+        let ((store, has_checksums), path, payload) = (&*self.checksummed, Path::from(name), PutPayload::from(bytes));
+        let had_checksums = has_checksums.load(Ordering::Relaxed);
+        let mut put = patiently(|| self.counted().put(&path, payload.clone())).await;
+        if !had_checksums
+            && put
+                .as_ref()
+                .is_err_and(|error| error.to_string().contains("400 Bad Request"))
+            && let Ok(done) = patiently(|| store.put(&path, payload.clone())).await
+        {
+            has_checksums.store(true, Ordering::Relaxed);
+            put = Ok(done);
+        }
         put.map(drop).map_err(|error| self.failed("write", name, &error))
     }
 
@@ -100,7 +142,7 @@ impl Bucket {
     }
 
     async fn get(&self, name: &str) -> Result<Option<Bytes>, ArchiveError> {
-        match async { self.counted().get(&Path::from(name)).await?.bytes().await }.await {
+        match patiently(|| async { self.counted().get(&Path::from(name)).await?.bytes().await }).await {
             Ok(bytes) => Ok(Some(bytes)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed("read", name, &error)),
@@ -116,7 +158,7 @@ impl Bucket {
 
     pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes, ArchiveError> {
         let path = Path::from(name);
-        let error = match self.counted().get_range(&path, range.clone()).await {
+        let error = match patiently(|| self.counted().get_range(&path, range.clone())).await {
             Ok(bytes) if bytes.len() as u64 == range.end - range.start => return Ok(bytes),
             Ok(_) => return Err(ArchiveError::damaged(name, "the object is truncated")),
             Err(object_store::Error::NotFound { .. }) => return Err(missing(name)),
@@ -147,7 +189,11 @@ impl Bucket {
 
     fn counted(&self) -> &dyn ObjectStore {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        &*self.store
+        if self.checksummed.1.load(Ordering::Relaxed) {
+            &*self.checksummed.0
+        } else {
+            &*self.store
+        }
     }
 
     fn failed(&self, verb: &str, name: &str, error: &object_store::Error) -> ArchiveError {
@@ -172,6 +218,75 @@ impl Bucket {
     }
 }
 
+/// Repeats a request while the server throttles it. The library's own retries end within a second, which suits an outage.
+async fn patiently<T, F: Future<Output = object_store::Result<T>>>(request: impl Fn() -> F) -> object_store::Result<T> {
+    let (began, mut backoff) = (Instant::now(), THROTTLE_BACKOFF);
+    loop {
+        let outcome = request().await;
+        let cause = outcome.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let is_throttled = ["SlowDown", "429 Too Many Requests"]
+            .iter()
+            .any(|sign| cause.contains(sign));
+        if !is_throttled || began.elapsed() >= THROTTLE_LIMIT {
+            return outcome;
+        }
+        tokio::time::sleep(backoff.advance()).await;
+    }
+}
+
 pub(crate) fn missing(name: &str) -> ArchiveError {
     ArchiveError::damaged(name, "the object is missing")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Write};
+
+    use super::*;
+    use crate::Credentials;
+
+    const FOLDER: &str = "<ListBucketResult><Contents><Key>app/</Key><Size>0</Size>\
+        <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+
+    /// A server with Object Lock and a folder from a console, which throttles more writes than the library retries.
+    fn serve(listener: &std::net::TcpListener) {
+        for (number, stream) in listener.incoming().enumerate() {
+            let mut stream = BufReader::new(stream.unwrap());
+            let head: Vec<_> = (&mut stream)
+                .lines()
+                .map(Result::unwrap)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            let length = head
+                .iter()
+                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            std::io::Read::read_exact(&mut stream, &mut vec![0; length.unwrap_or(0)]).unwrap();
+            let (status, body) = match number {
+                _ if head[0].starts_with("GET") => ("200 OK", FOLDER),
+                ..6 => ("503 Service Unavailable", "<Error><Code>SlowDown</Code></Error>"),
+                _ if head.iter().any(|line| line.starts_with("x-amz-checksum-sha256")) => ("200 OK", ""),
+                _ => ("400 Bad Request", "<Error><Code>InvalidRequest</Code></Error>"),
+            };
+            let head = format!(
+                "HTTP/1.1 {status}\r\nconnection: close\r\netag: e\r\ncontent-length: {}",
+                body.len()
+            );
+            write!(stream.get_mut(), "{head}\r\n\r\n{body}").unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn an_archive_starts_in_a_new_folder_of_a_locked_and_throttled_bucket() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (id, secret, token) = ("id".to_owned(), "secret".to_owned(), None);
+        let options = Options {
+            endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+            credentials: Some(Credentials::Static { id, secret, token }),
+            ..Options::default()
+        };
+        std::thread::spawn(move || serve(&listener));
+        let bucket = Bucket::new("s3://bucket/app", &options, true).unwrap();
+        bucket.create().await.unwrap();
+        assert!(bucket.checksummed.1.load(Ordering::Relaxed));
+    }
 }

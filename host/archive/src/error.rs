@@ -23,6 +23,12 @@ pub enum ArchiveError {
     /// A newer release wrote the archive.
     #[error("the archive has format {0}, which only a newer release of Granary reads")]
     Newer(u32),
+    /// The archive at this URL is not this host's to continue. Nothing was written.
+    #[error(
+        "{0} holds a backup or the history of another host or cluster: give --archive a new directory or prefix. A \
+         restored cluster needs one too"
+    )]
+    Foreign(String),
     /// Another host has written a recovery point since this writer read the archive. Open it again.
     #[error("another host has written to the archive")]
     Superseded,

@@ -18,6 +18,7 @@
 
 mod batch;
 mod bucket;
+mod credentials;
 mod error;
 mod history;
 mod location;
@@ -30,6 +31,7 @@ mod run;
 mod seal;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod verify;
 mod writer;
 
@@ -46,7 +48,7 @@ pub use self::seal::Key;
 pub use self::verify::Verified;
 #[doc(hidden)]
 pub use self::verify::fuzz_archive;
-pub use self::writer::Writer;
+pub use self::writer::{Garbage, Writer};
 
 /// Formats Unix milliseconds as RFC 3339 in UTC.
 pub fn format_time(time_ms: u64) -> String {

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
+use crate::credentials::CredentialsFile;
 use crate::{ArchiveError, Key};
 
 /// How to reach an archive. The default suits an unencrypted directory.
@@ -39,6 +40,8 @@ pub enum Credentials {
     },
     /// The role of the machine or container, which may involve the instance metadata service.
     Instance,
+    /// A file in the format of `~/.aws/credentials` and a profile in it. It is read again for every request.
+    File(PathBuf, String),
 }
 
 impl fmt::Debug for Credentials {
@@ -53,10 +56,19 @@ impl Options {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let pair = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
         let token = variable("AWS_SESSION_TOKEN");
+        let profile = variable("AWS_PROFILE").unwrap_or("default".to_owned());
+        let file = || {
+            Some(Credentials::File(
+                variable("AWS_SHARED_CREDENTIALS_FILE")?.into(),
+                profile,
+            ))
+        };
         Options {
             endpoint: variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL")),
             region: variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")),
-            credentials: pair.map(|(id, secret)| Credentials::Static { id, secret, token }),
+            credentials: pair
+                .map(|(id, secret)| Credentials::Static { id, secret, token })
+                .or_else(file),
             key: None,
         }
     }
@@ -65,7 +77,7 @@ impl Options {
     pub fn check(&self, url: &str) -> Result<(), ArchiveError> {
         match Location::parse(url)? {
             Location::Directory(_) => Ok(()),
-            Location::S3 { bucket, prefix } => s3(bucket, prefix, self).map(drop),
+            Location::S3 { bucket, prefix } => s3(bucket, prefix, self, false).map(drop),
         }
     }
 }
@@ -98,10 +110,15 @@ impl Location<'_> {
 }
 
 /// Opens the store at `url`. A missing directory is an error unless it `creates` one.
-pub(crate) fn open(url: &str, options: &Options, creates: bool) -> Result<Arc<dyn ObjectStore>, ArchiveError> {
+pub(crate) fn open(
+    url: &str,
+    options: &Options,
+    creates: bool,
+    has_checksums: bool,
+) -> Result<Arc<dyn ObjectStore>, ArchiveError> {
     match Location::parse(url)? {
         Location::Directory(path) => directory(&path, creates),
-        Location::S3 { bucket, prefix } => s3(bucket, prefix, options),
+        Location::S3 { bucket, prefix } => s3(bucket, prefix, options, has_checksums),
     }
 }
 
@@ -117,7 +134,12 @@ fn directory(path: &Path, creates: bool) -> Result<Arc<dyn ObjectStore>, Archive
     Ok(Arc::new(store.with_fsync(true)))
 }
 
-fn s3(bucket: &str, prefix: &str, options: &Options) -> Result<Arc<dyn ObjectStore>, ArchiveError> {
+fn s3(
+    bucket: &str,
+    prefix: &str,
+    options: &Options,
+    has_checksums: bool,
+) -> Result<Arc<dyn ObjectStore>, ArchiveError> {
     let invalid = |error: &dyn fmt::Display| ArchiveError::Invalid(format!("s3://{bucket}/{prefix}: {error}"));
     // Without credentials, the library would ask the instance metadata service.
     let mut builder = match &options.credentials {
@@ -128,6 +150,10 @@ fn s3(bucket: &str, prefix: &str, options: &Options) -> Result<Arc<dyn ObjectSto
             ));
         }
         Some(Credentials::Instance) => AmazonS3Builder::from_env(),
+        Some(Credentials::File(path, profile)) => {
+            let file = CredentialsFile::open(path, profile).map_err(|why| invalid(&why))?;
+            AmazonS3Builder::new().with_credentials(Arc::new(file))
+        }
         Some(Credentials::Static { id, secret, token }) => {
             // The library panics on a value that cannot be a header.
             let values = [Some(id), token.as_ref()].into_iter().flatten();
@@ -145,6 +171,9 @@ fn s3(bucket: &str, prefix: &str, options: &Options) -> Result<Arc<dyn ObjectSto
             token.iter().fold(builder, AmazonS3Builder::with_token)
         }
     };
+    if has_checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
     if let Some(region) = &options.region {
         if !region
             .bytes()

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ArchiveError;
 use crate::bucket::Bucket;
 use crate::run::Run;
+use crate::timeline::Timeline;
 
 pub(crate) const MANIFESTS: &str = "manifests";
 /// A writer deletes old manifests, so the one that a reader has just listed may be gone.
@@ -23,6 +24,11 @@ pub(crate) struct Manifest {
     pub(crate) segments: Vec<Segment>,
     /// Lets another host continue where this one stopped. Readers ignore it.
     pub(crate) progress: serde_json::Value,
+    /// For how long hosts have written the archive, by their monotonic clocks. Earlier releases leave it out.
+    #[serde(default)]
+    pub(crate) age_ms: Option<u64>,
+    #[serde(default)]
+    pub(crate) timeline: Timeline,
 }
 
 /// The host or cluster whose history an archive holds.
@@ -32,6 +38,9 @@ pub struct Owner {
     pub cluster: Option<String>,
     /// The host that wrote the manifest.
     pub host: HostId,
+    /// Random for each process, to tell a host from a copy of it. Earlier releases leave it out.
+    #[serde(default)]
+    pub session: Option<u64>,
 }
 
 /// The history from the start of one base to the start of the next.
@@ -40,6 +49,15 @@ pub(crate) struct Segment {
     pub(crate) follows_gap: bool,
     /// The number and time of the point that completed the base.
     pub(crate) base: Option<(u64, u64)>,
+    /// The archive's age at that point.
+    #[serde(default)]
+    pub(crate) base_age_ms: u64,
+    /// Whether an object is missing or damaged. The segment is then in no window, but what is left can be read.
+    #[serde(default)]
+    pub(crate) is_broken: bool,
+    /// Whether that was found by reading, so that a complete listing does not undo it.
+    #[serde(default)]
+    pub(crate) is_unreadable: bool,
     /// The time up to which the segment is complete. Intervals without changes advance only this.
     pub(crate) through_ms: u64,
     /// Oldest first.
@@ -61,18 +79,35 @@ impl Manifest {
     /// Reads the newest manifest, with its name.
     pub(crate) async fn newest(bucket: &Bucket) -> Result<Option<(String, Manifest)>, ArchiveError> {
         for _ in 0..TRIES {
-            let Some(name) = bucket.list(MANIFESTS).await?.pop() else {
+            let names = bucket.list(MANIFESTS).await?;
+            let [.., earlier, name] = &[vec![String::new()], names].concat()[..] else {
                 return Ok(None);
             };
-            if let Some(bytes) = bucket.get_sealed(&name).await? {
-                let manifest = serde_json::from_slice(&bytes).map_err(|error| ArchiveError::damaged(&name, error))?;
-                return Ok(Some((name, manifest)));
+            let found = match Manifest::read(bucket, name).await {
+                Err(error @ ArchiveError::Damaged(_)) if !earlier.is_empty() => {
+                    tracing::error!(%error, "using the manifest before it, which lacks the newest recovery point");
+                    // The next manifest must still come after the damaged one.
+                    let number = name.split(['/', '-']).nth(1).and_then(|number| number.parse().ok());
+                    let manifest = Manifest::read(bucket, earlier).await?;
+                    manifest
+                        .zip(number)
+                        .map(|(manifest, number)| Manifest { number, ..manifest })
+                }
+                read => read?,
+            };
+            if let Some(manifest) = found {
+                return Ok(Some((name.clone(), manifest)));
             }
         }
         Err(ArchiveError::Store(format!(
             "{} lists manifests that it does not have",
             bucket.url
         )))
+    }
+
+    async fn read(bucket: &Bucket, name: &str) -> Result<Option<Manifest>, ArchiveError> {
+        let parse = |bytes: Vec<u8>| serde_json::from_slice(&bytes).map_err(|error| ArchiveError::damaged(name, error));
+        bucket.get_sealed(name).await?.map(parse).transpose()
     }
 
     pub(crate) fn runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
@@ -102,19 +137,33 @@ impl Manifest {
     }
 
     pub(crate) fn windows(&self) -> Vec<Window> {
-        let continuous = self.segments.chunk_by(|_, next| !next.follows_gap);
+        let continuous = self
+            .segments
+            .chunk_by(|last, next| !(next.follows_gap || next.is_broken || last.is_broken));
         let window = |segments: &[Segment]| {
             Some(Window {
-                from_ms: segments.iter().find_map(|segment| segment.base)?.1,
+                from_ms: segments.iter().find_map(Segment::sound_base)?.1,
                 through_ms: segments.last()?.through_ms,
             })
         };
         continuous.filter_map(window).collect()
     }
 
-    /// Drops the segments that no point from `oldest_ms` on needs. The newest complete base always stays.
-    pub(crate) fn retain_since(&mut self, oldest_ms: u64) {
-        let is_old = |segment: &Segment| segment.base.is_some_and(|(_, time_ms)| time_ms <= oldest_ms);
+    /// The archive's age. That of an earlier release's archive starts from the times of its points.
+    pub(crate) fn age_ms(&mut self) -> &mut u64 {
+        let segments = &mut self.segments;
+        self.age_ms.get_or_insert_with(|| {
+            segments
+                .iter_mut()
+                .for_each(|segment| segment.base_age_ms = segment.base.map_or(0, |(_, time_ms)| time_ms));
+            segments.last().map_or(0, |segment| segment.through_ms)
+        })
+    }
+
+    /// Drops the segments that no point of the last `retention_ms` needs. The newest complete base always stays.
+    pub(crate) fn retain_for(&mut self, retention_ms: u64) {
+        let oldest_ms = self.age_ms().checked_sub(retention_ms);
+        let is_old = |segment: &Segment| segment.sound_base().is_some() && Some(segment.base_age_ms) <= oldest_ms;
         self.segments
             .drain(..self.segments.iter().rposition(is_old).unwrap_or(0));
     }
@@ -123,5 +172,11 @@ impl Manifest {
     pub(crate) fn objects(&self) -> BTreeSet<String> {
         let shared = self.segments.iter().flat_map(|segment| segment.objects.iter().cloned());
         shared.chain(self.runs().flat_map(Run::objects)).collect()
+    }
+}
+
+impl Segment {
+    pub(crate) fn sound_base(&self) -> Option<(u64, u64)> {
+        self.base.filter(|_| !self.is_broken)
     }
 }

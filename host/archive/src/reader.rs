@@ -97,7 +97,9 @@ impl Archive {
         let time_ms = time_ms.unwrap_or(u64::MAX);
         for run in self.manifest.runs().rev().filter(|run| run.first_ms <= time_ms) {
             let index = self.index(run).await?;
-            let mut earlier = index.points.iter().rev().filter(|point| point.time_ms <= time_ms);
+            let mut earlier = index.points.iter().rev().filter(|point| {
+                point.time_ms <= time_ms && (time_ms == u64::MAX || self.manifest.timeline.is_dated(point.number))
+            });
             if let Some(mut point) = earlier.find_map(|point| self.restorable(point)) {
                 let segment = self
                     .manifest

@@ -11,7 +11,7 @@ use std::time::Duration;
 use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainType, Revision};
 use granary_core::system::Edit;
-use granary_storage::{ModuleRecord, SledStorage, Storage, StorageConfig, StorageError, type_config};
+use granary_storage::{ModuleRecord, RESTORED, SledStorage, Storage, StorageConfig, StorageError, type_config};
 
 use crate::seal::random;
 use crate::{Archive, ArchiveError, Catalog, Grains, RecoveryPoint};
@@ -193,7 +193,7 @@ impl Target {
     }
 
     fn finish(&mut self) -> std::io::Result<()> {
-        fs::remove_file(self.path.join(UNFINISHED))?;
+        fs::rename(self.path.join(UNFINISHED), self.path.join(RESTORED))?;
         fs::File::open(&self.path)?.sync_all()?;
         self.is_finished = true;
         Ok(())

@@ -35,6 +35,7 @@ pub(crate) struct Run {
     /// How often its entries have been compacted.
     pub(crate) level: u32,
     pub(crate) first_point: u64,
+    /// The earliest time of its points.
     pub(crate) first_ms: u64,
     /// The size of its objects.
     pub(crate) bytes: u64,
@@ -175,7 +176,7 @@ impl<'a> RunWriter<'a> {
             id: self.id,
             level,
             first_point: first.map_or(0, |point| point.number),
-            first_ms: first.map_or(0, |point| point.time_ms),
+            first_ms: self.index.points.iter().map(|point| point.time_ms).min().unwrap_or(0),
             bytes: self.bytes,
             index,
         })

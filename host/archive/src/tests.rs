@@ -20,6 +20,7 @@ const MODULE: &[u8] = b"a module";
 const OWNER: Owner = Owner {
     cluster: None,
     host: HostId([1; 16]),
+    session: None,
 };
 
 /// Grains whose memory is one page.
@@ -29,6 +30,8 @@ struct Model {
     writer: Writer,
     rng: Rng,
     time_ms: u64,
+    /// The time of the last point.
+    point_ms: u64,
     /// Each grain's last commit, its hash and its page.
     grains: BTreeMap<GrainName, (Commit, [u8; 16], Box<Page>)>,
     pending: BTreeMap<GrainName, Vec<Entry>>,
@@ -99,6 +102,7 @@ impl Model {
             writer: writer.unwrap(),
             rng: Rng::new(1),
             time_ms: 1000,
+            point_ms: 1000,
             grains: BTreeMap::new(),
             pending: BTreeMap::new(),
             commits: Vec::new(),
@@ -184,6 +188,10 @@ impl Model {
             ..flags
         };
         self.writer.check().await.unwrap();
+        let elapsed = self
+            .time_ms
+            .saturating_sub(std::mem::replace(&mut self.point_ms, self.time_ms));
+        self.writer.pass_time(Duration::from_millis(elapsed.min(1000)));
         self.writer.append(batch).await.unwrap();
         self.writer.finish_compaction().await.unwrap();
         self.writer.publish(Some(OWNER), Value::Null).await.unwrap();
@@ -318,9 +326,13 @@ async fn points_and_listings_match_the_model_across_bases_gaps_and_retention() {
 
     // Retention keeps the base before its start, and deletes all that is older.
     let (stored, since_ms) = (files(model.directory.path()).len(), before_gap - 10);
-    model.writer.retain_since(since_ms);
+    model.writer.retain_for(Duration::from_millis(model.time_ms - since_ms));
     model.point(Batch::default()).await;
-    model.writer.collect_garbage(Duration::ZERO).await.unwrap();
+    model
+        .writer
+        .collect_garbage(&mut Garbage::default(), Duration::ZERO)
+        .await
+        .unwrap();
     assert!(files(model.directory.path()).len() < stored);
     let archive = model.open().await;
     model
@@ -484,4 +496,55 @@ fn bad_locations_and_missing_credentials_are_refused_without_a_request() {
         assert!(error.contains(expected), "{url}: {error}");
     }
     with("key", local).check("s3://bucket/a/b/").unwrap();
+}
+
+#[tokio::test]
+async fn an_interrupted_backup_can_be_repeated_but_a_finished_one_stays() {
+    let (directory, options) = (TempDir::new().unwrap(), Options::default());
+    let create = || Writer::create(directory.path().to_str().unwrap(), &options);
+    let batch = Batch {
+        starts_base: true,
+        ends_base: true,
+        ..Batch::default()
+    };
+    let (mut first, mut second) = (create().await.unwrap(), create().await.unwrap());
+    first.append(batch.clone()).await.unwrap();
+    second.append(batch).await.unwrap();
+    second.publish(None, Value::Null).await.unwrap();
+    assert!(matches!(first.check().await, Err(ArchiveError::Superseded)));
+    assert!(create().await.unwrap_err().to_string().contains("is not empty"));
+}
+
+#[tokio::test]
+async fn a_damaged_manifest_costs_one_point() {
+    let (directory, options) = (TempDir::new().unwrap(), Options::default());
+    let url = directory.path().to_str().unwrap();
+    for time_ms in 1..=3 {
+        let mut writer = Writer::resume(url, &options, |_| true).await.unwrap();
+        writer.check().await.unwrap();
+        writer
+            .append(Batch {
+                time_ms,
+                starts_base: true,
+                ends_base: true,
+                ..Batch::default()
+            })
+            .await
+            .unwrap();
+        writer.publish(Some(OWNER), Value::Null).await.unwrap();
+        if time_ms == 2 {
+            fs::write(
+                files(&directory.path().join("manifests")).into_iter().max().unwrap(),
+                "",
+            )
+            .unwrap();
+        }
+        let newest = Archive::open(url, &options)
+            .await
+            .unwrap()
+            .recovery_point(None)
+            .await
+            .unwrap();
+        assert_eq!(newest.time_ms, if time_ms == 2 { 1 } else { time_ms });
+    }
 }

@@ -68,6 +68,27 @@ impl Archive {
         }
         Ok(verified)
     }
+
+    /// Reads all that a restore of the newest point would.
+    pub async fn verify_newest(&self) -> Result<(), ArchiveError> {
+        let point = self.recovery_point(None).await?;
+        let catalog = self.catalog(&point).await?;
+        for module in catalog
+            .revisions
+            .iter()
+            .map(|record| record.module)
+            .collect::<BTreeSet<_>>()
+        {
+            self.module(&module).await?;
+        }
+        let mut grains = self.grains(&point, None).await?;
+        while let Some(rebuilt) = grains.next().await? {
+            catalog.check(&rebuilt)?;
+            // The writer shares this thread.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
 }
 
 impl Catalog {
@@ -93,6 +114,7 @@ pub fn fuzz_archive(bytes: &[u8]) {
     }
     let _ = (
         seal::decompress(bytes),
+        crate::credentials::parse(&String::from_utf8_lossy(bytes), "default"),
         Batch::decode(bytes),
         postcard::from_bytes::<Catalog>(bytes),
     );
@@ -101,7 +123,7 @@ pub fn fuzz_archive(bytes: &[u8]) {
         let base = segment.and_then(|at| manifest.base_before(at, manifest.number));
         base.map(|base| manifest.runs_between(base, manifest.number));
         let had_point = !manifest.windows().is_empty();
-        manifest.retain_since(u64::MAX);
+        manifest.retain_for(0);
         assert_eq!(
             !manifest.windows().is_empty(),
             had_point,

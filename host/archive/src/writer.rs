@@ -3,6 +3,8 @@
 //! No put is conditional. Objects have unique names or are named by their contents, and every manifest is complete by
 //! itself. If two hosts briefly write at once, the higher manifest wins and the other host finds itself superseded.
 
+mod checks;
+
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,15 +41,23 @@ pub struct Writer {
     /// At most one per level. Each returns the runs that it has merged, and their replacement.
     compactions: JoinSet<Result<(Vec<Run>, Run), ArchiveError>>,
     compacting: BTreeSet<u32>,
-    /// Objects that no manifest needs, and since when this writer knows that.
-    garbage: HashMap<String, Instant>,
+    /// When the last batch was appended.
+    appended: Option<Instant>,
+    /// The objects of the runs that a backup has merged.
+    merged: Vec<String>,
 }
 
+/// Objects that no manifest needs, and since when that is known. It outlives a [`Writer`], which any error ends.
+#[derive(Debug, Default)]
+pub struct Garbage(HashMap<String, Instant>);
+
 impl Writer {
-    /// Starts a backup in an empty location.
+    /// Starts a backup in an empty location, or in that of one that was interrupted.
     pub async fn create(url: &str, options: &Options) -> Result<Writer, ArchiveError> {
         let bucket = Bucket::new(url, options, true)?;
-        bucket.create().await?;
+        if !(bucket.list(MANIFESTS).await?.is_empty() && bucket.check_header().await?) {
+            bucket.create().await?;
+        }
         Ok(Writer::with(bucket, None))
     }
 
@@ -58,7 +68,8 @@ impl Writer {
         is_ours: impl Fn(&Owner) -> bool,
     ) -> Result<Writer, ArchiveError> {
         let bucket = Bucket::new(url, options, true)?;
-        if !bucket.check_header().await? {
+        // A lifecycle rule may have expired the header. The next base or check writes it again.
+        if !bucket.check_header().await? && bucket.list(MANIFESTS).await?.is_empty() {
             bucket.create().await?;
         }
         let newest = Manifest::newest(&bucket).await?;
@@ -66,10 +77,7 @@ impl Writer {
             .iter()
             .any(|(_, manifest)| !manifest.owner.as_ref().is_some_and(&is_ours))
         {
-            return Err(ArchiveError::Invalid(format!(
-                "{url} holds a backup or the history of another host or cluster: give --archive a new directory or \
-                 prefix. A restored cluster needs one too"
-            )));
+            return Err(ArchiveError::Foreign(url.to_owned()));
         }
         Ok(Writer::with(bucket, newest))
     }
@@ -83,7 +91,8 @@ impl Writer {
             catalog: String::new(),
             compactions: JoinSet::new(),
             compacting: BTreeSet::new(),
-            garbage: HashMap::new(),
+            appended: None,
+            merged: Vec::new(),
         }
     }
 
@@ -97,9 +106,30 @@ impl Writer {
         self.manifest.windows()
     }
 
-    /// When the newest base was completed, unless one is in progress.
-    pub fn base_ms(&self) -> Option<u64> {
-        Some(self.manifest.segments.last()?.base?.1)
+    /// Who wrote the newest manifest, and its number.
+    pub fn last_writer(&self) -> Option<(&Owner, u64)> {
+        Some((self.manifest.owner.as_ref()?, self.manifest.number))
+    }
+
+    /// The number of the manifest that [`Writer::publish`] would write.
+    pub fn number(&self) -> u64 {
+        self.manifest.number
+    }
+
+    /// The number of the point that completed the newest base, and for how long the archive has been written since.
+    pub fn newest_base(&self) -> Option<(u64, Duration)> {
+        let segment = self
+            .manifest
+            .segments
+            .iter()
+            .rfind(|segment| segment.sound_base().is_some())?;
+        let age_ms = self.manifest.age_ms?.saturating_sub(segment.base_age_ms);
+        Some((segment.base?.0, Duration::from_millis(age_ms)))
+    }
+
+    /// Lets the archive age. Retention goes by that and not by the wall clock, so that no step deletes anything.
+    pub fn pass_time(&mut self, elapsed: Duration) {
+        *self.manifest.age_ms() += elapsed.as_millis() as u64;
     }
 
     /// The modules that a batch need not bring.
@@ -144,17 +174,24 @@ impl Writer {
     pub async fn append(&mut self, batch: Batch) -> Result<(), ArchiveError> {
         let catalog_bytes = encode(&batch.catalog);
         let catalog = format!("{CATALOGS}/{}", blake3::hash(&catalog_bytes).to_hex());
-        let last = self.manifest.segments.last();
-        // The search for a time needs points in order, even if a clock is set back.
-        let time_ms = batch.time_ms.max(last.map_or(0, |segment| segment.through_ms));
-        if last.is_none_or(|segment| !segment.objects.contains(&catalog)) {
+        let (number, age_ms) = (self.manifest.number + 1, *self.manifest.age_ms());
+        let (last, elapsed) = (
+            self.manifest.segments.last(),
+            self.appended.replace(Instant::now()).map(|at| at.elapsed()),
+        );
+        let last_ms = last.map_or(0, |segment| segment.through_ms);
+        let time_ms = self.manifest.timeline.date(number, (last_ms, batch.time_ms), elapsed);
+        // Each base writes all that it needs, so that a bucket's lifecycle rule finds nothing old in use.
+        if batch.starts_base && last.is_some() {
+            self.bucket.write_header().await?;
+        }
+        if batch.starts_base || last.is_none_or(|segment| !segment.objects.contains(&catalog)) {
             self.bucket.put_sealed(&catalog, &catalog_bytes).await?;
         }
         for module in &batch.modules {
             let name = format!("{MODULES}/{}", blake3::hash(module.as_bytes()).to_hex());
             self.bucket.put_sealed(&name, module.as_bytes()).await?;
         }
-        let number = self.manifest.number + 1;
         let has_changes = !batch.entries.is_empty() || batch.starts_base || batch.ends_base || catalog != self.catalog;
         let point = Point {
             number,
@@ -180,7 +217,9 @@ impl Writer {
         segment.objects.extend(modules.chain([catalog.clone()]));
         segment.runs.extend(run);
         segment.through_ms = time_ms;
-        segment.base = segment.base.or(batch.ends_base.then_some((number, time_ms)));
+        if batch.ends_base && segment.base.is_none() {
+            (segment.base, segment.base_age_ms) = (Some((number, time_ms)), age_ms);
+        }
         (self.manifest.number, self.catalog) = (number, catalog);
         Ok(())
     }
@@ -203,7 +242,7 @@ impl Writer {
             });
             self.replace(merged?);
         }
-        for segment in &self.manifest.segments {
+        for segment in self.manifest.segments.iter().filter(|segment| !segment.is_broken) {
             for runs in segment.runs.chunk_by(|a, b| a.level == b.level) {
                 if runs.len() >= FAN_IN && self.compacting.insert(runs[0].level) {
                     self.compactions
@@ -226,6 +265,9 @@ impl Writer {
 
     fn replace(&mut self, (old, new): (Vec<Run>, Run)) {
         self.compacting.remove(&old[0].level);
+        if self.published.is_none() {
+            self.merged.extend(old.iter().flat_map(Run::objects));
+        }
         for segment in &mut self.manifest.segments {
             if let Some(at) = segment.runs.iter().position(|run| *run == old[0]) {
                 segment.runs.splice(at..at + old.len(), [new]);
@@ -234,14 +276,20 @@ impl Writer {
         }
     }
 
-    /// Drops from the next manifest what no point from `oldest_ms` on needs.
-    pub fn retain_since(&mut self, oldest_ms: u64) {
-        self.manifest.retain_since(oldest_ms);
+    /// Drops from the next manifest what no point of the last `retention` needs.
+    pub fn retain_for(&mut self, retention: Duration) {
+        self.manifest
+            .retain_for(u64::try_from(retention.as_millis()).unwrap_or(u64::MAX));
+    }
+
+    /// Deletes the inputs of a backup's compactions. Other objects may belong to another backup to the same place.
+    pub async fn delete_merged(&mut self) -> Result<(), ArchiveError> {
+        self.bucket.delete(std::mem::take(&mut self.merged)).await
     }
 
     /// Deletes the objects that have been unused for six hours, or for `retention` if that is shorter. Call it right
     /// after [`Writer::publish`].
-    pub async fn collect_garbage(&mut self, retention: Duration) -> Result<(), ArchiveError> {
+    pub async fn collect_garbage(&self, known: &mut Garbage, retention: Duration) -> Result<(), ArchiveError> {
         let (needed, now) = (self.manifest.objects(), Instant::now());
         // The output of a running compaction is in no manifest yet. It starts with the same point as its first input.
         let inputs = self.manifest.runs().filter(|run| self.compacting.contains(&run.level));
@@ -250,14 +298,14 @@ impl Writer {
         for directory in [RUNS, MODULES, CATALOGS] {
             for name in self.bucket.list(directory).await? {
                 if !needed.contains(&name) && !outputs.iter().any(|prefix| name.starts_with(prefix)) {
-                    let since = self.garbage.get(&name).copied().unwrap_or(now);
+                    let since = known.0.get(&name).copied().unwrap_or(now);
                     garbage.insert(name, since);
                 }
             }
         }
         let expired = garbage.extract_if(|_, since| now - *since >= GRACE.min(retention));
         let expired = expired.map(|(name, _)| name).collect();
-        self.garbage = garbage;
+        known.0 = garbage;
         self.bucket.delete(expired).await
     }
 }

@@ -1,0 +1,67 @@
+//! Finds out whether what the writer has stored is still there, and keeps the manifest true if it is not.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Writer;
+use crate::bucket::missing;
+use crate::manifest::Segment;
+use crate::reader::{CATALOGS, MODULES};
+use crate::run::{RUNS, Run};
+use crate::{Archive, ArchiveError};
+
+impl Writer {
+    /// Lists the archive, and gives up the segments that lack an object. Returns the first such object's error.
+    pub async fn find_missing(&mut self) -> Result<Option<ArchiveError>, ArchiveError> {
+        if !self.bucket.check_header().await? {
+            self.bucket.write_header().await?;
+        }
+        let mut stored = BTreeSet::new();
+        for directory in [RUNS, MODULES, CATALOGS] {
+            stored.extend(self.bucket.list(directory).await?);
+        }
+        let mut first = None;
+        for segment in self.manifest.segments.iter_mut() {
+            let is_missing = |name: &String| !stored.contains(name);
+            let lost = segment
+                .objects
+                .iter()
+                .cloned()
+                .chain(segment.runs.iter().flat_map(Run::objects))
+                .find(is_missing);
+            let was_broken = std::mem::replace(&mut segment.is_broken, lost.is_some() || segment.is_unreadable);
+            first = first.or(lost.filter(|_| !was_broken).map(|name| missing(&name)));
+        }
+        Ok(first)
+    }
+
+    /// The archive as of the last [`Writer::publish`], for [`Archive::verify_newest`].
+    pub fn reader(&self) -> Archive {
+        Archive::with(self.bucket.clone(), Arc::new(self.manifest.clone()))
+    }
+
+    /// Gives up the segment of the base that the point `base` has completed.
+    pub fn give_up(&mut self, base: u64) {
+        let segments = self.manifest.segments.iter_mut();
+        segments
+            .filter(|segment| segment.base.is_some_and(|(number, _)| number == base))
+            .for_each(|segment| (segment.is_broken, segment.is_unreadable) = (true, true));
+    }
+
+    /// Whether points that continue the last one could not be restored, so that a new base must start.
+    pub fn is_broken(&self) -> bool {
+        self.last_start().is_some_and(|segment| segment.is_broken)
+    }
+
+    /// Whether the next point can be restored even if a base in progress is never completed.
+    pub fn continues_base(&self) -> bool {
+        self.last_start().is_some_and(|segment| segment.sound_base().is_some())
+    }
+
+    fn last_start(&self) -> Option<&Segment> {
+        self.manifest
+            .segments
+            .iter()
+            .rfind(|segment| segment.base.is_some() || segment.follows_gap || segment.is_broken)
+    }
+}
