@@ -21,6 +21,9 @@ const COMPRESS_FROM: usize = 512;
 /// LZ4 cannot expand by more, so a larger claim is damage and must not reserve memory.
 const EXPANSION_LIMIT: usize = 255;
 
+/// Deltas are merged when they add up to this much.
+const MERGE_BYTES: usize = 128 << 20;
+
 /// A grain as its chunks describe it.
 #[derive(Debug)]
 pub(crate) struct Folded {
@@ -50,34 +53,68 @@ fn sealed(mut chunk: Vec<u8>) -> Vec<u8> {
 
 /// Applies a grain's chunks in order. They must end with the commit `hash`.
 pub(crate) fn fold(chunks: &[&[u8]], hash: &[u8]) -> Result<Option<Folded>, String> {
-    let (mut name, mut stored, mut before) = (None, None::<Stored>, None);
-    for chunk in chunks {
+    let mut folder = Folder::default();
+    chunks.iter().try_for_each(|chunk| folder.push(chunk))?;
+    folder.finish(hash)
+}
+
+/// [`fold`] for chunks that come one by one. It holds a few times the state's size, however many they are.
+#[derive(Default)]
+pub(crate) struct Folder {
+    name: Option<GrainName>,
+    stored: Option<Stored>,
+    before: Option<Before>,
+    unmerged_bytes: usize,
+}
+
+impl Folder {
+    pub(crate) fn push(&mut self, chunk: &[u8]) -> Result<(), String> {
         let payload = payload(chunk)?;
         let mut reader = Reader::new(&payload);
         while !reader.is_empty() {
             let bytes = reader.bytes().map_err(|error| error.to_string())?;
             let commit = Commit::decode(bytes).map_err(|error| error.to_string())?;
-            name.get_or_insert_with(|| commit.grain.clone());
-            let last = stored.as_ref().map_or(NOTHING, |stored| stored.head.hash);
+            self.name.get_or_insert_with(|| commit.grain.clone());
+            let (last, stored) = (self.last(), &mut self.stored);
             match commit.change {
                 CommitChange::Whole { state, .. } if commit.seq == Seq(0) => {
-                    before = Some(Before {
+                    self.before = Some(Before {
                         module: commit.module,
                         revision: commit.revision,
                         parts: state.into_iter().collect(),
                     });
                 }
-                CommitChange::Whole { .. } => _ = Stored::apply(&mut stored, commit, NOTHING),
+                CommitChange::Whole { .. } => _ = Stored::apply(stored, commit, NOTHING),
                 _ if commit.prev_hash != last => return Err(format!("commit {} has no predecessor", commit.seq.0)),
-                CommitChange::SystemOnly => _ = Stored::apply(&mut stored, commit, Commit::hash(bytes)),
-                _ => before = Stored::apply(&mut stored, commit, Commit::hash(bytes)),
+                CommitChange::SystemOnly => _ = Stored::apply(stored, commit, Commit::hash(bytes)),
+                _ => self.before = Stored::apply(stored, commit, Commit::hash(bytes)),
             }
         }
+        self.unmerged_bytes += payload.len();
+        if let Some(stored) = self
+            .stored
+            .as_mut()
+            .filter(|stored| self.unmerged_bytes > MERGE_BYTES && stored.parts.len() > 1)
+        {
+            (stored.parts, self.unmerged_bytes) = (Delta::merge(&stored.parts).into_iter().collect(), 0);
+        }
+        Ok(())
     }
-    if stored.as_ref().map_or(NOTHING, |stored| stored.head.hash) != hash {
-        return Err("its last commit is missing".to_owned());
+
+    pub(crate) fn finish(self, hash: &[u8]) -> Result<Option<Folded>, String> {
+        if self.last() != hash {
+            return Err("its last commit is missing".to_owned());
+        }
+        let before = self.before;
+        Ok(self
+            .name
+            .zip(self.stored)
+            .map(|(name, stored)| Folded { name, stored, before }))
     }
-    Ok(name.zip(stored).map(|(name, stored)| Folded { name, stored, before }))
+
+    fn last(&self) -> [u8; 16] {
+        self.stored.as_ref().map_or(NOTHING, |stored| stored.head.hash)
+    }
 }
 
 fn payload(chunk: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, String> {

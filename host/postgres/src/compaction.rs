@@ -5,17 +5,18 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
 use granary_core::id::GrainId;
 use tokio::time::Instant;
+use tokio_postgres::Client;
 use tokio_postgres::types::Type;
-use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
+use crate::load::{Loaded, load, off_thread};
 use crate::pool::{Class, Pool};
-use crate::rows::{self, slices};
+use crate::rows::slices;
 
 /// Also the least time between two compactions of a hot grain.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -25,11 +26,18 @@ const QUEUE_LIMIT: usize = 1 << 17;
 const BATCH_GRAINS: usize = 64;
 const BATCH_BYTES: u64 = 4 << 20;
 
+/// A grain that needs compaction and takes more than this writes faster than it can be compacted.
+const BEHIND_BYTES: u64 = 256 << 20;
+
 /// The grains to compact with their sizes, oldest request first, and the same as a set.
 type Queue = (VecDeque<(GrainId, u64)>, HashSet<GrainId>);
 
 #[derive(Default)]
-pub(crate) struct Compactor(Mutex<Queue>);
+pub(crate) struct Compactor {
+    queue: Mutex<Queue>,
+    /// The queued grains whose writes wait for their compaction.
+    behind: RwLock<HashSet<GrainId>>,
+}
 
 /// The arguments of `granary.compact`.
 #[derive(Default)]
@@ -48,6 +56,13 @@ impl Compactor {
         if queue.len() < QUEUE_LIMIT && queued.insert(grain) {
             queue.push_back((grain, bytes));
         }
+        if bytes > BEHIND_BYTES && queued.contains(&grain) {
+            self.behind.write().expect("no panic under this lock").insert(grain);
+        }
+    }
+
+    pub(crate) fn is_behind(&self, grain: GrainId) -> bool {
+        self.behind.read().expect("no panic under this lock").contains(&grain)
     }
 
     /// Runs until the pool is gone.
@@ -57,7 +72,13 @@ impl Compactor {
             let (ids, is_last) = self.next_batch();
             let mut outcome = Ok(0);
             if !ids.is_empty() {
-                outcome = pool.run(Class::Other, |client| compact(client, ids)).await;
+                let batch = ids.clone();
+                outcome = pool.run(Class::Other, |client| compact(client, batch)).await;
+                // Also after a failure: the next append asks again.
+                self.behind
+                    .write()
+                    .expect("no panic under this lock")
+                    .retain(|grain| !ids.contains(&grain.0));
             }
             if outcome.is_ok() && collected.elapsed() >= COLLECT_EVERY {
                 collected = Instant::now();
@@ -93,15 +114,14 @@ impl Compactor {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().expect("no panic under this lock")
+        self.queue.lock().expect("no panic under this lock")
     }
 }
 
 /// Returns the number of images.
 async fn compact(client: Arc<Client>, ids: Vec<[u8; 16]>) -> Result<u64, Error> {
-    let loaded = rows::load(&client, &ids, true).await?;
-    let merged = tokio::task::spawn_blocking(move || merge(&loaded)).await;
-    let merged = merged.map_err(|error| Error::Refused(error.to_string()))??;
+    let loaded = load(&client, &ids, true).await?;
+    let merged = off_thread(move || merge(loaded)).await?;
     client
         .query_typed(
             "SELECT granary.compact($1, $2, $3, $4, $5, $6)",
@@ -118,17 +138,19 @@ async fn compact(client: Arc<Client>, ids: Vec<[u8; 16]>) -> Result<u64, Error> 
     Ok(merged.ids.len() as u64)
 }
 
-fn merge(loaded: &[Row]) -> Result<Images, Error> {
+fn merge(loaded: Vec<Loaded>) -> Images {
     let mut merged = Images::default();
-    for row in loaded {
-        let folded = rows::fold(row).inspect_err(|error| tracing::error!(%error, "cannot compact a grain"));
+    for grain in loaded {
+        let folded = grain
+            .folded
+            .inspect_err(|error| tracing::error!(%error, "cannot compact a grain"));
         let Ok(Some(folded)) = folded else { continue };
-        merged.ids.push(rows::bytes16(row, "o_id")?);
-        merged.ballots.push(row.get("o_ballot"));
-        merged.image_seqs.push(row.get("o_image_seq"));
-        merged.log_bytes.push(row.get("o_log_bytes"));
+        merged.ids.push(grain.id);
+        merged.ballots.push(grain.ballot);
+        merged.image_seqs.push(grain.image_seq);
+        merged.log_bytes.push(grain.log_bytes);
         merged.seqs.push(folded.stored.head.seq.0 as i64);
         merged.images.push(folded.image());
     }
-    Ok(merged)
+    merged
 }

@@ -15,7 +15,7 @@ use granary_base::text_file;
 use percent_encoding::percent_decode_str;
 
 /// The options, each with the variable that supplies its default.
-const OPTIONS: [(&str, &str); 23] = [
+const OPTIONS: [(&str, &str); 33] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
@@ -38,6 +38,17 @@ const OPTIONS: [(&str, &str); 23] = [
     ("keepalives_interval", ""),
     ("keepalives_count", ""),
     ("tcp_user_timeout", ""),
+    ("fallback_application_name", ""),
+    ("gssencmode", ""),
+    ("ssl_min_protocol_version", ""),
+    // These change nothing here: text is UTF-8, only the primary is used, and there is no GSSAPI or compression.
+    ("client_encoding", ""),
+    ("load_balance_hosts", ""),
+    ("krbsrvname", ""),
+    ("gsslib", ""),
+    ("gssdelegation", ""),
+    ("sslcompression", ""),
+    ("sslsni", ""),
     // Providers add it for other clients. Granary works through a pooler anyway.
     ("pgbouncer", ""),
 ];
@@ -94,9 +105,11 @@ impl Config {
                 options.0.insert(name, value);
             }
         }
+        options.add_default_files(&variable);
         let user = options.get("user").map(str::to_owned).or_else(|| variable("USER"));
         let user = user.ok_or("no user name: add one to the URL, or set PGUSER")?;
         let dbname = options.get("dbname").unwrap_or(&user);
+        options.check_protection()?;
         let (mut common, tls) = options.common()?;
         common.user(&user).dbname(dbname);
         let passfile = options.password_file(&variable);
@@ -228,6 +241,34 @@ impl Options {
                 .map_err(|_| format!("invalid port: expected a number; {ENCODE}")),
         };
         hosts.split(',').map(str::trim).enumerate().map(server).collect()
+    }
+
+    /// Uses the files in `~/.postgresql` where libpq would need them.
+    fn add_default_files(&mut self, variable: impl Fn(&str) -> Option<String>) {
+        let file =
+            |name: &str| Some(format!("{}/.postgresql/{name}", variable("HOME")?)).filter(|it| Path::new(it).exists());
+        let verifies = self.get("sslmode").is_some_and(|mode| mode.starts_with("verify-"));
+        if let Some(roots) = file("root.crt").filter(|_| verifies && self.get("sslrootcert").is_none()) {
+            self.0.insert("sslrootcert", roots);
+        }
+        let identity = file("postgresql.crt").zip(file("postgresql.key"));
+        if let Some((certificate, key)) = identity.filter(|_| self.get("sslcert").or(self.get("sslkey")).is_none()) {
+            self.0.extend([("sslcert", certificate), ("sslkey", key)]);
+        }
+    }
+
+    /// Refuses the options that ask for a protection which Granary does not give.
+    fn check_protection(&self) -> Result<(), String> {
+        if self.get("gssencmode") == Some("require") {
+            return Err("gssencmode=require is not supported: use sslmode=verify-full".into());
+        }
+        match self
+            .get("ssl_min_protocol_version")
+            .is_some_and(|version| version.ends_with("1.3"))
+        {
+            true => Err("ssl_min_protocol_version above TLSv1.2 is not supported: set it on the server".into()),
+            false => Ok(()),
+        }
     }
 
     /// The settings that all servers share.

@@ -114,7 +114,7 @@ impl Session<'_> {
             outcomes.insert(id, outcome);
         }
         if !small.is_empty() {
-            for row in rows::load(self.client, &small, false).await? {
+            for row in rows::load(self.client, &small).await? {
                 // A damaged grain must not fail the others. It is reported when it is loaded by itself.
                 if let Ok(Some(folded)) = rows::fold(&row)
                     && let Some(Acquired::Owned(opened, _)) = outcomes.get_mut(&rows::bytes16(&row, "o_id")?)

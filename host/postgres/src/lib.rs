@@ -11,12 +11,14 @@ mod compaction;
 mod config;
 mod error;
 mod grains;
+mod load;
 mod pool;
 mod reads;
 mod restore;
 mod rows;
 mod schema;
 mod snapshot;
+mod statement_timeout;
 mod store;
 mod tls;
 

@@ -6,7 +6,7 @@
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_base::threads;
 use tokio::runtime::Handle;
@@ -18,6 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::config::Config;
 use crate::error::Error;
+use crate::statement_timeout::{BEGIN_OTHER, BEGIN_OWNERSHIP, SlowRequests};
 use crate::tls;
 
 /// Connections for [`Class::Other`]. The cluster task bounds its own requests.
@@ -62,6 +63,7 @@ pub(crate) struct Pool {
     idle: Mutex<Vec<Arc<Client>>>,
     others: Semaphore,
     is_down: AtomicBool,
+    slow: SlowRequests,
     /// Closes all connections when it changes.
     resets: watch::Sender<()>,
     /// Ends the thread when it is dropped.
@@ -91,6 +93,7 @@ impl Pool {
             idle: Mutex::default(),
             others: Semaphore::new(OTHERS),
             is_down: AtomicBool::new(false),
+            slow: SlowRequests::default(),
             resets: watch::Sender::default(),
             _stop: stop,
         }))
@@ -167,7 +170,28 @@ impl Pool {
         } else {
             TIMEOUT
         };
-        let outcome = timeout(limit, work(client.clone())).await.map_err(late)?;
+        let (began, is_extended) = (Instant::now(), class != Class::Heartbeat && self.slow.is_recent());
+        let run = async {
+            if !is_extended {
+                return work(client.clone()).await;
+            }
+            client
+                .batch_execute(if class == Class::Other {
+                    BEGIN_OTHER
+                } else {
+                    BEGIN_OWNERSHIP
+                })
+                .await?;
+            let done = work(client.clone()).await?;
+            client.batch_execute("COMMIT").await?;
+            Ok(done)
+        };
+        let outcome = timeout(limit, run).await.map_err(late)?;
+        let is_cancelled =
+            matches!(&outcome, Err(Error::Postgres(error)) if error.code() == Some(&SqlState::QUERY_CANCELED));
+        if is_extended || (is_cancelled && class != Class::Heartbeat) {
+            self.slow.note(began.elapsed(), is_cancelled);
+        }
         match &outcome {
             Ok(_) => self.idle().push(client),
             // The server has been demoted, so the other connections are useless too.

@@ -11,6 +11,7 @@ use tokio_postgres::{Client, Row};
 
 use crate::chunk::Folded;
 use crate::error::Error;
+use crate::load::load;
 use crate::pool::Class;
 use crate::rows::{self, position};
 use crate::store::{Postgres, argument};
@@ -23,9 +24,9 @@ impl Postgres {
 
     fn folded(&self, grain: &GrainName) -> Result<Option<Folded>, Error> {
         let ids = [grain.id().0];
-        let load = move |client: Arc<Client>| async move { rows::load(&client, &ids, false).await };
-        let found = self.block_on(self.pool.run(Class::Other, load))?;
-        Ok(found.first().map(rows::fold).transpose()?.flatten())
+        let work = move |client: Arc<Client>| async move { load(&client, &ids, false).await };
+        let found = self.block_on(self.pool.run(Class::Other, work))?;
+        found.into_iter().next().map_or(Ok(None), |loaded| loaded.folded)
     }
 }
 

@@ -28,7 +28,7 @@ impl Restore {
     /// Fails if a host or a restore has ever used the database. Hosts that start meanwhile wait.
     pub async fn begin(database: Postgres) -> Result<Restore, Error> {
         let client = database.pool.clone().dedicated().await?;
-        client.batch_execute("BEGIN; LOCK granary.tables").await?;
+        client.batch_execute("BEGIN; SET LOCAL statement_timeout = 0; SET LOCAL idle_in_transaction_session_timeout = 0; LOCK granary.tables").await?;
         if !client.query_typed("SELECT FROM granary.tables", &[]).await?.is_empty() {
             let why = "it already holds a cluster: restore into a new database, or stop its hosts and drop the schema granary";
             return Err(Error::Refused(why.to_owned()));

@@ -155,12 +155,10 @@ pub(crate) fn size(row: &Row) -> u64 {
     number(row, "image_bytes") + number(row, "log_bytes")
 }
 
-/// Reads the chunks of those grains that have a row, for [`fold`].
-pub(crate) async fn load(client: &Client, ids: &[[u8; 16]], only_long: bool) -> Result<Vec<Row>, Error> {
-    let (statement, ids) = ("SELECT * FROM granary.load($1, $2)", slices(ids));
-    let rows = client
-        .query_typed(statement, &[(&ids, Type::BYTEA_ARRAY), (&only_long, Type::BOOL)])
-        .await;
+/// Reads the chunks of grains that are known to be small, for [`fold`].
+pub(crate) async fn load(client: &Client, ids: &[[u8; 16]]) -> Result<Vec<Row>, Error> {
+    let (statement, ids) = ("SELECT * FROM granary.load($1, false)", slices(ids));
+    let rows = client.query_typed(statement, &[(&ids, Type::BYTEA_ARRAY)]).await;
     Ok(rows?)
 }
 
@@ -168,7 +166,11 @@ pub(crate) async fn load(client: &Client, ids: &[[u8; 16]], only_long: bool) -> 
 pub(crate) fn fold(row: &Row) -> Result<Option<Folded>, Error> {
     let id = GrainId(bytes16(row, "o_id")?);
     let folded = chunk::fold(&row.get::<_, Vec<&[u8]>>("o_chunks"), row.get("o_hash"));
-    folded.map_err(|why| Error::Corrupt(format!("grain {id} in granary.chunks: {why}")))
+    folded.map_err(|why| damaged_chunks(id, &why))
+}
+
+pub(crate) fn damaged_chunks(id: GrainId, why: &str) -> Error {
+    Error::Corrupt(format!("grain {id} in granary.chunks: {why}"))
 }
 
 fn damaged(column: &str) -> Error {

@@ -36,7 +36,27 @@ pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
         }
         client.batch_execute("COMMIT").await?;
     }
-    check_rights(client).await
+    check_rights(client).await?;
+    allow_publications(client).await
+}
+
+/// A publication of all tables makes every update of a table without a key fail. This is no migration, because hosts of
+/// earlier releases refuse a newer schema.
+async fn allow_publications(client: &Client) -> Result<(), Error> {
+    let lacks_identity = "SELECT FROM pg_class WHERE oid = 'granary.cluster'::regclass AND relreplident = 'd'";
+    if client.query_typed(lacks_identity, &[]).await?.is_empty() {
+        return Ok(());
+    }
+    // Heartbeats queue behind the wait for this lock.
+    let statement = "ALTER TABLE granary.cluster REPLICA IDENTITY FULL";
+    if let Err(error) = client
+        .batch_execute(&format!("SET LOCAL lock_timeout = '500ms'; {statement}"))
+        .await
+    {
+        let error = Error::from(error);
+        tracing::warn!(%error, "a publication of all tables would stop the cluster; as the schema's owner, run: {statement}");
+    }
+    Ok(())
 }
 
 async fn version(client: &Client) -> Result<usize, Error> {

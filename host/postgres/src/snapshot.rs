@@ -8,6 +8,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
+use crate::load::{load, off_thread};
 use crate::rows::{self, position};
 
 /// A page of a snapshot ends after so many grains, or with the one that exceeds the bytes.
@@ -16,7 +17,7 @@ const PAGE_BYTES: u64 = 8 << 20;
 /// The server ends the transaction if its host freezes, because it cannot vacuum meanwhile.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
     SET LOCAL idle_in_transaction_session_timeout = '5min'; SET LOCAL enable_sort = off; SET LOCAL jit = off; \
-    SELECT FROM granary.cluster";
+    SET LOCAL statement_timeout = '5min'; SELECT FROM granary.cluster";
 
 /// A connection with an open transaction.
 #[derive(Debug)]
@@ -53,15 +54,14 @@ async fn images(client: &Client, after: Option<GrainName>) -> Result<Vec<(GrainN
             bytes += rows::size(row);
         }
     }
-    let loaded = rows::load(client, &ids, false).await?;
+    let loaded = load(client, &ids, false).await?;
     let merge = move || {
         let mut images = Vec::new();
-        for row in &loaded {
-            images.extend(rows::fold(row)?.map(|folded| (folded.name.clone(), folded.whole())));
+        for grain in loaded {
+            images.extend(grain.folded?.map(|folded| (folded.name.clone(), folded.whole())));
         }
         images.sort_unstable();
         Ok(images)
     };
-    let merged = tokio::task::spawn_blocking(merge).await;
-    merged.map_err(|error| Error::Refused(error.to_string()))?
+    off_thread(merge).await?
 }

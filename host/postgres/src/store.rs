@@ -85,6 +85,10 @@ impl SharedStore for Postgres {
         self.pool.config.address.clone()
     }
 
+    fn is_behind(&self, grain: GrainId) -> bool {
+        self.compactor.is_behind(grain)
+    }
+
     fn execute(&self, host: HostId, incarnation: u32, request: Arc<Request>) -> StoreFuture<Response> {
         let (pool, compactor) = (self.pool.clone(), self.compactor.clone());
         let response = self.pool.run(Class::Ownership, move |client| async move {

@@ -1,5 +1,7 @@
 //! TLS to the database, with libpq's levels of verification.
 
+mod legacy;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,6 +15,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use self::legacy::Legacy;
 use crate::config::{TlsSettings, Verifies};
 
 #[derive(Debug)]
@@ -75,12 +78,24 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
+        // webpki applies name constraints only to the alternative names of version 3.
+        let mut issuers = self.pinned.iter().chain(intermediates).filter_map(Legacy::parse);
+        let is_free = !self.pinned.is_empty() && !issuers.any(|issuer| issuer.constrains_names());
+        let (parsed, old) = (ParsedCertificate::try_from(own), Legacy::parse(own).filter(|_| is_free));
         if self.verifies != Verifies::Nothing && !self.pinned.contains(own) {
-            let own = ParsedCertificate::try_from(own)?;
-            verify_server_cert_signed_by_trust_anchor(&own, &self.roots, intermediates, now, self.algorithms.all)?;
+            match old.as_ref().filter(|old| old.is_version_1()) {
+                Some(old) => old.verify_issuer(&self.pinned, now, self.algorithms.all)?,
+                None => verify_server_cert_signed_by_trust_anchor(
+                    parsed.as_ref().map_err(Clone::clone)?,
+                    &self.roots,
+                    intermediates,
+                    now,
+                    self.algorithms.all,
+                )?,
+            }
         }
-        if self.verifies == Verifies::Name {
-            verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        if self.verifies == Verifies::Name && !old.is_some_and(|old| old.has_common_name(name)) {
+            verify_server_name(&parsed?, name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -91,7 +106,10 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
+        match Legacy::parse(certificate).filter(Legacy::is_version_1) {
+            Some(old) => old.verify_handshake(message, signed, &self.algorithms, true),
+            None => verify_tls12_signature(message, certificate, signed, &self.algorithms),
+        }
     }
 
     fn verify_tls13_signature(
@@ -100,7 +118,10 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        match Legacy::parse(certificate).filter(Legacy::is_version_1) {
+            Some(old) => old.verify_handshake(message, signed, &self.algorithms, false),
+            None => verify_tls13_signature(message, certificate, signed, &self.algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
