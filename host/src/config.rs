@@ -25,6 +25,8 @@ pub struct HostConfig {
     pub listen: SocketAddr,
     /// A grain that nobody has called for this long leaves memory.
     pub idle_timeout: Duration,
+    /// The time between the starts of two passes of the scrub.
+    pub scrub_interval: Duration,
     /// The CPU time of each `save`, `load` and `check`, for every 4 MiB of the grain's memory. Stops an endless loop from
     /// keeping the grain's callers waiting.
     pub upgrade_timeout: Duration,
@@ -44,6 +46,8 @@ pub struct HostConfig {
     pub outgoing: OutgoingConfig,
     /// The key that encrypts the types' secrets.
     pub secret_key: Option<Secret>,
+    /// The key before a rotation, which only decrypts.
+    pub previous_secret_key: Option<Secret>,
     /// The PostgreSQL database that holds all state, in place of the data folder.
     pub database: Option<DatabaseConfig>,
     /// The continuous archive.
@@ -100,6 +104,7 @@ impl HostConfig {
             data: data.into(),
             listen: SocketAddr::from(([127, 0, 0, 1], 7777)),
             idle_timeout: Duration::from_secs(300),
+            scrub_interval: Duration::from_secs(24 * 60 * 60),
             upgrade_timeout: WasmConfig::default().turn_cpu,
             snapshot: SnapshotConfig::default(),
             limits: Limits::default(),
@@ -109,6 +114,7 @@ impl HostConfig {
             memory: MemoryConfig::default(),
             outgoing: OutgoingConfig::default(),
             secret_key: None,
+            previous_secret_key: None,
             database: None,
             archive: None,
             cluster: None,

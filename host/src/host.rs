@@ -5,7 +5,9 @@
 mod addresses;
 mod archive;
 mod database;
+mod error;
 mod figures;
+mod health;
 mod lag;
 mod load;
 mod membership;
@@ -18,6 +20,7 @@ mod stopping;
 mod upgrade_tests;
 
 use std::collections::HashMap;
+use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::panic::catch_unwind;
@@ -26,7 +29,6 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use granary_base::audit::{self, Audit};
 use granary_base::clock::Clock;
@@ -34,11 +36,12 @@ use granary_base::outlet;
 use granary_base::spans::Spans;
 use granary_base::telemetry::Metrics;
 use granary_base::threads::{self, Background};
-use granary_cluster::{ClusterMember, Handle, MemberError, channel_to_task};
+use granary_cluster::{ClusterMember, Handle, channel_to_task};
+pub use granary_cluster::{ask_to_replace, certified_host};
 use granary_core::id::ModuleHash;
 use granary_core::reply_table::absent::{self, AbsentTables};
 use granary_core::waits::WaitGraph;
-use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, ServeError, Server, Sockets};
+use granary_http::{self as http, Ending, HostFacts, HttpParts, OwnerSocket, Reloader, Server, Sockets};
 pub use granary_runtime::activation::machine_memory;
 use granary_runtime::activation::{
     Backlog, BacklogLimits, Budget, BudgetLimits, Catalog, CommitWaiters, GrowthGate, Holdups, MemoryMonitor, Meter,
@@ -56,48 +59,16 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
 use self::addresses::Addresses;
+pub use self::error::StartError;
 use self::figures::{BACKLOG_FIGURES, DUE_FIGURES, LOG_FIGURES, STORAGE_FIGURES, UPGRADE_FIGURES};
 use self::membership::Membership;
 use self::restarting::EarlierRecords;
 pub use self::restarting::{Restart, prepare};
 use self::running::Running;
-use crate::config::{BUDGET_LEAST, HostConfig};
+use crate::config::{BUDGET_LEAST, ClusterConfig, HostConfig};
 
 /// How long the token holds that a host prints when it starts.
 const INVITATION: Duration = Duration::from_secs(60 * 60);
-
-/// Why a host doesn't start. Nothing was served; the stored state is as it was.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The host's settings or its data folder don't allow a start, as the text says. For one, the address may be open
-    /// to others than this machine's users, and nothing says that this is meant.
-    #[error("{0}")]
-    Refused(String),
-    /// The address can't be listened on.
-    #[error("cannot listen for HTTP on {0}: {1}; choose another address with --listen")]
-    Listen(SocketAddr, io::Error),
-    /// Storage doesn't open.
-    #[error(transparent)]
-    Storage(StorageError),
-    /// A file or a socket of the data folder can't be made.
-    #[error("{}: {}", .0.display(), .1)]
-    Folder(PathBuf, io::Error),
-    /// The system has no more threads.
-    #[error("cannot start the host's threads: {0}")]
-    Threads(io::Error),
-    /// Guests can't run here.
-    #[error("{0}")]
-    Wasm(String),
-    /// Dirty pages can't be found the way that was asked for.
-    #[error("{0}")]
-    DirtyTracking(String),
-    /// The host can't take part in its cluster.
-    #[error("{0}")]
-    Cluster(String),
-    /// HTTP can't be served, for one because the token file is wrong.
-    #[error(transparent)]
-    Http(ServeError),
-}
 
 /// A future that a host's program awaits. Boxed here, so that all behind it is compiled with this crate, and not anew
 /// with each program.
@@ -115,8 +86,8 @@ pub enum Ended {
 /// A running host.
 pub struct Host {
     address: SocketAddr,
-    /// The configured address for other hosts.
-    cluster_listen: Option<SocketAddr>,
+    cluster: Option<ClusterConfig>,
+    data: PathBuf,
     sockets: Sockets,
     server: Server,
     modules: Modules,
@@ -162,6 +133,7 @@ impl Host {
             _ => None,
         };
 
+        granary_storage::rejoined(&config.data).map_err(|error| at("rejoin", error))?;
         let port = restarting::port(&config, before).await;
         let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
@@ -180,7 +152,8 @@ impl Host {
         tracing::info!(%address, host = %facts.host, data = %data.display(), dirty_tracking = facts.dirty_tracking, "started");
         Ok(Host {
             address,
-            cluster_listen: config.cluster.map(|cluster| cluster.listen),
+            cluster: config.cluster,
+            data,
             sockets: Sockets {
                 port,
                 owner,
@@ -243,14 +216,11 @@ impl Host {
     async fn serve(self, mut shutdown: HostFuture<()>) -> Ended {
         let (mut running, mut restarts, modules) = (self.running, self.restarts, self.modules);
         let (services, member) = (running.services.clone(), running.member.clone());
-        // Not with the other tasks: before it has joined, a member would activate grains as if it were standalone.
-        let wake = threads::task("wake", services.scheduler.clone().run());
-        running.tasks.spawn(wake);
-        running.start_archiver();
+        running.start_timed_work(&self.data);
         let catalog = services.calls.catalog.clone();
         let is_alone = || catalog.parts.cluster().is_none();
         let advertised = member.as_deref().map(ClusterMember::address);
-        let addresses = Addresses::lines(self.address, self.cluster_listen.into_iter().chain(advertised));
+        let addresses = Addresses::lines(self.address, self.cluster.iter().map(|it| it.listen).chain(advertised));
         // The next program, and grains' records for it.
         let (stops, next) = (Notify::new(), OnceLock::new());
         // The order to restart, once there is little left to stop.
@@ -271,6 +241,9 @@ impl Host {
         let end = async {
             tokio::select! {
                 () = &mut shutdown => {
+                    if self.cluster.as_ref().is_some_and(|cluster| cluster.drains_on_stop) {
+                        services.balance.drain_before_stop().await;
+                    }
                     stops.notify_one();
                     Ending::Stop
                 }
@@ -344,7 +317,8 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
         return Ok(());
     }
     let data = config.data.display();
-    let detail = if config.data.join(DATA_LOSS_MARKER).exists() {
+    let has_lost_data = config.data.join(DATA_LOSS_MARKER).exists();
+    let detail = if has_lost_data {
         format!(
             "a repair of {data} discarded data that this host had acknowledged to its cluster (see the file \
              `{DATA_LOSS_MARKER}`), so its vote could make other hosts lose that data too. If other hosts have \
@@ -361,13 +335,18 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
     };
     // This release's advice does not apply to the directory of a newer one.
     check_formats(&config.data).map_err(StartError::Storage)?;
-    Err(StartError::Cluster(detail))
+    Err(if has_lost_data {
+        StartError::Incomplete(detail)
+    } else {
+        StartError::Cluster(detail)
+    })
 }
 
 /// Starts the tasks that run as long as the host does.
 fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
     let (catalog, parts) = (services.calls.catalog.clone(), services.parts());
     archive::watch(services);
+    health::watch(services);
     let mut tasks = JoinSet::new();
     tasks.spawn(threads::task("replies", parts.release.clone().run()));
     tasks.spawn(threads::task("idle", catalog.evict_idle(config.idle_timeout)));
@@ -377,6 +356,16 @@ fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
         "deleted types",
         services.deploy.clone().sweep_deleted_types(),
     ));
+    tasks.spawn(threads::task(
+        "scrub",
+        services.scrub.clone().run(config.scrub_interval),
+    ));
+    if config.previous_secret_key.is_some() {
+        tasks.spawn(threads::task(
+            "secret key",
+            services.cluster.clone().rotate_secret_key(),
+        ));
+    }
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
         tasks.spawn(threads::task("balance", services.balance.clone().run()));
     }
@@ -402,7 +391,11 @@ async fn open_member(
     let (handle, inbox) = channel_to_task();
     let handle = handle.with_link(link.map_err(StartError::Refused)?);
     let opened = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await;
-    let member = opened.map_err(|error| StartError::Cluster(error.to_string()))?;
+    let member = opened?;
+    // A planned restart continues a process that the peers have accepted.
+    if before.is_none() {
+        member.present().await;
+    }
     tracing::info!(address = %member.address(), "listening for other hosts");
     Ok(Some((Arc::new(member), handle)))
 }
@@ -415,8 +408,7 @@ async fn take_part(
     audit: &Arc<Audit>,
 ) -> Result<Arc<Membership>, StartError> {
     let membership = Membership::new(services, member, handle, audit);
-    let begun: Result<(), MemberError> = membership.begin().await;
-    begun.map_err(|error| StartError::Cluster(error.to_string()))?;
+    membership.begin().await?;
     Ok(membership)
 }
 
@@ -427,7 +419,7 @@ async fn open_parts(
     before: Option<(&Handover, Manifest)>,
 ) -> Result<Arc<Parts>, StartError> {
     let (storage, checked) = open_storage(config).await?;
-    let configs = TypeConfigs::open(&config.data, config.secret_key.as_ref()).map_err(StartError::Storage)?;
+    let configs = open_configs(config)?;
     let metrics = Arc::new(Metrics::new());
     let backlog = open_backlog(config, memory_bytes, &metrics);
     let release = Arc::new(CommitWaiters::new(storage.durable(), backlog.clone()));
@@ -494,6 +486,11 @@ async fn open_parts(
         tokens: AtomicU64::new(1),
         absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
     }))
+}
+
+fn open_configs(config: &HostConfig) -> Result<TypeConfigs, StartError> {
+    let (key, previous_key) = (config.secret_key.as_ref(), config.previous_secret_key.as_ref());
+    TypeConfigs::open_rotating(&config.data, key, previous_key).map_err(StartError::Storage)
 }
 
 /// Opens the budget of the host's memory.

@@ -15,6 +15,9 @@ responses! {
         pub dirty_tracking: String,
         pub dirty_tracking_reason: Option<String>,
         pub memory: Memory,
+        /// Null on a host of an earlier release.
+        pub disk: Option<Disk>,
+        pub clock: Option<Clock>,
         pub paused: Option<Paused>,
         pub archive: Option<Archive>,
         /// Absent with embedded storage.
@@ -37,6 +40,29 @@ responses! {
         pub evicted_idle: u64,
         pub evicted_for_memory: u64,
         pub evicted_for_slots: u64,
+    }
+
+    pub struct Disk {
+        pub free_bytes: u64,
+        /// Writes are refused below this.
+        pub reserve_bytes: u64,
+        pub damaged_grains: usize,
+        /// The first of them, as `type/key`.
+        pub damaged: Vec<String>,
+        pub damaged_modules: Vec<String>,
+        /// Null until the first pass of the scrub has ended.
+        pub scrubbed_ago_ms: Option<u64>,
+        pub scrub_error: Option<String>,
+    }
+
+    pub struct Clock {
+        pub steps: u64,
+        /// The largest difference from a peer's clock.
+        pub skew_ms: u64,
+        /// What the host adds to its own clock to get the time of the cluster's majority.
+        pub correction_ms: i64,
+        /// The clocks disagree, and no majority decides.
+        pub disputed: bool,
     }
 
     /// Schedules and outgoing HTTP are paused after a restore.
@@ -111,6 +137,10 @@ responses! {
         pub zone: Option<String>,
         pub weight: Option<u32>,
         pub slots: usize,
+        /// Slots that have no quorum without the member: now if it is down, or once it stops.
+        pub slots_needed: usize,
+        /// Slots that it no longer holds, but whose handover is not complete.
+        pub slots_handing_over: usize,
         pub cpu_permille: Option<u16>,
         pub memory_permille: Option<u16>,
         pub queue_wait_ms: Option<u32>,
@@ -165,6 +195,17 @@ responses! {
         pub hosts: usize,
     }
 
+    pub struct Removed {
+        /// False while the hosts' slots are moving. The request must be repeated until it is true.
+        pub removed: bool,
+    }
+
+    pub struct Draining {
+        pub draining: bool,
+        /// The host had already left, and restarts to join again.
+        pub restarting: bool,
+    }
+
     pub struct Migrated {
         pub moved: bool,
         pub pause_us: u64,
@@ -184,6 +225,13 @@ responses! {
 requests! {
     pub struct JoinTokenRequest {
         pub valid_s: u64,
+    }
+
+    pub struct RecoverRequest {
+        /// The hosts whose disks are lost.
+        pub hosts: Vec<String>,
+        /// Must be true.
+        pub accept_data_loss: bool,
     }
 
     pub struct MigrateRequest {

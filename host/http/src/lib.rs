@@ -12,7 +12,8 @@
 //! | `/v1/modules/{type}/dry-run` | POST | `dry_run` |
 //! | `/v1/modules/{type}/footprint` | GET | `footprint` |
 //! | `/v1/modules/{type}/rollback`, `.../upgrade` | POST, GET | `upgrades` |
-//! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../drain`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
+//! | `/v1/cluster`, `/v1/cluster/token`, `.../rotate`, `.../migrate`, `.../restart` | GET, POST | `cluster` |
+//! | `/v1/cluster/drain`, `.../recover`, `.../hosts/{host}` | POST, DELETE | `members` |
 //! | `/v1/tickets`, `/v1/dev/token` | POST | `credentials` |
 //! | `/v1/cluster/backup`, `/v1/cluster/resume` | POST | `backup` |
 //! | `/healthz`, `/readyz`, `/metrics` | GET | `admin` |

@@ -19,6 +19,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_refused: IntCounter,
     pub(crate) accept_errors: IntCounter,
     pub(crate) handshakes_failed: IntCounter,
+    pub(crate) certificate_expiry: IntGauge,
     pub(crate) slow_readers: IntCounter,
     pub(crate) calls_refused: IntCounter,
     pub(crate) surplus_refused: IntCounter,
@@ -32,23 +33,28 @@ const SECONDS: &[f64] = &[
     60.0,
 ];
 
+fn of_requests(registry: &Registry) -> Result<(IntCounterVec, Histogram), prometheus::Error> {
+    let requests = IntCounterVec::new(
+        Opts::new(
+            "granary_http_requests_total",
+            "Completed requests, by error code or `ok`",
+        ),
+        &["code"],
+    )?;
+    let seconds = Histogram::with_opts(
+        HistogramOpts::new(
+            "granary_http_request_seconds",
+            "Time from receiving the request headers to the response",
+        )
+        .buckets(SECONDS.to_vec()),
+    )?;
+    Ok((registered(registry, requests)?, registered(registry, seconds)?))
+}
+
 impl Metrics {
     /// Registers the metrics. Fails when the registry has metrics of these names already.
     pub(crate) fn new(registry: Registry) -> Result<Metrics, prometheus::Error> {
-        let requests = IntCounterVec::new(
-            Opts::new(
-                "granary_http_requests_total",
-                "Completed requests, by error code or `ok`",
-            ),
-            &["code"],
-        )?;
-        let seconds = Histogram::with_opts(
-            HistogramOpts::new(
-                "granary_http_request_seconds",
-                "Time from receiving the request headers to the response",
-            )
-            .buckets(SECONDS.to_vec()),
-        )?;
+        let (requests, seconds) = of_requests(&registry)?;
         let gauge = |name: &str, help: &str| IntGauge::new(name, help).and_then(|gauge| registered(&registry, gauge));
         let counter =
             |name: &str, help: &str| IntCounter::new(name, help).and_then(|count| registered(&registry, count));
@@ -81,8 +87,10 @@ impl Metrics {
             "granary_http_memory_refused_total",
             "Request and response bodies rejected for lack of memory",
         )?;
-        registry.register(Box::new(requests.clone()))?;
-        registry.register(Box::new(seconds.clone()))?;
+        let certificate_expiry = gauge(
+            "granary_tls_certificate_expiry_seconds",
+            "When the certificate of --tls-cert expires, in Unix seconds; 0 without one",
+        )?;
         Ok(Metrics {
             ok: requests.with_label_values(&["ok"]),
             by_code: Code::ALL
@@ -97,6 +105,7 @@ impl Metrics {
             connections_refused,
             accept_errors,
             handshakes_failed,
+            certificate_expiry,
             slow_readers,
             calls_refused,
             surplus_refused,

@@ -25,6 +25,7 @@ mod images;
 mod import;
 pub(super) mod invoke;
 pub(super) mod logs;
+mod members;
 pub(super) mod modules;
 mod openapi;
 pub(super) mod queries;
@@ -68,12 +69,13 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .route("/v1/cluster", get(cluster::view))
         .route("/v1/cluster/token", post(cluster::token))
         .route("/v1/cluster/rotate", post(cluster::rotate))
-        .route("/v1/cluster/drain", post(cluster::drain))
+        .route("/v1/cluster/drain", post(members::drain).delete(members::cancel_drain))
+        .route("/v1/cluster/recover", post(members::recover))
         .route("/v1/cluster/backup", post(backup::batch))
         .route("/v1/cluster/resume", post(backup::resume))
         .route("/v1/cluster/migrate", post(cluster::migrate))
         .route("/v1/cluster/balance", get(cluster::balance))
-        .route("/v1/cluster/hosts/{host}", get(cluster::host))
+        .route("/v1/cluster/hosts/{host}", get(cluster::host).delete(members::remove))
         .route("/v1/cluster/restart", post(cluster::restart))
         .route("/v1/cluster/move", post(cluster::migrate))
         .route("/healthz", get(admin::healthz))

@@ -19,6 +19,7 @@
 mod admission;
 mod authorize;
 mod call_times;
+mod damaged;
 mod deadlock;
 mod effects;
 mod envelope;

@@ -138,6 +138,8 @@ impl Modules {
     /// Opens all types that storage knows, their modules compiled or taken from the cache. A type whose module can't be
     /// loaded answers with an error that says so.
     pub async fn open(engine: Arc<Engine>, storage: Arc<dyn Storage>) -> Result<Modules, StorageError> {
+        // Deleting a type is how an operator frees a full disk.
+        storage.exempt_from_reserve(*tombstone::HASH);
         let shared = Shared {
             engine,
             storage,

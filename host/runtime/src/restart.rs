@@ -47,7 +47,7 @@ pub(crate) use self::parked_records::RecordWriter;
 pub use self::parked_records::{ParkedRecords, Place};
 
 /// The variable that tells a program why it's started. Without it it's an ordinary start.
-const VARIABLE: &str = "GRANARY_RESTART";
+pub const VARIABLE: &str = "GRANARY_RESTART";
 /// The program is to say whether it could take over.
 const CHECK: &str = "check";
 /// The program takes over what is in the socket at its stdin.

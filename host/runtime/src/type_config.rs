@@ -7,6 +7,7 @@
 
 mod pause;
 mod replicated;
+mod rotation;
 mod secrets;
 mod table;
 #[cfg(test)]
@@ -20,7 +21,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::GrainType;
 pub use granary_outgoing::Origin;
 use granary_outgoing::{Failure, FailureCode, Grant, Request};
-use granary_storage::{StorageError, type_config as file};
+use granary_storage::{Damage, StorageError, type_config as file};
 
 use self::replicated::Replicated;
 use self::secrets::{Binding, SecretKey};
@@ -63,6 +64,8 @@ pub struct SecretStatus<'a> {
 pub struct TypeConfigs {
     data: Option<PathBuf>,
     key: Option<SecretKey>,
+    /// Still decrypts during a rotation.
+    previous_key: Option<SecretKey>,
     table: RwLock<Arc<ConfigTable>>,
     /// Held during a change, so that none is lost when the host enters a cluster.
     changing: tokio::sync::Mutex<()>,
@@ -74,10 +77,20 @@ pub struct TypeConfigs {
 impl TypeConfigs {
     /// Reads the table of a data directory. A missing or wrong `key` is logged, and fails only the uses of secrets.
     pub fn open(data: &Path, key: Option<&Secret>) -> Result<TypeConfigs, StorageError> {
+        TypeConfigs::open_rotating(data, key, None)
+    }
+
+    /// Like [`TypeConfigs::open`], with a second key that secrets may still be encrypted with.
+    pub fn open_rotating(
+        data: &Path,
+        key: Option<&Secret>,
+        previous_key: Option<&Secret>,
+    ) -> Result<TypeConfigs, StorageError> {
         let stored = file::read(data)?.map(|bytes| decode(&bytes).ok_or_else(file::damaged));
         let configs = TypeConfigs {
             data: Some(data.to_owned()),
             key: key.map(SecretKey::new),
+            previous_key: previous_key.map(SecretKey::new),
             ..TypeConfigs::default()
         };
         configs.publish(stored.transpose()?.unwrap_or_default());
@@ -116,7 +129,7 @@ impl TypeConfigs {
         let status = |(name, sealed): (&'a String, &'a secrets::Sealed)| SecretStatus {
             name,
             origin: &sealed.origin,
-            problem: sealed.open(self.key.as_ref(), kind.as_str(), name).err(),
+            problem: sealed.open(self.key_of(sealed), kind.as_str(), name).err(),
         };
         config.secrets.iter().map(status).collect()
     }
@@ -143,7 +156,7 @@ impl TypeConfigs {
                     Err(format!("may only be sent to {}, not to {origin}", sealed.origin))
                 }
                 Some(sealed) => sealed
-                    .open(self.key.as_ref(), kind.as_str(), name)
+                    .open(self.key_of(sealed), kind.as_str(), name)
                     .map_err(|why| format!("cannot be decrypted: {why}")),
             };
             let unknown = |why| FailureCode::UnknownSecret.because(format!("the secret `{name}` of `{kind}` {why}"));
@@ -151,6 +164,30 @@ impl TypeConfigs {
         };
         let secrets = request.secrets().map(open).collect::<Result<_, Failure>>()?;
         Ok(Grant { private, secrets })
+    }
+
+    /// Writes the file again from memory if it is damaged.
+    pub async fn scrub(&self, damage: &Damage) -> Result<(), String> {
+        let _writing = self.writing.lock().await;
+        let Some((data, table)) = self
+            .data
+            .clone()
+            .zip(Some(self.table()).filter(|table| table.version > 0))
+        else {
+            return Ok(());
+        };
+        let repaired = tokio::task::spawn_blocking(move || match file::read(&data) {
+            Ok(Some(_)) => Ok(false),
+            Ok(None) | Err(_) => file::write(&data, &encode(&table)).map(|()| true),
+        });
+        if repaired
+            .await
+            .map_err(|error| error.to_string())?
+            .map_err(|error| error.to_string())?
+        {
+            damage.file_repaired("type-config");
+        }
+        Ok(())
     }
 
     /// Validates a change and encrypts its secret.
@@ -172,7 +209,7 @@ impl TypeConfigs {
                     name: &name,
                     origin: origin.as_str(),
                 };
-                let sealed = secrets::seal(self.key.as_ref(), binding, &value)?;
+                let sealed = secrets::seal(self.sealing_key(new_key), binding, &value)?;
                 Edit::Secret { name, sealed, new_key }
             }
             Change::AllowOrigin { origin, private: false } if origin.is_evidently_private() => {
@@ -213,7 +250,7 @@ impl TypeConfigs {
     fn publish(&self, table: ConfigTable) {
         let mut secrets = table.secrets();
         let unreadable = secrets.find_map(|(kind, name, sealed)| {
-            let why = sealed.open(self.key.as_ref(), kind, name).err()?;
+            let why = sealed.open(self.key_of(sealed), kind, name).err()?;
             Some((kind, name, why))
         });
         if let Some((kind, name, why)) = unreadable {

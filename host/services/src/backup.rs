@@ -6,7 +6,9 @@
 //! **Not here:** the rules (`granary_protocol::archive`), the format and its reader (`granary_archive`).
 
 mod archiver;
+mod checks;
 mod gathered;
+mod lineage;
 mod round;
 mod snapshot;
 pub(crate) mod tapes;
@@ -91,6 +93,7 @@ pub struct BackupService {
     status: Mutex<Option<(ArchiveStatus, Instant)>>,
     requests: AtomicU64,
     failures: AtomicU64,
+    damage: AtomicU64,
     freezer: Freezer,
     reader: tokio::sync::Mutex<Option<Archive>>,
     /// The reader and floors of the last backup. Held during a batch, which bounds the memory of backups.
@@ -108,6 +111,7 @@ impl BackupService {
             config,
             requests: AtomicU64::new(0),
             failures: AtomicU64::new(0),
+            damage: AtomicU64::new(0),
             freezer: Freezer::default(),
             reader: Default::default(),
             backup: Arc::default(),
@@ -153,6 +157,19 @@ impl BackupService {
             self.requests.load(Ordering::Relaxed),
             self.failures.load(Ordering::Relaxed),
         )
+    }
+
+    /// How often this host has found objects of the archive missing or damaged.
+    pub fn archive_damage(&self) -> u64 {
+        self.damage.load(Ordering::Relaxed)
+    }
+
+    /// Whether the archive holds the history of another host or cluster.
+    pub(crate) fn is_archive_foreign(&self) -> bool {
+        let foreign = self
+            .archive_url()
+            .map(|url| ArchiveError::Foreign(url.to_owned()).to_string());
+        foreign.is_some() && self.archive_status().and_then(|status| status.error) == foreign
     }
 
     /// The reader of this host's archive, with the newest recovery point; `None` without `--archive`.

@@ -39,6 +39,7 @@ const PARALLEL: usize = 16;
 /// This host's part in balancing load.
 #[derive(Debug)]
 pub struct BalanceService {
+    drain: drain::Drain,
     host: Arc<LocalHost>,
     balancer: Mutex<Balancer>,
     /// What was agreed on with hosts that have offered grains: to be done at the next tick.
@@ -67,6 +68,7 @@ impl BalanceService {
     pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<BalanceService> {
         let seed = u128::from_le_bytes(host.id.0) as u64;
         Arc::new(BalanceService {
+            drain: drain::Drain::default(),
             host: host.clone(),
             balancer: Mutex::new(Balancer::new(host.id, Settings::default(), seed)),
             agreed: Mutex::default(),

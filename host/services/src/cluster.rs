@@ -4,6 +4,8 @@
 mod health;
 mod http_addresses;
 mod readiness;
+mod removal;
+mod secret_keys;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,18 +18,23 @@ pub(crate) use self::health::ReportHealth;
 pub use self::health::report_health;
 pub(crate) use self::http_addresses::GetHttpAddress;
 pub use self::http_addresses::HttpAddress;
+pub(crate) use self::removal::EvictHosts;
+pub(crate) use self::secret_keys::GetSecretKeyId;
+use crate::backup::BackupService;
 use crate::local_host::LocalHost;
 
 #[derive(Debug)]
 pub struct ClusterService {
     host: Arc<LocalHost>,
+    backup: Arc<BackupService>,
     http_address: OnceLock<HttpAddress>,
 }
 
 impl ClusterService {
-    pub(crate) fn new(host: &Arc<LocalHost>) -> Arc<ClusterService> {
+    pub(crate) fn new(host: &Arc<LocalHost>, backup: &Arc<BackupService>) -> Arc<ClusterService> {
         Arc::new(ClusterService {
             host: host.clone(),
+            backup: backup.clone(),
             http_address: OnceLock::new(),
         })
     }
@@ -35,6 +42,8 @@ impl ClusterService {
     pub(crate) fn register(self: &Arc<Self>, router: &mut Router) {
         router.add::<GetHttpAddress>(self);
         router.add::<ReportHealth>(self);
+        router.add::<EvictHosts>(self);
+        router.add::<GetSecretKeyId>(self);
     }
 
     /// Returns the cluster as this host sees it; `None` for a standalone host, or if the cluster task does not respond.

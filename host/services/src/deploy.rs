@@ -119,6 +119,9 @@ impl DeployService {
     pub async fn delete_type(self: &Arc<Self>, kind: &GrainType) -> Result<bool, CallFailure> {
         let tombstone = self.host.parts.modules.mark_deleted(kind).await?;
         let swept = self.sweep(kind, tombstone, Scope::Cluster).await;
+        if swept == Ok(true) {
+            self.forget_revisions(kind, tombstone).await;
+        }
         swept.map_err(|failure| CallFailure {
             committed: Committed::Yes,
             ..failure
@@ -147,7 +150,15 @@ impl DeployService {
                 let deletion = (current.kind.clone(), current.revision);
                 while current.is_tombstone() && !swept.contains(&deletion) {
                     match self.sweep(&current.kind, current.revision, Scope::ThisHost).await {
-                        Ok(true) => drop(swept.insert(deletion.clone())),
+                        Ok(true) => {
+                            // Another host may still need this one's module to delete a grain.
+                            let rest = self.inspect.list(&current.kind, "", None, 1).await;
+                            if !rest.is_ok_and(|page| page.keys.is_empty()) {
+                                break;
+                            }
+                            self.forget_revisions(&current.kind, current.revision).await;
+                            swept.insert(deletion.clone());
+                        }
                         Ok(false) => {}
                         Err(failure) => {
                             tracing::warn!(kind = %current.kind, %failure, "postponed deleting a type's grains");
@@ -156,6 +167,18 @@ impl DeployService {
                     }
                 }
             }
+        }
+    }
+
+    /// Frees the modules of a deleted type whose grains are gone.
+    async fn forget_revisions(&self, kind: &GrainType, tombstone: Revision) {
+        let name = kind.clone();
+        let forgotten = self
+            .host
+            .parts
+            .read(move |storage| storage.forget_revisions(&name, tombstone));
+        if let Err(error) = forgotten.await {
+            tracing::warn!(%kind, %error, "cannot remove the modules of a deleted type");
         }
     }
 
@@ -196,7 +219,7 @@ impl DeployService {
             .host
             .calls
             .envelope(request, grain.clone(), Work::Upgrade, None, GRAIN_TIMEOUT);
-        let reply = self.host.calls.serve(envelope).await;
+        let reply = self.host.calls.serve_discarding(envelope).await;
         if let Some(driver) = self.host.catalog.find(grain.id()) {
             driver.evict();
         }

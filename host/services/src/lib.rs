@@ -9,6 +9,7 @@
 pub mod backup;
 pub mod balance;
 mod claims;
+pub mod clocks;
 pub mod cluster;
 pub mod deploy;
 mod fetch;
@@ -18,6 +19,7 @@ mod local_host;
 pub mod query;
 pub mod restart;
 pub mod scheduler;
+pub mod scrub;
 pub mod streams;
 pub mod tickets;
 pub mod upgrade;
@@ -36,6 +38,7 @@ use granary_runtime::restart::Restarter;
 use self::backup::{ArchiveConfig, BackupService};
 use self::balance::BalanceService;
 use self::claims::Claims;
+use self::clocks::ClockService;
 use self::cluster::ClusterService;
 use self::deploy::DeployService;
 use self::fetch::FetchService;
@@ -45,6 +48,7 @@ use self::local_host::LocalHost;
 use self::query::QueryService;
 use self::restart::RestartService;
 use self::scheduler::Scheduler;
+use self::scrub::ScrubService;
 use self::streams::Streams;
 use self::tickets::Tickets;
 use self::upgrade::UpgradeService;
@@ -55,6 +59,7 @@ pub struct Services {
     pub calls: Arc<Calls>,
     pub backup: Arc<BackupService>,
     pub balance: Arc<BalanceService>,
+    pub clocks: Arc<ClockService>,
     pub cluster: Arc<ClusterService>,
     pub deploy: Arc<DeployService>,
     pub history: Arc<HistoryService>,
@@ -62,6 +67,7 @@ pub struct Services {
     pub query: Arc<QueryService>,
     pub restart: Arc<RestartService>,
     pub scheduler: Arc<Scheduler>,
+    pub scrub: Arc<ScrubService>,
     pub streams: Arc<Streams>,
     pub tickets: Arc<Tickets>,
     pub upgrade: Arc<UpgradeService>,
@@ -82,8 +88,9 @@ impl Services {
         let host = &LocalHost::new(calls.clone(), member, background);
         let claims = Arc::<Claims>::default();
         let streams = Streams::new(calls.clone(), claims.clone());
-        let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host));
+
         let (backup, upgrade) = (BackupService::new(host, archive), UpgradeService::new(host));
+        let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host, &backup));
         let deploy = DeployService::new(host, &inspect, &upgrade);
         Arc::new(Services {
             balance: BalanceService::new(host),
@@ -91,6 +98,8 @@ impl Services {
             query: QueryService::new(host, &inspect),
             restart: RestartService::new(host, &cluster, restarter, is_fallback),
             scheduler: Scheduler::new(host, FetchService::new(host, &claims), &streams),
+            clocks: ClockService::new(host),
+            scrub: ScrubService::new(host),
             tickets: Tickets::new(host),
             vacancies: VacancyService::new(host),
             calls,
@@ -109,6 +118,7 @@ impl Services {
         self.backup.register(router);
         self.balance.register(router);
         self.claims.register(router);
+        self.clocks.register(router);
         self.cluster.register(router);
         self.deploy.register(router);
         self.inspect.register(router);

@@ -95,7 +95,7 @@ impl Scheduler {
                 storage.each(&mut |grain, head| {
                     head.agenda
                         .iter()
-                        .for_each(|agenda| storage.due().hint(&grain, *agenda))
+                        .for_each(|agenda| storage.due().hint_stored(&grain, *agenda))
                 })
             });
             let Err(error) = scan.await else { return };

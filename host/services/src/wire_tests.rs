@@ -13,7 +13,7 @@ use granary_runtime::restart::restarter;
 use granary_wire_schema::{WireSchema, rpcs};
 
 use crate::backup::tapes;
-use crate::{Services, balance, cluster, deploy, inspect, query, restart, scheduler, tickets, upgrade};
+use crate::{Services, balance, clocks, cluster, deploy, inspect, query, restart, scheduler, tickets, upgrade};
 
 /// The response of `MigrateGrain`.
 type Migrated = Result<u64, (Code, String)>;
@@ -50,7 +50,10 @@ async fn the_service_rpcs_have_their_released_formats() {
             balance::OfferGrains,
             balance::ReserveRoom,
             balance::TakeGrain,
+            clocks::GetClock,
+            cluster::EvictHosts,
             cluster::GetHttpAddress,
+            cluster::GetSecretKeyId,
             cluster::ReportHealth,
             deploy::CountMisfits,
             inspect::ActivityFilter,

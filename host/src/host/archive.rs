@@ -14,11 +14,28 @@ struct Figures {
     status: Option<ArchiveStatus>,
     requests: u64,
     failures: u64,
+    damage: u64,
     buffer_bytes: u64,
     is_paused: bool,
 }
 
-const FIGURES: [Figure<Figures>; 7] = [
+const FIGURES: [Figure<Figures>; 9] = [
+    (
+        "granary_archive_failing",
+        "1 while the archive cannot be written, or its newest point cannot be restored.",
+        |figures| {
+            figures
+                .status
+                .as_ref()
+                .is_some_and(|status| status.error.is_some())
+                .into()
+        },
+    ),
+    (
+        "granary_archive_damage_total",
+        "Times that this host has found objects of the archive missing or damaged.",
+        |figures| figures.damage,
+    ),
     (
         "granary_archive_recovery_point_age_seconds",
         "Age of the archive's newest recovery point; 0 without an archive.",
@@ -82,6 +99,7 @@ pub(super) fn watch(services: &Arc<Services>) {
                 status: services.backup.archive_status(),
                 requests,
                 failures,
+                damage: services.backup.archive_damage(),
                 buffer_bytes: parts.storage.tape().bytes(),
                 is_paused: parts.configs.paused_since_ms().is_some(),
             }

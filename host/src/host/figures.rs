@@ -46,7 +46,22 @@ pub(super) const BACKLOG_FIGURES: [Figure<Waiting>; 1] = [(
 )];
 
 /// Figures in `/metrics` of storage.
-pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 11] = [
+pub(super) const STORAGE_FIGURES: [Figure<StorageStats>; 14] = [
+    (
+        "granary_disk_free_bytes",
+        "Free bytes on the data directory's disk.",
+        |stats| stats.free_bytes,
+    ),
+    (
+        "granary_disk_reserve_bytes",
+        "Free bytes below which only deletions are accepted.",
+        |stats| stats.reserve_bytes,
+    ),
+    (
+        "granary_log_limit_bytes",
+        "Bytes of commit log above which writes wait.",
+        |stats| stats.log_limit_bytes,
+    ),
     ("granary_log_bytes", "Bytes in use in the commit log.", |stats| {
         stats.log_bytes
     }),
@@ -106,7 +121,12 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 )];
 
 /// Figures in `/metrics` of the cluster.
-pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 17] = [
+pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 18] = [
+    (
+        "granary_cluster_broken_links",
+        "Links between live hosts that do not work directly.",
+        |counts| counts.broken_links,
+    ),
     (
         "granary_cluster_sent_bytes_total",
         "UDP bytes sent to other hosts.",

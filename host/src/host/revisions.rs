@@ -67,6 +67,8 @@ pub(super) struct Revisions {
 pub(super) struct Follower {
     revisions: Arc<Revisions>,
     modules: Modules,
+    /// Modules that the shared store may have lost.
+    unchecked: tokio::sync::Mutex<Vec<ModuleHash>>,
 }
 
 impl Revisions {
@@ -188,9 +190,13 @@ impl Consensus for Revisions {
         Box::pin(async move {
             if let Some(store) = self.cluster.shared_store() {
                 let stored = store.module(module).await;
-                return stored
+                let stored = stored
                     .inspect_err(|error| tracing::warn!(%error, "cannot read a module"))
                     .ok()?;
+                // After a failover, only other hosts may have it.
+                if stored.is_some() {
+                    return stored;
+                }
             }
             for host in self.others() {
                 if let Ok(Some(bytes)) = self.cluster.request(host, &GetModule(module), FETCH_TIMEOUT).await {
@@ -236,7 +242,11 @@ impl Consensus for Revisions {
 
 impl Follower {
     pub(super) fn new(revisions: Arc<Revisions>, modules: Modules) -> Arc<Follower> {
-        Arc::new(Follower { revisions, modules })
+        Arc::new(Follower {
+            revisions,
+            modules,
+            unchecked: Default::default(),
+        })
     }
 
     pub(super) fn register(self: &Arc<Self>, router: &mut Router) {
@@ -261,7 +271,33 @@ impl Follower {
     pub(super) async fn refresh(&self) -> bool {
         let is_read = self.revisions.read().await.is_ok();
         self.follow().await;
-        is_read
+        is_read && self.store_lost_modules().await
+    }
+
+    /// Stores the modules again that a failover of the database has lost. Returns false if that must be repeated.
+    async fn store_lost_modules(&self) -> bool {
+        let Some(link) = self.revisions.cluster.link() else {
+            return true;
+        };
+        if link.take_loss() {
+            let named = table(&self.revisions.newest().1).unwrap_or_default().modules();
+            self.unchecked.lock().await.extend(named);
+        }
+        let mut unchecked = self.unchecked.lock().await;
+        while let Some(module) = unchecked.last().copied() {
+            let stored = async {
+                match (link.store().module(module).await?, self.modules.bytes(&module).await) {
+                    (None, Some(bytes)) => link.store().put_module(bytes).await,
+                    _ => Ok(()),
+                }
+            };
+            if let Err(error) = stored.await {
+                tracing::warn!(%error, "cannot store a module again; will retry");
+                return false;
+            }
+            unchecked.pop();
+        }
+        true
     }
 
     async fn begin(&self) -> Result<(), CallFailure> {

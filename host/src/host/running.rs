@@ -2,9 +2,11 @@
 //!
 //! **Not here:** which step of a stop comes when (`stopping`), what the next program gets (`restarting`).
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use granary_base::threads;
 use granary_cluster::ClusterMember;
 use granary_protocol::stopping::ShutdownStatus;
 use granary_runtime::activation::{GrainRecord, MemoryMonitor};
@@ -47,10 +49,17 @@ impl Running {
         }
     }
 
-    pub(super) fn start_archiver(&mut self) {
-        self.archiver = self.services.backup.start_archiver().unwrap_or_else(|error| {
+    /// Starts what goes by the wall clock. Before it has joined, a member would activate grains as if it were standalone.
+    pub(super) fn start_timed_work(&mut self, data: &Path) {
+        let (clocks, scheduler) = (self.services.clocks.clone(), self.services.scheduler.clone());
+        self.tasks.spawn(threads::task("wake", async move {
+            // First, so that a host that starts with a wrong clock fires nothing early.
+            clocks.check().await;
+            tokio::join!(clocks.run(), scheduler.run());
+        }));
+        self.archiver = self.services.backup.start_archiver(data).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot start the archive; exiting");
-            granary_base::threads::exit_on_fault()
+            threads::exit_on_fault()
         });
     }
 
@@ -92,8 +101,11 @@ impl Running {
         let storage = self.end(report.is_answered).await;
         let close = tokio::task::spawn_blocking(move || match purpose {
             // Callers wait: the next program reads a longer log sooner than this one could write what makes it short.
-            Purpose::Restart { .. } => drop(storage.settle()),
-            Purpose::Exit => storage.close(),
+            Purpose::Restart { .. } => storage.save_tape(),
+            Purpose::Exit => {
+                storage.save_tape();
+                storage.close();
+            }
         });
         close.await.expect("storage doesn't panic");
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -125,7 +137,7 @@ impl Running {
         let grains = tokio::task::spawn_blocking(move || {
             let grains = restarting::hand_over(&catalog, records);
             // What isn't durable now never will be. All that was acknowledged is.
-            storage.settle();
+            storage.save_tape();
             grains
         });
         grains.await.expect("no panic between two turns")

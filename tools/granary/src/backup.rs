@@ -50,11 +50,13 @@ impl Backup {
                 (starts, entries) = (starts + u32::from(batch.starts_base), entries + batch.entries.len());
                 writer.append(batch).await?;
                 if is_last {
-                    writer.retain_since(u64::MAX);
+                    writer.retain_for(Duration::ZERO);
                     writer.finish_compaction().await?;
+                    // Another backup to the same place may have finished first.
+                    writer.check().await?;
                     writer.publish(None, Value::Null).await?;
-                    // Only compaction's inputs are left, and credentials that cannot delete are no reason to fail.
-                    let _ = writer.collect_garbage(Duration::ZERO).await;
+                    // Credentials that cannot delete are no reason to fail.
+                    let _ = writer.delete_merged().await;
                     return Ok((time_ms, writer.bytes()));
                 }
                 if starts > STARTS {

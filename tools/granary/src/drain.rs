@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use granary_api::cluster::HostStatus;
+use granary_api::cluster::{Draining, HostStatus};
 use ureq::http::Method;
 
 use crate::client::Client;
@@ -20,6 +20,9 @@ pub(crate) struct Drain {
     /// How long to wait; draining continues after the timeout
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     wait: String,
+    /// Stop a drain; a host that has already left restarts and joins again
+    #[arg(long)]
+    cancel: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -28,6 +31,9 @@ impl Drain {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let wait = units::duration_of("--wait", &self.wait).map_err(Failure::Usage)?;
         let client = Client::new(&self.target);
+        if self.cancel {
+            return cancel(&client, wait);
+        }
         client.send(Method::POST, "/v1/cluster/drain", Vec::new())?;
         let limit = Instant::now() + wait;
         let progress = Progress::new("draining");
@@ -49,8 +55,35 @@ impl Drain {
     }
 }
 
-/// Slots of which the host still has copies.
+fn cancel(client: &Client, wait: Duration) -> Result<(), Failure> {
+    let mut is_waiting = client
+        .send(Method::DELETE, "/v1/cluster/drain", Vec::new())?
+        .read::<Draining>()?
+        .restarting;
+    let limit = Instant::now() + wait;
+    while is_waiting {
+        if Instant::now() >= limit {
+            return Err(Failure::Refused(
+                "--wait expired before the host had joined again: see its log".to_owned(),
+            ));
+        }
+        std::thread::sleep(PAUSE);
+        let is_back = |view: HostStatus| {
+            let own = view.members.into_iter().find(|member| member.host == view.host);
+            own.and_then(|own| own.status)
+                .is_some_and(|own| own.state == "alive" && own.in_configuration)
+        };
+        // The host may not respond while it restarts.
+        is_waiting = !client.get("/v1/cluster").is_ok_and(is_back);
+    }
+    out!("the host is not draining, and takes grains again");
+    Ok(())
+}
+
+/// Slots for which the host's disk may still be read.
 fn own_slots(view: &HostStatus) -> Option<usize> {
     let own = view.members.iter().find(|member| member.host == view.host)?;
-    Some(own.status.as_ref()?.slots)
+    own.status
+        .as_ref()
+        .map(|status| status.slots + status.slots_handing_over)
 }

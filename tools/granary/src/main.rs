@@ -58,7 +58,9 @@ mod output;
 mod owner;
 mod progress;
 mod query;
+mod remove;
 mod repair;
+mod replacement;
 mod restart;
 mod restore;
 mod restore_live;
@@ -198,6 +200,10 @@ enum Verb {
     Authority(authority::Authority),
     /// Move all grains and replicas off a host so that it can be stopped
     Drain(drain::Drain),
+    /// Remove a host that is down, and rebuild its replicas on the others
+    Remove(remove::Remove),
+    /// Give up the disks of all hosts that are down, and serve their slots from the last replica
+    Recover(remove::Recover),
     /// Show recent or planned load-balancing migrations
     Balance(balance::Balance),
     /// Migrate a grain to another host
@@ -348,6 +354,8 @@ fn main() -> ExitCode {
         Verb::UserToken(user_token) => user_token.run(),
         Verb::Authority(authority) => authority.run(),
         Verb::Drain(drain) => drain.run(),
+        Verb::Remove(verb) => verb.run(),
+        Verb::Recover(verb) => verb.run(),
         Verb::Migrate(migrate) => migrate.run(),
         Verb::Completions(completions) => completions.run(),
     };

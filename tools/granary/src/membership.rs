@@ -82,6 +82,9 @@ pub(crate) struct Membership {
     /// Exclude this host from load balancing, as both source and destination
     #[arg(long, env = "GRANARY_NO_BALANCE")]
     no_balance: bool,
+    /// On SIGTERM, drain first if slots would lose their quorum, as when several hosts are scaled away at once
+    #[arg(long, env = "GRANARY_DRAIN_ON_STOP")]
+    drain_on_stop: bool,
     /// Run standalone, without a cluster listener
     #[arg(long, env = "GRANARY_ALONE")]
     alone: bool,
@@ -130,6 +133,7 @@ impl Membership {
         config.zone = self.zone.or(file.zone).unwrap_or_default();
         config.weight = self.weight.or(file.weight).unwrap_or(config.weight);
         config.balances = !(self.no_balance || file.no_balance);
+        config.drains_on_stop = self.drain_on_stop || file.drain_on_stop;
         config.check()?;
         if config.secret.is_some() {
             config.seeds.iter().try_for_each(|seed| check_seed(seed))?;

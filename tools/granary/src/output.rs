@@ -128,6 +128,16 @@ fn status(error: &io::Error) -> i32 {
     }
 }
 
+/// Asks a question on the terminal. Without one, or if it fails, the answer is no.
+pub(crate) fn confirms(question: &str) -> bool {
+    if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
+        return false;
+    }
+    out_part!("{question} [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "Y" | "yes")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,6 @@
 //! The verb works on the folder itself, with no host running. Without `--yes` it asks, and where nobody can be asked it
 //! only reports.
 
-use std::io::{self, BufRead, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,7 +12,7 @@ use serde_json::json;
 
 use crate::Failure;
 use crate::logging::{self, Form};
-use crate::output::{Format, out, out_part};
+use crate::output::{Format, confirms, out, out_part};
 
 /// Check and repair the data directory of a stopped host
 #[derive(Args, Debug)]
@@ -63,16 +62,8 @@ impl Repair {
 
     /// Whether the user wants the repair.
     fn agreed(&self) -> bool {
-        if self.yes {
-            return true;
-        }
-        if self.format.is_json() || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
-            return false;
-        }
-        out_part!("Repair? Damaged files are kept in the `quarantine` directory. [y/N] ");
-        // A terminal that fails says no.
-        let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "Y" | "yes")
+        let question = "Repair? Damaged files are kept in the `quarantine` directory.";
+        self.yes || (!self.format.is_json() && confirms(question))
     }
 
     fn tell(&self, report: &RepairReport, done: Option<(&PathBuf, Whose)>) {

@@ -9,13 +9,13 @@ use granary_host::restart::{self, Handover};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::Failure;
 use crate::logging::{self, Form, Output};
 use crate::otlp::{Collector, Exporter};
 use crate::output::note;
 use crate::signals::{self, ExecGuard, StopDelivery};
 use crate::sources::Sources;
 use crate::supervisor::{self, State};
+use crate::{Failure, replacement};
 
 /// How long a host that stops waits for a collector to take the last traces.
 const TRACES_PATIENCE: Duration = Duration::from_secs(2);
@@ -85,7 +85,7 @@ fn runtime() -> Result<Runtime, Failure> {
 }
 
 async fn serve(
-    settings: Settings,
+    mut settings: Settings,
     output: &Output,
     guard: &ExecGuard,
     before: &mut Option<Arc<Handover>>,
@@ -97,7 +97,8 @@ async fn serve(
     let (mut terminate, mut interrupt) = (taken(SignalKind::terminate())?, taken(SignalKind::interrupt())?);
     let (mut hangup, mut user_2) = (taken(SignalKind::hangup())?, taken(SignalKind::user_defined2())?);
     let ca_file = settings.config.http.ca_file.clone();
-    let Some(host) = start_unless_stopped(settings.config, &settings.sources, before.clone()).await? else {
+    replacement::prepare(&mut settings.config).await?;
+    let Some(host) = start_unless_stopped(settings.config, (&settings.sources, output), before.clone()).await? else {
         return Ok(());
     };
     before.take();
@@ -161,7 +162,7 @@ async fn serve(
 /// the host starts anyway, the caller's own signal streams report the signal too.
 async fn start_unless_stopped(
     config: HostConfig,
-    sources: &Sources,
+    (sources, output): (&Sources, &Output),
     before: Option<Arc<Handover>>,
 ) -> Result<Option<Host>, Failure> {
     let unhandled = |error| Failure::Refused(format!("cannot handle signals: {error}"));
@@ -176,6 +177,7 @@ async fn start_unless_stopped(
             supervisor::tell(State::Waiting);
         }
     });
+    let is_restart = before.is_some();
     let mut starting = Host::start(config, before);
     let started = tokio::select! {
         started = &mut starting => Some(started),
@@ -183,6 +185,11 @@ async fn start_unless_stopped(
         _ = interrupt.recv() => None,
     };
     if let Some(started) = started {
+        // A failed planned restart falls back to the binary before, which may be able to read the directory.
+        if let Some(error) = started.as_ref().err().filter(|error| error.is_damage() && !is_restart) {
+            output.flush();
+            replacement::after_damage(&error.to_string());
+        }
         return started
             .map(Some)
             .map_err(|error| Failure::Refused(sources.explain(&error.to_string())));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::cluster::{BrokenLink, Database, HostStatus, Member, Paused};
+use granary_api::cluster::{BrokenLink, Clock, Database, Disk, HostStatus, Member, Paused};
 use granary_api::effects::StuckWork;
 use granary_api::modules::{Module, ModuleList};
 use ureq::http::{Method, StatusCode};
@@ -39,7 +39,12 @@ impl Status {
             return Ok(());
         }
         let parts = [
-            host(&view),
+            [
+                host(&view),
+                view.disk.iter().flat_map(disk).collect(),
+                view.clock.iter().filter_map(clock).collect(),
+            ]
+            .concat(),
             view.database.as_ref().map(database).unwrap_or_default(),
             cluster(&view),
             recovery(&view),
@@ -84,6 +89,54 @@ fn host(view: &HostStatus) -> Vec<String> {
     ]
 }
 
+fn disk(disk: &Disk) -> Vec<String> {
+    let (free, reserve) = (units::size(disk.free_bytes), units::size(disk.reserve_bytes));
+    let scrubbed = disk
+        .scrubbed_ago_ms
+        .map(|ms| format!(", scrubbed {} ago", units::span(Duration::from_millis(ms))));
+    let mut lines = vec![match disk.free_bytes < disk.reserve_bytes {
+        true => format!("disk    {free} free, less than the reserve of {reserve}: only deletions are accepted"),
+        false => format!("disk    {free} free{}", scrubbed.unwrap_or_default()),
+    }];
+    lines.extend(
+        disk.scrub_error
+            .iter()
+            .map(|error| format!("        the scrub is failing: {error}")),
+    );
+    lines.extend(
+        disk.damaged
+            .iter()
+            .map(|grain| format!("damaged grain {}", grain.escape_debug())),
+    );
+    if let more @ 1.. = disk.damaged_grains.saturating_sub(disk.damaged.len()) {
+        lines.push(format!("        and {more} more"));
+    }
+    lines.extend(
+        disk.damaged_modules
+            .iter()
+            .map(|module| format!("damaged module {module}")),
+    );
+    lines
+}
+
+/// A line only if something is wrong.
+fn clock(clock: &Clock) -> Option<String> {
+    let span = |ms| units::span(Duration::from_millis(ms));
+    let way = if clock.correction_ms > 0 { "behind" } else { "ahead" };
+    match clock.correction_ms.unsigned_abs() {
+        0 if clock.disputed => Some(format!(
+            "clock   {} from another host's, and no majority decides",
+            span(clock.skew_ms)
+        )),
+        0 if clock.skew_ms > 5_000 => Some(format!("clock   another host's is wrong by {}", span(clock.skew_ms))),
+        0 => None,
+        ms => Some(format!(
+            "clock   {} {way}; using the time of the cluster's majority",
+            span(ms)
+        )),
+    }
+}
+
 fn database(database: &Database) -> Vec<String> {
     let state = if database.available { "available" } else { "unavailable" };
     let error = database.error.as_ref();
@@ -123,8 +176,28 @@ fn cluster(view: &HostStatus) -> Vec<String> {
     if let count @ 1.. = cluster.slots_without_quorum {
         lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
     }
+    lines.extend(view.members.iter().filter_map(needed_disk));
     lines.extend(cluster.broken_links.iter().map(broken_link));
     lines
+}
+
+/// A line about a host that is gone or leaving, if the cluster cannot do without its disk.
+fn needed_disk(member: &Member) -> Option<String> {
+    let status = member
+        .status
+        .as_ref()
+        .filter(|status| status.state != "alive" || !status.in_configuration)?;
+    let host = &member.host;
+    match (status.slots_needed, status.slots_handing_over) {
+        (0, 0) => None,
+        (0, slots) => Some(format!(
+            "keep the disk of {host}: {slots} of its slots are still being handed over"
+        )),
+        (slots, _) if status.state == "down" => Some(format!(
+            "{slots} slots need the disk of {host}: start that host, or run `granary recover` if its disk is lost"
+        )),
+        (slots, _) => Some(format!("{slots} slots have no quorum without the disk of {host}")),
+    }
 }
 
 /// Lines about the archive, and about the pause after a restore.

@@ -87,6 +87,9 @@ pub(crate) struct Up {
     /// Evict a grain from memory after it has been idle this long [default: 5m]
     #[arg(long, env = "GRANARY_IDLE_TIMEOUT", value_name = "DURATION")]
     idle_timeout: Option<String>,
+    /// Time between two background checks of all stored data [default: 24h]
+    #[arg(long, env = "GRANARY_SCRUB_INTERVAL", value_name = "DURATION")]
+    scrub_interval: Option<String>,
     /// Maximum number of queued requests per grain [default: 1024]
     #[arg(long, env = "GRANARY_MAILBOX_MESSAGES", value_name = "N")]
     mailbox_messages: Option<usize>,
@@ -178,6 +181,8 @@ impl Up {
             self.archive.key_file(&file.archive),
             self.outgoing.secret_key_file.clone(),
             file.outgoing.secret_key_file.clone(),
+            self.outgoing.previous_secret_key_file.clone(),
+            file.outgoing.previous_secret_key_file.clone(),
             self.cluster.secret_file.clone(),
             file.cluster.secret_file.clone(),
         ];
@@ -209,9 +214,9 @@ impl Up {
             program: "/proc/self/exe".into(),
             args: vec![COMPILE_CHILD.to_owned()],
         };
-        if let Some(limit) = self.compile_deadline.or(file.compile_deadline) {
-            config.wasm.compiler.deadline = units::timeout_of("--compile-deadline", &limit)?;
-        }
+        let time = |flag, text: Option<String>, default| text.map_or(Ok(default), |it| units::timeout_of(flag, &it));
+        let deadline = self.compile_deadline.or(file.compile_deadline);
+        config.wasm.compiler.deadline = time("--compile-deadline", deadline, config.wasm.compiler.deadline)?;
         if let Some(limit) = self.compile_memory.or(file.compile_memory) {
             config.wasm.compiler.memory = units::bytes_of("--compile-memory", &limit)?;
         }
@@ -249,16 +254,17 @@ impl Up {
             config.wasm.max_instances = count;
             config.memory.max_resident = Some(count);
         }
-        if let Some(limit) = self.turn_limit.or(file.turn_limit) {
-            config.wasm.turn_cpu = units::timeout_of("--turn-limit", &limit)?;
-        }
-        config.upgrade_timeout = match self.upgrade_timeout.or(file.upgrade_timeout) {
-            Some(timeout) => units::timeout_of("--upgrade-timeout", &timeout)?,
-            None => config.wasm.turn_cpu,
-        };
-        if let Some(timeout) = self.idle_timeout.or(file.idle_timeout) {
-            config.idle_timeout = units::timeout_of("--idle-timeout", &timeout)?;
-        }
+        config.wasm.turn_cpu = time(
+            "--turn-limit",
+            self.turn_limit.or(file.turn_limit),
+            config.wasm.turn_cpu,
+        )?;
+        let upgrade = self.upgrade_timeout.or(file.upgrade_timeout);
+        config.upgrade_timeout = time("--upgrade-timeout", upgrade, config.wasm.turn_cpu)?;
+        let idle = self.idle_timeout.or(file.idle_timeout);
+        config.idle_timeout = time("--idle-timeout", idle, config.idle_timeout)?;
+        let scrub = self.scrub_interval.or(file.scrub_interval);
+        config.scrub_interval = time("--scrub-interval", scrub, config.scrub_interval)?;
         if let Some(count) = self.mailbox_messages.or(file.mailbox_messages) {
             config.limits.mailbox_messages = count;
         }

@@ -202,6 +202,7 @@ impl Activation {
             }
             SystemWork::Wake => {
                 ledger.promote();
+                ledger.resume_stranded();
                 ledger.remove_acknowledged();
                 if ledger.has_edits() {
                     self.active().unfinished = Some(request);

@@ -9,6 +9,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::effects::Agenda;
+use super::timing::STEP_MS;
 use crate::id::{GrainKey, GrainName, GrainType};
 
 /// How long messages may stay unacknowledged before a replica checks that their sender is still active.
@@ -198,6 +199,16 @@ impl Agenda {
         Agenda {
             next_due_ms: Some(due_ms),
             ..Agenda::default()
+        }
+    }
+
+    /// The agenda of a commit that was made `ahead_ms` in the future, according to this host's clock. Waking the grain
+    /// after the intended time has passed lets it resume its repeating schedules.
+    pub fn set_back(self, ahead_ms: u64) -> Agenda {
+        let ahead_ms = if ahead_ms > STEP_MS { ahead_ms } else { 0 };
+        Agenda {
+            next_due_ms: self.next_due_ms.map(|due_ms| due_ms.saturating_sub(ahead_ms)),
+            ..self
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::encoding::fields;
-use super::timing::Repeat;
+use super::timing::{Repeat, STEP_MS};
 use crate::id::{GrainName, RequestId, Revision, SpanId};
 use crate::identity::Identity;
 
@@ -86,8 +86,14 @@ impl Schedule {
 
     /// The schedule after its run at `now_ms`, unless that was the last one.
     pub(super) fn advanced(&self, now_ms: u64) -> Option<Schedule> {
+        // Only the retry of a run from before the clock was set back is that early.
+        let due_ms = if self.next_ms > now_ms.saturating_add(STEP_MS) {
+            now_ms
+        } else {
+            self.next_ms
+        };
         Some(Schedule {
-            next_ms: self.repeat.next(self.next_ms, now_ms)?,
+            next_ms: self.repeat.next(due_ms, now_ms)?,
             traps: 0,
             retry_ms: None,
             ..self.clone()

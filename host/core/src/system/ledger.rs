@@ -2,6 +2,7 @@
 //!
 //! **Not here:** the mailbox, turns and replies ([`activation`](crate::activation)).
 
+mod clock_steps;
 mod events;
 mod failures;
 mod fetches;
@@ -209,7 +210,7 @@ impl Ledger {
         // New HTTP requests do not wait for schedules, which may never catch up.
         let is_urgent = self.has_unlisted_fetches();
         let awake = self.awake(Vec::new());
-        let has_work = awake.wait_ms == Some(0) || !self.lanes.acknowledged().is_empty();
+        let has_work = awake.wait_ms == Some(0) || !self.lanes.acknowledged().is_empty() || !self.stranded().is_empty();
         (!has_work || is_urgent).then_some(awake)
     }
 
@@ -362,6 +363,8 @@ impl Ledger {
     /// The change for the next commit. `is_vacant` says that the grain has no memory after it.
     pub(crate) fn take_change(&mut self, is_vacant: bool) -> Option<Box<EffectsChange>> {
         self.remove_acknowledged();
+        // This commit replaces the stamp that shows the step.
+        self.resume_stranded();
         let state = self.state.as_ref()?;
         // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
         let has_many_marks = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };

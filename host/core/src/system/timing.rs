@@ -1,8 +1,8 @@
 //! When schedules run. All times are Unix milliseconds.
 //!
 //! A schedule stores its next run as an instant, and each run computes the following one from the later of that
-//! instant and the clock. So a clock that jumps back repeats nothing, and runs missed by a jump forward or an outage
-//! collapse into one.
+//! instant and the clock. So runs missed by a jump forward or an outage collapse into one. After a jump back, the
+//! ledger resumes the schedules that would skip several runs (`ledger/clock_steps.rs`).
 
 use std::sync::Arc;
 
@@ -17,6 +17,9 @@ use crate::codec::{DecodeError, Reader};
 
 /// The shortest interval. Every run is a commit.
 pub const INTERVAL_LEAST_MS: u64 = 100;
+/// A stored time that should be in the past, but is this far ahead, shows that a clock was set back.
+pub(super) const STEP_MS: u64 = 5_000;
+
 /// The latest time that can be scheduled: the start of the year 9999.
 pub const TIME_LIMIT_MS: u64 = 253_370_764_800_000;
 /// Bytes of a cron expression or a zone name. Both are parsed again for every run.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
 use granary_base::text_file;
@@ -12,6 +13,8 @@ use rustls::{Error, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
 
 use super::listener::Stream;
 
@@ -50,20 +53,24 @@ pub(crate) struct Tls {
     files: TlsFiles,
     /// By [`Offer`].
     configs: RwLock<[Arc<ServerConfig>; 2]>,
+    /// When a certificate of the chain first expires, in Unix seconds.
+    pub(crate) expiry: AtomicU64,
 }
 
 impl Tls {
     /// Fails with a message that names the flag and the file at fault.
     pub(crate) fn open(files: &TlsFiles) -> Result<Tls, String> {
+        let expiry = AtomicU64::new(0);
         Ok(Tls {
-            configs: RwLock::new(files.load()?),
+            configs: RwLock::new(files.load(&expiry)?),
+            expiry,
             files: files.clone(),
         })
     }
 
     /// Reads the files again for new connections. If they are wrong, the previous certificate stays.
     pub(crate) fn reload(&self) -> Result<(), String> {
-        let configs = self.files.load()?;
+        let configs = self.files.load(&self.expiry)?;
         *self.configs.write().expect("no panic under this lock") = configs;
         Ok(())
     }
@@ -88,10 +95,14 @@ impl Tls {
 }
 
 impl TlsFiles {
-    fn load(&self) -> Result<[Arc<ServerConfig>; 2], String> {
+    fn load(&self, expiry: &AtomicU64) -> Result<[Arc<ServerConfig>; 2], String> {
         let bad_key = |why: &str| format!("invalid --tls-key {}: {why}", self.key.display());
         let chain = read_chain(&self.certificate);
         let chain = chain.map_err(|why| format!("invalid --tls-cert {}: {why}", self.certificate.display()))?;
+        let parsed = chain.iter().filter_map(|der| Certificate::from_der(der).ok());
+        let ends = parsed
+            .map(|it| it.tbs_certificate.validity.not_after.to_unix_duration().as_secs())
+            .min();
         let key = read_key(&self.key).map_err(|why| bad_key(&why))?;
         let config = ServerConfig::builder_with_provider(Arc::new(granary_base::tls::provider()))
             .with_safe_default_protocol_versions()
@@ -105,6 +116,7 @@ impl TlsFiles {
             )),
             _ => bad_key("expected an RSA key of 2048 to 4096 bits, an ECDSA key on P-256 or P-384, or an Ed25519 key"),
         })?;
+        expiry.store(ends.unwrap_or(0), Ordering::Relaxed);
         // Health checks of some balancers offer only HTTP/1.0.
         let protocols = [HTTP_2, b"http/1.1", b"http/1.0"];
         Ok([Offer::Both, Offer::Http1].map(|offer| {

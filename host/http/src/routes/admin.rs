@@ -30,6 +30,11 @@ pub(super) async fn readyz(State(api): Shared) -> Response {
 }
 
 pub(super) async fn metrics(State(api): Shared) -> Result<Response, HttpError> {
+    if let Some(tls) = &api.security.tls {
+        api.metrics
+            .certificate_expiry
+            .set(tls.expiry.load(Ordering::Relaxed) as i64);
+    }
     // Some metrics are counted on demand, which may read the disk.
     let text = tokio::task::spawn_blocking(move || api.metrics.text()).await;
     let text = text.unwrap_or_else(|error| Err(prometheus::Error::Msg(error.to_string())));

@@ -13,6 +13,7 @@ use granary_core::id::{GrainKey, GrainName, GrainType, HostId};
 use granary_protocol::format_level::FormatLevel;
 use granary_protocol::membership::{BrokenLink, MemberStatus};
 use granary_protocol::placement::Health;
+use granary_services::Services;
 use granary_services::balance::Migration;
 use granary_services::cluster::{ClusterView, HostView, HttpAddress};
 use rustix::time::{ClockId, clock_gettime};
@@ -46,6 +47,8 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
         dirty_tracking: facts.dirty_tracking.into(),
         dirty_tracking_reason: facts.dirty_tracking_reason.clone(),
         memory: api.services.inspect.memory(),
+        disk: Some(disk(&api.services)),
+        clock: Some(clock(&api.services)),
         ..HostStatus::default()
     };
     super::backup::add_status(&api, &mut shown);
@@ -84,6 +87,31 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
         }
     }
     Json(shown).into_response()
+}
+
+fn disk(services: &Services) -> body::Disk {
+    const LISTED: usize = 20;
+    let (storage, scrub) = (&services.parts().storage, services.scrub.status());
+    let (stats, damage) = (storage.stats(), storage.damage());
+    body::Disk {
+        free_bytes: stats.free_bytes,
+        reserve_bytes: stats.reserve_bytes,
+        damaged_grains: damage.count(),
+        damaged: damage.grains(LISTED).iter().map(ToString::to_string).collect(),
+        damaged_modules: damage.modules().iter().map(ToString::to_string).collect(),
+        scrubbed_ago_ms: scrub.completed.map(|at| at.elapsed().as_millis() as u64),
+        scrub_error: scrub.error,
+    }
+}
+
+fn clock(services: &Services) -> body::Clock {
+    let status = services.clocks.status();
+    body::Clock {
+        steps: status.steps,
+        skew_ms: status.skew_ms,
+        correction_ms: status.correction_ms,
+        disputed: status.is_disputed,
+    }
 }
 
 fn cluster(view: &ClusterView) -> body::Cluster {
@@ -142,6 +170,8 @@ fn member(host: &HostView, health: Health) -> body::MemberStatus {
         zone: host.share.as_ref().map(|share| share.zone.clone()),
         weight: host.share.as_ref().map(|share| share.weight),
         slots: host.slots,
+        slots_needed: host.slots_needed,
+        slots_handing_over: host.slots_handing_over,
         cpu_permille: load.map(|load| load.cpu_permille),
         memory_permille: load.map(|load| load.memory_permille),
         queue_wait_ms: load.map(|load| load.queue_wait_ms),
@@ -174,12 +204,6 @@ fn holds(body: &[u8]) -> Result<Duration, CallFailure> {
         )));
     }
     Ok(holds)
-}
-
-/// `POST /v1/cluster/drain`: everything migrates off this host, in the background.
-pub(crate) async fn drain(State(api): Shared) -> Result<Response, HttpError> {
-    api.services.balance.drain()?;
-    Ok((StatusCode::ACCEPTED, Json(json!({ "draining": true }))).into_response())
 }
 
 /// `POST /v1/cluster/rotate`: the cluster goes over to a new authority.
@@ -233,7 +257,7 @@ pub(crate) async fn host(State(api): Shared, Path(host): Path<String>) -> Result
     Ok(Json(status).into_response())
 }
 
-fn host_id(text: &str) -> Result<HostId, HttpError> {
+pub(super) fn host_id(text: &str) -> Result<HostId, HttpError> {
     text.parse()
         .map_err(|error| HttpError::new(Code::BadArguments, format!("invalid host id `{text}`: {error}")))
 }

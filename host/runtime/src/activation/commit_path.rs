@@ -19,13 +19,14 @@ use std::time::Duration;
 
 use granary_cluster::ActivationListener;
 use granary_core::api::CallFailure;
-use granary_core::commit::Commit;
+use granary_core::commit::{Commit, CommitChange};
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
 use granary_storage::{Appended, StorageError, Stored};
 
 use self::replicated::Replicas;
 use super::Parts;
+use super::parts::unreadable;
 use super::release::AwaitsDurable;
 
 /// An activation's way to durability.
@@ -117,6 +118,9 @@ impl CommitPath {
                 state: None,
             }),
             (CommitPath::Log, None) => {
+                if parts.storage.damage().take_condemned(grain) {
+                    discard(parts, grain).await?;
+                }
                 let stored = parts.stored_state(grain).await?;
                 let head = stored.as_ref().map(|stored| &stored.head);
                 Ok(Recovered {
@@ -126,7 +130,7 @@ impl CommitPath {
                     state: stored,
                 })
             }
-            (CommitPath::Replicated(replicas), _) => replicas.recover(grain, last, listener).await,
+            (CommitPath::Replicated(replicas), _) => replicas.recover(parts, grain, last, listener).await,
         }
     }
 
@@ -186,4 +190,26 @@ impl CommitPath {
             replicas.leave_for(target);
         }
     }
+}
+
+/// Deletes a damaged grain without reading it. Only its own activation may do that, or the two would both append.
+async fn discard(parts: &Parts, grain: &GrainName) -> Result<(), CallFailure> {
+    let name = grain.clone();
+    let found = parts.read(move |storage| storage.head(&name)).await.map_err(|error| {
+        tracing::error!(%grain, %error, "cannot discard a damaged grain");
+        unreadable()
+    })?;
+    if let Some(head) = found.map(|found| found.head) {
+        tracing::warn!(%grain, "discarding a damaged grain's state, schedules and pending messages");
+        parts.storage.append(&Commit {
+            ballot: parts.ballot(head.ballot.counter),
+            seq: head.seq.next(),
+            prev_hash: head.hash,
+            module: head.module,
+            revision: head.revision,
+            change: CommitChange::Delete,
+            ..Commit::absence(grain.clone())
+        });
+    }
+    Ok(())
 }

@@ -120,9 +120,28 @@ impl Parts {
         self.read_grains(move |grains| grains.load(&name))
             .await
             .map_err(|error| {
+                if self.storage.damage().has(grain) {
+                    return self.damaged(grain);
+                }
                 tracing::error!(%grain, %error, "cannot load a grain");
                 unavailable(&error).unwrap_or_else(unreadable)
             })
+    }
+
+    /// The failure of a request that needs a grain's damaged state. The log has named the damage.
+    pub(crate) fn damaged(&self, grain: &GrainName) -> CallFailure {
+        let detail = match self.cluster() {
+            Some(_) => format!(
+                "this host's replica of {grain} is damaged, and no host with a good one has responded: check `granary \
+                 status`"
+            ),
+            None => format!(
+                "the stored state of {grain} is damaged. Bring it back from the archive with `granary restore --grain \
+                 {grain} --at 1m`. From a backup, run `granary restore` into a new directory, start a host there, and move the \
+                 grain with `granary export` and `granary import --overwrite`. `granary rm` discards it"
+            ),
+        };
+        CallFailure::before(Code::Internal, detail)
     }
 
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't

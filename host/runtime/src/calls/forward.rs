@@ -247,6 +247,13 @@ impl Calls {
         // Whatever the state, the turn has made these calls, and its caller has to record them.
         let aftermath = own.and_then(|it| it.aftermath.clone());
         match tokio::time::timeout(self.time_left(envelope.deadline), fresh).await {
+            Ok(true) if envelope.is_keyed_write() && own.is_some_and(|it| it.committed == Committed::No) => {
+                // No stored reply was found, but an earlier attempt's commit may be on a replica outside the quorum.
+                let (grain, left) = (envelope.grain.id(), self.time_left(envelope.deadline));
+                let is_sealed = Box::pin(cluster.seal(grain, by.unwrap_or(Ballot::LEAST), left)).await;
+                let rests_on = if is_sealed { RestsOn::State } else { RestsOn::Nothing };
+                Reply { rests_on, ..reply }
+            }
             Ok(true) => reply,
             Ok(false) if may_run_again && aftermath.is_none() => Reply::refused(CallFailure::moved()),
             // The turn itself has used up the time, which says nothing about the quorum.

@@ -70,9 +70,13 @@ impl Calls {
         let level = self.parts().format_level();
         level.require_effects(Code::NotImplemented, "copying or replacing a grain's state")?;
         let was_here = self.catalog.find(grain.id()).is_some();
+        let overwrites = matches!(work, MemoryWork::Replace { overwrites: true, .. });
         let work = Work::Memory(Arc::new(work));
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, TIMEOUT);
-        let reply = self.serve(envelope).await;
+        let reply = match overwrites {
+            true => self.serve_discarding(envelope).await,
+            false => self.serve(envelope).await,
+        };
         self.evict_unless(was_here, grain);
         Ok((reply.result?, reply.seq))
     }

@@ -108,17 +108,26 @@ impl Calls {
             Ok(target) => target,
             Err(failure) => return Reply::refused(failure),
         };
-        if call.freshness == Freshness::AnyCopy && !target.stateless && self.parts().cluster().is_some() {
+        let is_damaged = || self.parts().storage.damage().has(&call.grain);
+        if call.freshness == Freshness::AnyCopy
+            && !target.stateless
+            && self.parts().cluster().is_some()
+            && !is_damaged()
+        {
             let read = CopyRead {
                 id: call.id,
                 grain: &call.grain,
                 is_new: false,
-                target,
-                args: call.args,
+                target: target.clone(),
+                args: call.args.clone(),
                 timeout: call.timeout,
                 restores: &self.parts().restores,
             };
-            return Box::pin(self.read_stale(&revisions, read)).await;
+            let reply = Box::pin(self.read_stale(&revisions, read)).await;
+            // Instead of a damaged replica, the grain itself answers.
+            if reply.result.is_ok() || !is_damaged() {
+                return reply;
+            }
         }
         let once = call.idempotency.map(|key| {
             let fingerprint = current.contract.fingerprint(&target.method, &call.args);
@@ -180,7 +189,10 @@ impl Calls {
         let once = deletion.idempotency.map(|key| key.once(&grain, DELETION));
         let work = deletion.precondition.map_or(Work::Delete, Work::DeleteIf);
         let envelope = self.envelope(deletion.id, grain, work, once, deletion.timeout);
-        self.serve(envelope).await
+        match envelope.work {
+            Work::Delete => self.serve_discarding(envelope).await,
+            _ => self.serve(envelope).await,
+        }
     }
 
     /// Sends a request of the host itself to a grain. A grain that comes into memory only for that leaves again.

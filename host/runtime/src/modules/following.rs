@@ -24,7 +24,7 @@ use granary_schema::description::Contract;
 use granary_storage::{ModuleRecord, StorageError};
 
 use super::table::{Agreed, Consensus};
-use super::{Deployment, Modules, Shared, TypeRevisions, deployment};
+use super::{Deployment, Modules, Shared, TypeRevisions, deployment, tombstone};
 
 /// The pause between questions about unknown types. A deploy tells all hosts, so only one that is cut off meanwhile
 /// doesn't know. The same pause follows a failed try to make a type ready here.
@@ -73,9 +73,15 @@ impl Modules {
         all
     }
 
-    /// Gets missing modules of older revisions from the other hosts. Stops at the first that nobody can give now.
+    /// Gets damaged modules, and missing ones of older revisions, from the other hosts. Stops at the first revision that
+    /// nobody can give now.
     pub async fn fetch_missing(&self) {
         let shared = &self.shared;
+        for module in shared.storage.damage().modules() {
+            if let Err(failure) = shared.pull(module).await {
+                tracing::debug!(%module, %failure, "cannot replace a damaged module yet");
+            }
+        }
         loop {
             let Some(record) = shared.absent().pop_front() else {
                 return;
@@ -299,7 +305,15 @@ impl Shared {
     fn absent_of(&self, current: &Deployment, agreed: &Agreed) -> Vec<ModuleRecord> {
         let (revisions, (mut records, _)) = (self.revisions(&current.kind), agreed.table.row(&current.kind));
         let is_known = |record: &ModuleRecord| revisions.as_ref().is_some_and(|revisions| revisions.has(record));
-        records.retain(|record| record.revision != current.revision && !is_known(record));
+        // The hosts forget a deleted type's modules. A grain that is left over fetches its own.
+        let deletions = records.iter().filter(|record| record.module == *tombstone::HASH);
+        let first = deletions
+            .map(|record| record.revision)
+            .filter(|it| *it <= current.revision)
+            .max();
+        records.retain(|record| {
+            record.revision != current.revision && Some(record.revision) >= first && !is_known(record)
+        });
         records
     }
 

@@ -149,7 +149,7 @@ impl TypeRevisions {
     }
 
     /// Whether the type was deleted with or after this revision.
-    pub(crate) fn was_deleted(&self, revision: Revision) -> bool {
+    pub fn was_deleted(&self, revision: Revision) -> bool {
         let since = revision..=self.current().revision;
         let is_deletion = |record: &ModuleRecord| since.contains(&record.revision) && record.module == *tombstone::HASH;
         self.records().iter().any(is_deletion)

@@ -202,6 +202,16 @@ async fn detached<T: Send + 'static>(
 impl Shared {
     /// [`Modules::apply`] under the lock on deploys.
     async fn apply(self: &Arc<Self>, switches: &[Switch]) -> Result<Option<Vec<Arc<Deployment>>>, CallFailure> {
+        // Deploying the current module again is how an operator repairs its file.
+        let damaged = self.storage.damage().modules();
+        for switch in switches
+            .iter()
+            .filter(|it| !it.is_change() && damaged.contains(&it.to.module))
+        {
+            if let Some(module) = switch.module.clone() {
+                self.put_module(module).await?;
+            }
+        }
         if !switches.iter().any(Switch::is_change) {
             return Ok(Some(switches.iter().map(|switch| switch.to.clone()).collect()));
         }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug)]
 pub(super) struct SecretKey {
     cipher: LessSafeKey,
-    id: [u8; 8],
+    pub(super) id: [u8; 8],
 }
 
 /// An encrypted secret.

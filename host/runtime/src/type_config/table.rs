@@ -58,6 +58,8 @@ pub(super) enum Edit {
     Remove(Section, String),
     /// Ends the pause after a restore, for all types.
     Resume,
+    /// Replaces secrets of any type: its name, the secret's, and its old and new form. One that has changed stays.
+    Reencrypt(Vec<(String, String, Sealed, Sealed)>),
 }
 
 impl ConfigTable {
@@ -89,6 +91,7 @@ impl ConfigTable {
             Edit::Remove(Section::Values, name) => _ = config.values.remove(&name),
             Edit::Remove(Section::Secrets, name) => _ = config.secrets.remove(&name),
             Edit::Remove(Section::Origins, origin) => _ = config.origins.remove(&origin),
+            Edit::Reencrypt(secrets) => return Ok(self.reencrypted(secrets)),
             Edit::Resume => {
                 return Ok(self.paused_since_ms.map(|_| ConfigTable {
                     version: self.version + 1,
@@ -114,6 +117,21 @@ impl ConfigTable {
         Ok(Some(next))
     }
 
+    fn reencrypted(&self, secrets: Vec<(String, String, Sealed, Sealed)>) -> Option<ConfigTable> {
+        let mut next = self.clone();
+        for (kind, name, old, new) in secrets {
+            if let Some(config) = next
+                .types
+                .get_mut(&kind)
+                .filter(|config| config.secrets.get(&name) == Some(&old))
+            {
+                Arc::make_mut(config).secrets.insert(name, new);
+                next.version = self.version + 1;
+            }
+        }
+        (next.version > self.version).then_some(next)
+    }
+
     /// Stops a host with the wrong key from storing a secret that the other hosts cannot decrypt.
     fn check_key(&self, new: &Sealed) -> Result<(), CallFailure> {
         let Some((kind, name, _)) = self.secrets().find(|(.., sealed)| sealed.key_id != new.key_id) else {
@@ -121,7 +139,8 @@ impl ConfigTable {
         };
         let detail = format!(
             "the secret `{name}` of `{kind}` was encrypted with another key than this host's --secret-key-file. Give \
-             every host the same key; to change the key, set each secret again with --new-key"
+             every host the same key; to change the key, use --previous-secret-key-file, or set each secret again with \
+             --new-key"
         );
         Err(CallFailure::before(Code::BadArguments, detail))
     }

@@ -2,24 +2,30 @@
 //! copy its status, and take over when it goes.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use granary_archive::{ArchiveError, Owner, Writer};
 use granary_base::clock::wall_millis;
+use granary_protocol::archive::Progress;
 use granary_protocol::format_level::FormatLevel;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
+use super::checks::Checks;
+use super::lineage::Lineage;
 use super::round::Series;
 use super::tapes::{ARCHIVE_READER, GetArchiveStatus};
 use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The time between two searches for objects to delete.
-const COLLECT_EVERY: Duration = Duration::from_secs(600);
+/// A host that takes over waits for one interval and this margin, to see whether another writer is still at work.
+const QUIET_MARGIN: Duration = Duration::from_secs(1);
+
 /// How long a standalone host that shuts down tries to archive its last commits.
 const LAST_POINT: Duration = Duration::from_secs(5);
 
@@ -34,31 +40,49 @@ pub struct Archiver {
 struct Writing {
     writer: Writer,
     series: Series,
-    collected: Instant,
+    /// When the archive's age was last advanced.
+    aged: Instant,
+}
+
+/// What outlives a [`Writing`].
+struct Upkeep {
+    lineage: Lineage,
+    checks: Checks,
+    /// Why the newest point cannot be restored, until a new base is complete.
+    damage: Option<String>,
 }
 
 impl BackupService {
     /// Starts the continuous archive, if one is configured. A cluster member must have joined its cluster before.
-    pub fn start_archiver(self: &Arc<Self>) -> io::Result<Option<Archiver>> {
+    pub fn start_archiver(self: &Arc<Self>, data: &Path) -> io::Result<Option<Archiver>> {
         let Some(config) = self.config.clone() else {
             return Ok(None);
         };
         let (this, (stop, stopped)) = (self.clone(), oneshot::channel());
-        let ended = on_own_thread(
-            "archive",
-            move || async move { this.keep_archiving(&config, stopped).await },
-        )?;
+        let upkeep = Upkeep {
+            lineage: Lineage::open(data),
+            checks: Checks::new(),
+            damage: None,
+        };
+        let ended = on_own_thread("archive", move || async move {
+            this.keep_archiving(&config, upkeep, stopped).await
+        })?;
         Ok(Some(Archiver { stop, ended }))
     }
 
-    async fn keep_archiving(self: &Arc<Self>, config: &ArchiveConfig, mut stopped: oneshot::Receiver<()>) {
+    async fn keep_archiving(
+        self: &Arc<Self>,
+        config: &ArchiveConfig,
+        mut upkeep: Upkeep,
+        mut stopped: oneshot::Receiver<()>,
+    ) {
         let (mut writing, mut next) = (None, Instant::now());
         let wants_last_point = loop {
             let step = async {
                 sleep_until(next).await;
                 let began = Instant::now();
                 match self.is_archive_writer().await {
-                    true => began + self.archive_once(config, &mut writing).await,
+                    true => began + self.archive_once(config, &mut writing, &mut upkeep).await,
                     false => {
                         writing = None;
                         began + config.interval.min(PAUSE)
@@ -71,7 +95,7 @@ impl BackupService {
             }
         };
         if wants_last_point {
-            let last = async { while self.archive_once(config, &mut writing).await.is_zero() {} };
+            let last = async { while self.archive_once(config, &mut writing, &mut upkeep).await.is_zero() {} };
             let _ = tokio::time::timeout(LAST_POINT, last).await;
         }
     }
@@ -103,9 +127,14 @@ impl BackupService {
     }
 
     /// Writes one point, and returns the time from its start to the next one's.
-    async fn archive_once(self: &Arc<Self>, config: &ArchiveConfig, writing: &mut Option<Writing>) -> Duration {
-        let (state, outcome) = match self.resume_archive(config, writing).await {
-            Ok(mut state) => match self.write_point(config, &mut state).await {
+    async fn archive_once(
+        self: &Arc<Self>,
+        config: &ArchiveConfig,
+        writing: &mut Option<Writing>,
+        upkeep: &mut Upkeep,
+    ) -> Duration {
+        let (state, outcome) = match self.resume_archive(config, writing, &mut upkeep.lineage).await {
+            Ok(mut state) => match self.write_point(config, &mut state, upkeep).await {
                 Ok(outcome) => (Some(state), outcome),
                 Err(error) => (None, Err(error.to_string())),
             },
@@ -119,14 +148,17 @@ impl BackupService {
         }
         let mut status = ArchiveStatus {
             writer: Some(self.host.id),
-            error: outcome.clone().err(),
+            error: outcome.clone().err().or(upkeep.damage.clone()),
             ..before
         };
         if let Some(Writing { writer, series, .. }) = &state {
             let windows = writer.windows();
             status.oldest_ms = windows.first().map(|window| window.from_ms);
-            status.newest_ms = windows.last().map(|window| window.through_ms);
-            status.age_ms = (status.newest_ms).map_or(status.age_ms, |newest| wall_millis().saturating_sub(newest));
+            let newest_ms = windows.last().map(|window| window.through_ms);
+            // Otherwise the age keeps growing by the monotonic clock, whatever the wall clock does.
+            if std::mem::replace(&mut status.newest_ms, newest_ms) != newest_ms {
+                status.age_ms = newest_ms.map_or(status.age_ms, |newest| wall_millis().saturating_sub(newest));
+            }
             status.gaps = windows.len().saturating_sub(1) as u64;
             (status.bytes, status.is_imaging) = (writer.bytes(), series.progress.base.is_some());
             self.count(writer.take_requests(), 0);
@@ -148,6 +180,7 @@ impl BackupService {
         &self,
         config: &ArchiveConfig,
         writing: &mut Option<Writing>,
+        lineage: &mut Lineage,
     ) -> Result<Writing, ArchiveError> {
         if let Some(state) = writing {
             match state.writer.check().await {
@@ -159,7 +192,7 @@ impl BackupService {
             return Ok(state);
         }
         let (ours, cluster) = (
-            self.archive_owner(),
+            self.archive_owner(lineage),
             self.host.cluster().and_then(|cluster| cluster.config()),
         );
         let is_ours = |owner: &Owner| match &owner.cluster {
@@ -168,6 +201,7 @@ impl BackupService {
             None => owner.host == ours.host || cluster.iter().any(|config| config.holders().contains(&owner.host)),
         };
         let writer = Writer::resume(&config.url, &config.options, is_ours).await?;
+        self.check_lineage(config, &writer, lineage).await?;
         let series = Series {
             reader: ARCHIVE_READER,
             // Progress that cannot be read only costs a new base.
@@ -177,25 +211,64 @@ impl BackupService {
         Ok(Writing {
             writer,
             series,
-            collected: Instant::now(),
+            aged: Instant::now(),
         })
+    }
+
+    /// Fails if this host or its whole cluster is a copy of the one that writes the archive.
+    async fn check_lineage(
+        &self,
+        config: &ArchiveConfig,
+        writer: &Writer,
+        lineage: &mut Lineage,
+    ) -> Result<(), ArchiveError> {
+        let Some((owner, number)) = writer
+            .last_writer()
+            .filter(|(owner, _)| owner.session != Some(lineage.session))
+        else {
+            return Ok(());
+        };
+        if owner.host == self.host.id
+            && owner
+                .session
+                .is_some_and(|session| !lineage.has_written((session, number)))
+        {
+            return Err(ArchiveError::Invalid(format!(
+                "another process has written to {} as this host, so this data directory is a copy or an older snapshot: \
+                 give --archive a new directory or prefix",
+                config.url
+            )));
+        }
+        // A copy that was made a moment ago looks like a restart, until the original writes its next point.
+        let quiet = config.interval + QUIET_MARGIN;
+        let newest_ms = writer.windows().last().map_or(u64::MAX, |window| window.through_ms);
+        tokio::time::sleep(quiet.saturating_sub(Duration::from_millis(wall_millis().saturating_sub(newest_ms)))).await;
+        writer.check().await
     }
 
     /// The outer error is the archive's and spoils `writing`. The inner one is the hosts'.
     async fn write_point(
         self: &Arc<Self>,
         config: &ArchiveConfig,
-        writing: &mut Writing,
+        Writing { writer, series, aged }: &mut Writing,
+        upkeep: &mut Upkeep,
     ) -> Result<Result<(), String>, ArchiveError> {
-        let Writing { writer, series, .. } = writing;
-        let ago = |time: Duration| wall_millis().saturating_sub(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-        let wants_base = writer
-            .base_ms()
-            .is_some_and(|base_ms| base_ms <= ago(config.image_interval));
+        writer.pass_time(std::mem::replace(aged, Instant::now()).elapsed());
+        if writer.is_broken() {
+            series.progress = Progress::default();
+        }
+        // A standalone host cannot image a damaged grain. The last base still has it, and stays until it is restored.
+        let can_image = self.host.cluster().is_some() || self.host.parts.storage.damage().count() == 0;
+        let base_age = writer.newest_base().map(|(_, age)| age);
+        if !can_image && writer.continues_base() {
+            series.progress.base = None;
+        }
+        let wants_base = can_image && base_age.is_some_and(|age| age >= config.image_interval);
         let batch = match self.collect_point(series, wants_base, &writer.modules()).await {
             Ok(batch) => batch,
             Err(why) => return Ok(Err(why)),
         };
+        let ends_base = batch.ends_base;
         if batch.follows_gap && !writer.windows().is_empty() {
             tracing::warn!(
                 "the archive has a gap, because hosts restarted or their buffers overflowed; writing images"
@@ -206,23 +279,30 @@ impl BackupService {
         if let Err(error) = writer.compact() {
             tracing::warn!(%error, "cannot compact the archive");
         }
-        writer.retain_since(ago(config.retention));
+        writer.retain_for(config.retention);
         let progress = serde_json::to_value(&series.progress).expect("progress is JSON");
-        writer.publish(Some(self.archive_owner()), progress).await?;
-        if writing.collected.elapsed() >= COLLECT_EVERY.min(config.retention) {
-            writing.collected = Instant::now();
-            if let Err(error) = writing.writer.collect_garbage(config.retention).await {
-                tracing::warn!(%error, "cannot delete expired objects of the archive");
-            }
+        let unclaimed =
+            |error| ArchiveError::Store(format!("cannot write archive-writer in the data directory: {error}"));
+        upkeep.lineage.claim(writer.number()).map_err(unclaimed)?;
+        writer
+            .publish(Some(self.archive_owner(&upkeep.lineage)), progress)
+            .await?;
+        upkeep.damage.take_if(|_| ends_base);
+        if let Some(damage) = upkeep.checks.run(writer, config.retention).await {
+            tracing::error!(%damage, "recovery points are lost: check the bucket's lifecycle rules, and who else can write to it");
+            self.damage.fetch_add(1, Ordering::Relaxed);
+            upkeep.damage = writer.is_broken().then(|| format!("{damage}; writing new images"));
+            return Ok(Err(damage.to_string()));
         }
         Ok(Ok(()))
     }
 
-    fn archive_owner(&self) -> Owner {
+    fn archive_owner(&self, lineage: &Lineage) -> Owner {
         let config = self.host.cluster().and_then(|cluster| cluster.config());
         Owner {
             cluster: config.map(|config| config.cluster.to_string()),
             host: self.host.id,
+            session: Some(lineage.session),
         }
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use granary_archive::{Batch, Catalog};
+use granary_archive::{Batch, Catalog, RevisionRecord};
 use granary_base::clock::wall_millis;
 use granary_cluster::{Handler, Rpc, RpcError, RpcResult};
-use granary_core::id::{GrainName, HostId, ModuleHash};
+use granary_core::id::{GrainName, GrainType, HostId, ModuleHash};
 use granary_core::system::{Listing, SystemWork};
 use granary_protocol::archive::{Floors, Freeze, Mark, Progress, Start};
 use granary_protocol::configuration::config::Config;
@@ -90,7 +90,10 @@ impl BackupService {
             series.progress = Progress::default();
             return Err("too many grains are moving between hosts; starting again from images".to_owned());
         }
-        let catalog = self.catalog_with(&gathered.modules, ends_base).await?;
+        let mut catalog = self.catalog_with(&gathered.modules, ends_base).await?;
+        let none = BTreeSet::new();
+        let known = if start == Start::Continued { known } else { &none };
+        let modules = self.modules_of(&mut catalog, known, &gathered.modules).await?;
         let (entries, floors) = gathered.finish(&imaged)?;
         let batch = Batch {
             time_ms,
@@ -98,7 +101,7 @@ impl BackupService {
             starts_base: start != Start::Continued,
             ends_base,
             entries,
-            modules: self.modules_of(&catalog, known).await?,
+            modules,
             catalog,
         };
 
@@ -107,18 +110,33 @@ impl BackupService {
         Ok(batch)
     }
 
-    /// The bytes of a catalog's modules, except the `known` ones.
+    /// The bytes of a catalog's modules, except the `known` ones. Hosts remove the modules of old revisions that no grain
+    /// has, so such a revision is taken out of the catalog, unless its module is `used`.
     pub(super) async fn modules_of(
         &self,
-        catalog: &Catalog,
+        catalog: &mut Catalog,
         known: &BTreeSet<ModuleHash>,
+        used: &BTreeSet<ModuleHash>,
     ) -> Result<Vec<Body>, String> {
         let modules: BTreeSet<_> = catalog.revisions.iter().map(|record| record.module).collect();
-        let mut all = Vec::new();
+        let (mut all, parts) = (Vec::new(), &self.host.parts);
         for module in modules.difference(known) {
-            let bytes = self.host.parts.modules.any_bytes(*module).await;
-            let bytes = bytes.map_err(|failure| format!("cannot read module {module}: {}", failure.detail))?;
-            all.push(bytes.into());
+            let is_current = |record: &RevisionRecord| catalog.currents.get(&record.kind) == Some(&record.revision);
+            let is_deleted = |record: &RevisionRecord| {
+                let revisions = GrainType::new(&record.kind)
+                    .ok()
+                    .and_then(|kind| parts.modules.revisions(&kind).ok());
+                revisions.is_some_and(|revisions| revisions.was_deleted(record.revision))
+            };
+            let may_have_grains = used.contains(module) || parts.storage.damage().modules().contains(module);
+            let mut records = catalog.revisions.iter().filter(|record| record.module == *module);
+            let is_needed = parts.shared_store().is_some()
+                || records.any(|it| is_current(it) || (may_have_grains && !is_deleted(it)));
+            match parts.modules.any_bytes(*module).await {
+                Ok(bytes) => all.push(bytes.into()),
+                Err(failure) if is_needed => return Err(format!("cannot read module {module}: {}", failure.detail)),
+                Err(_) => catalog.revisions.retain(|record| record.module != *module),
+            }
         }
         Ok(all)
     }

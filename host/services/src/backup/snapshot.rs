@@ -83,7 +83,9 @@ impl BackupService {
             ends_base: last.is_none(),
             entries: images.into_iter().map(entry).collect(),
             catalog: session.catalog.clone(),
-            modules: self.modules_of(&session.catalog, &cursor.modules).await?,
+            modules: self
+                .modules_of(&mut session.catalog.clone(), &cursor.modules, &BTreeSet::new())
+                .await?,
         };
         if !batch.ends_base {
             sessions.keep(reader, session);

@@ -144,7 +144,13 @@ impl Handler<Restate> for BackupService {
         let restate = move |storage: &dyn Storage| {
             let (mut count, mut bytes) = (0, 0);
             for (grain, accepted) in grains.into_iter().zip(accepted) {
-                let image = match storage.load(&grain)? {
+                let named = |error| match error {
+                    StorageError::Corrupt(cause) => {
+                        StorageError::Corrupt(format!("{grain}: {cause}; restore or delete that grain"))
+                    }
+                    other => other,
+                };
+                let image = match storage.load(&grain).map_err(named)? {
                     Some(mut stored) => {
                         // Accepting the same state under a higher ballot changes only the journal.
                         let again = accepted.filter(|accepted| accepted.hash == stored.head.hash);

@@ -16,7 +16,17 @@ impl ClusterService {
     /// Checks that this host takes calls; an error says what does not respond.
     pub async fn ready(&self) -> Result<(), &'static str> {
         let (log, memory, cluster) = tokio::join!(self.log_goes_on(), self.memory_has_room(), self.cluster_serves());
-        log.and(memory).and(cluster)
+        log.and(memory).and(cluster).and(self.is_not_wiped())
+    }
+
+    /// Hosts that have lost their disks would otherwise take traffic as a new, empty cluster.
+    fn is_not_wiped(&self) -> Result<(), &'static str> {
+        match self.backup.is_archive_foreign() && self.host.parts.modules.all().is_empty() {
+            true => Err(
+                "nothing is deployed, but --archive holds another cluster's history: restore it, or choose a new prefix",
+            ),
+            false => Ok(()),
+        }
     }
 
     async fn log_goes_on(&self) -> Result<(), &'static str> {
@@ -42,6 +52,9 @@ impl ClusterService {
         let Some(cluster) = self.host.cluster() else {
             return Ok(());
         };
+        if self.host.member.as_ref().is_some_and(|member| member.has_left()) {
+            return Err("this host was drained and has left the cluster");
+        }
         if !cluster.is_responsive(TIMEOUT).await {
             return Err("the cluster task is not responding");
         }

@@ -171,6 +171,7 @@ fn the_sample_has_every_setting_with_its_default() {
     let text = text.replace("ca-file =", "#").replace("public-key =", "#");
     let text = text.replace("secret-file = \"/etc/granary/users-secret\"", "");
     let text = text.replace("/etc/granary/archive-key", path);
+    let text = text.replace("/etc/granary/previous-secret-key", path);
     // A host enters its cluster by a token or by the secret.
     for left_out in [&["join ="][..], &["secret-file =", "size ="]] {
         let lines = text

@@ -82,6 +82,7 @@ impl Replicas {
     /// Becomes the grain's activation, or goes on being it after a turn that failed.
     pub(super) async fn recover(
         &self,
+        parts: &Parts,
         name: &GrainName,
         last: Option<LastCommit>,
         listener: Arc<dyn ActivationListener>,
@@ -105,8 +106,11 @@ impl Replicas {
         let opened = match tokio::time::timeout(PROMISE_PATIENCE, open).await {
             Err(_) => {
                 self.cluster.close(self.grain, None);
-                let detail = "too few of the grain's replicas responded: check `granary status`";
-                return Err(self.cluster.no_quorum(detail));
+                let detail = match parts.storage.damage().has(name) {
+                    true => parts.damaged(name).detail,
+                    false => "too few of the grain's replicas responded: check `granary status`".to_owned(),
+                };
+                return Err(self.cluster.no_quorum(&detail));
             }
             Ok(Err(OpenError::Held(_) | OpenError::Over)) => return Err(CallFailure::moved()),
             Ok(Err(OpenError::Unreadable)) => return Err(unreadable()),
@@ -133,7 +137,11 @@ impl Replicas {
         name: &GrainName,
         hash: [u8; 16],
     ) -> Result<Option<Stored>, CallFailure> {
+        let found = parts.storage.damage().found();
         let stored = parts.stored_state(name).await;
+        // The next activation knows of the damage, and gets its state from another replica.
+        let is_damaged = || parts.storage.damage().has(name) || parts.storage.damage().found() != found;
+        let stored = stored.map_err(|failure| if is_damaged() { CallFailure::moved() } else { failure });
         let stored = stored.inspect_err(|_| self.cluster.close(self.grain, None))?;
         let found = stored.as_ref().map_or([0; 16], |stored| stored.head.hash);
         if found != hash && hash != [0; 16] {

@@ -14,6 +14,10 @@ pub(in crate::activation) fn admit(grain: &Grain, may_commit: bool) -> Result<()
     if !may_commit {
         return Ok(());
     }
+    // A grain in memory can still be read. But on a single host, nothing could ever load a commit on top of the damage.
+    if grain.commits.replicas().is_none() && grain.parts.storage.damage().has(&grain.name) {
+        return Err(grain.parts.damaged(&grain.name));
+    }
     grain
         .commits
         .has_room(&grain.parts)

@@ -1,0 +1,101 @@
+//! An operator removes hosts that are down, or gives up their disks to recover slots from their last replica.
+//!
+//! **Not here:** what that changes in the protocols (`granary_protocol::cluster`).
+
+use std::sync::Arc;
+
+use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::HostId;
+use granary_protocol::configuration::config::Config;
+use serde::{Deserialize, Serialize};
+
+use super::ClusterService;
+use crate::local_host::{RPC_TIMEOUT, alone};
+
+/// Removes hosts that the receiver also sees down. With `are_lost`, it no longer waits for their disks.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EvictHosts {
+    hosts: Vec<HostId>,
+    are_lost: bool,
+}
+rpc!(EvictHosts => (), Services(31, 32), since V7);
+
+impl ClusterService {
+    /// Removes hosts that are down, and with `are_lost` also those whose disks are needed. Returns whether the cluster
+    /// no longer knows them. Until then the call must be repeated, because no host stores the request.
+    pub async fn remove(self: &Arc<Self>, hosts: &[HostId], are_lost: bool) -> Result<bool, CallFailure> {
+        self.require_embedded("the database removes a host after five seconds, and no host's disk is needed")?;
+        let (cluster, is_reachable) = (self.host.cluster().ok_or_else(alone)?, self.host.member()?.reachable());
+        let unknown = || CallFailure::before(Code::NoQuorum, "this host has not joined its cluster yet");
+        let config = cluster.config().ok_or_else(unknown)?;
+        let hosts: Vec<HostId> = config
+            .holders()
+            .into_iter()
+            .filter(|host| hosts.contains(host))
+            .collect();
+        if hosts.is_empty() {
+            return Ok(true);
+        }
+        let refused = |why| CallFailure::before(Code::BadArguments, why);
+        check(cluster, &config, (&hosts, are_lost), &is_reachable).map_err(refused)?;
+        let request = |_| EvictHosts {
+            hosts: hosts.clone(),
+            are_lost,
+        };
+        let (_, silent) = self.host.gather(self, request, RPC_TIMEOUT).await;
+        match silent.into_iter().find(|host| is_reachable(*host)) {
+            Some(host) => {
+                let detail =
+                    format!("host {host} did not respond, or runs an earlier release: upgrade it, and try again");
+                Err(CallFailure::before(Code::NoQuorum, detail))
+            }
+            None => Ok(false),
+        }
+    }
+}
+
+fn check(
+    cluster: &Handle,
+    config: &Config,
+    (hosts, are_lost): (&[HostId], bool),
+    is_reachable: &impl Fn(HostId) -> bool,
+) -> Result<(), String> {
+    if let Some(host) = hosts.iter().find(|host| is_reachable(**host)) {
+        return Err(format!(
+            "host {host} is running: use `granary drain` on it, or stop it first"
+        ));
+    }
+    let voters = config.voters.iter().filter(|voter| is_reachable(**voter)).count();
+    if are_lost {
+        let from_backup = "start one of the hosts that are down, or restore the cluster from a backup";
+        return match cluster.slots_without_replica(is_reachable) {
+            0 if voters > 0 => Ok(()),
+            0 => Err(format!("no voter is running: {from_backup}")),
+            slots => Err(format!(
+                "{slots} slots have no replica on any running host: {from_backup}"
+            )),
+        };
+    }
+    let (needed, or_recover) = (
+        cluster.availability(is_reachable).needed,
+        "or run `granary recover` if the disks are lost",
+    );
+    if let Some((host, slots)) = needed.iter().find(|(host, _)| hosts.contains(host)) {
+        return Err(format!(
+            "{slots} slots have no quorum without the disk of host {host}: start it, {or_recover}"
+        ));
+    }
+    match voters >= config.voter_quorum() {
+        true => Ok(()),
+        false => Err(format!("a majority of the voters is down: start them, {or_recover}")),
+    }
+}
+
+impl Handler<EvictHosts> for ClusterService {
+    async fn handle(self: &Arc<Self>, _: HostId, EvictHosts { hosts, are_lost }: EvictHosts) -> RpcResult<EvictHosts> {
+        let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
+        hosts.into_iter().for_each(|host| cluster.evict(host, are_lost));
+        Ok(())
+    }
+}
