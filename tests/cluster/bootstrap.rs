@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use granary_tests::bucket::text;
 use granary_tests::host::signal;
-use granary_tests::{Client, Cluster, Host, Request, built, port, wait};
+use granary_tests::{Client, Cluster, Host, Request, built, cli, port, wait};
 
 const SECRET: &str = "5f2b9c0de1a84677b3c4d5e6f708192a";
 const FOUNDED: &str = "created a new cluster";
@@ -214,4 +215,34 @@ fn a_joining_host_waits_for_the_host_that_issued_its_token() {
     cluster.hosts[0].start_again();
     joining.has_logged("granary ready");
     assert_eq!(cluster.hosts[0].view()["members"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn identical_hosts_form_a_cluster_around_the_one_that_was_restored() {
+    let (source, deployment) = (Host::start(), Deployment::new());
+    source.deploy("counter");
+    assert_eq!(add(&source), 1);
+    let backup = source.scratch().join("backup");
+    cli::granary(&source, &["backup", text(&backup)]).ok();
+    let restore =
+        |host: &Host| _ = cli::granary(&source, &["restore", text(&backup), "--data", text(&host.data())]).ok();
+
+    let mut cluster = Cluster::of(|| Host::prepared(&[]));
+    cluster.hosts.extend([Host::prepared(&[]), Host::prepared(&[])]);
+    restore(&cluster.hosts[0]);
+    cluster.hosts[0].take_machine_code();
+    std::thread::scope(|scope| {
+        for (at, host) in cluster.hosts.iter_mut().enumerate() {
+            deployment.configure(host, at);
+            scope.spawn(|| host.start_again());
+        }
+    });
+    cluster.settle();
+    assert_eq!(add(&cluster.hosts[1]), 2);
+
+    cluster.hosts[2].kill();
+    cluster.hosts[2].wipe();
+    restore(&cluster.hosts[2]);
+    let refusal = cluster.hosts[2].try_start().unwrap_err();
+    assert!(refusal.contains("keep one restored directory"), "{refusal}");
 }

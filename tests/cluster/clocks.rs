@@ -1,11 +1,11 @@
 //! Wall clocks that jump by hours while hosts serve: no promise depends on them, and certificates follow them.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use granary_tests::seed::{self, Random};
-use granary_tests::{Cluster, wait};
+use granary_tests::{Cluster, cli, courier, wait};
+use serde_json::json;
 
 use crate::targets::Targets;
 use crate::writers::{self, Writers};
@@ -15,30 +15,25 @@ const HOUR: i64 = 60 * 60;
 /// Three hosts whose wall clocks are set by this test.
 struct Clocks {
     cluster: Cluster,
-    files: Vec<PathBuf>,
 }
 
 impl Clocks {
     fn start() -> Clocks {
         let mut cluster = Cluster::start(3);
-        for guest in ["counter", "probe"] {
+        for guest in ["counter", "probe", "courier"] {
             cluster.deploy(guest);
         }
-        let files: Vec<PathBuf> = cluster.hosts.iter().map(|host| host.scratch().join("clock")).collect();
-        for (host, file) in cluster.hosts.iter_mut().zip(&files) {
-            std::fs::write(file, "0").unwrap();
+        for host in &mut cluster.hosts {
             assert!(host.stop().success());
-            host.sabotage(Some(format!("clock:{}", file.display()).leak()));
+            host.bend_clock();
             host.start_again();
         }
         cluster.settle();
-        Clocks { cluster, files }
+        Clocks { cluster }
     }
 
     fn set(&self, at: usize, hours: i64) {
-        let new = self.files[at].with_extension("new");
-        std::fs::write(&new, (hours * HOUR).to_string()).unwrap();
-        std::fs::rename(new, &self.files[at]).unwrap();
+        self.cluster.hosts[at].set_clock(hours * HOUR);
     }
 
     fn set_all(&self, hours: i64) {
@@ -64,7 +59,7 @@ fn clocks_that_jump_by_hours_either_way_fail_no_call_and_keep_no_host_out() {
     // Earlier certificates have expired, or don't hold yet, after each jump.
     for hours in [40, -40, 0] {
         clocks.set_all(hours);
-        assert_eq!(hours_ahead(&clocks.cluster), hours, "guests are told the same");
+        wait::until_equal("guests are told the same", hours, || hours_ahead(&clocks.cluster));
         writers.until_all_get_on(10);
         clocks.restart(2);
         clocks.cluster.settle();
@@ -81,6 +76,32 @@ fn clocks_that_jump_by_hours_either_way_fail_no_call_and_keep_no_host_out() {
     clocks.set_all(0);
     assert_eq!(writers.failures(), [""; 0], "no clock fails a call");
     writers::check(&clocks.cluster, writers.stop());
+}
+
+#[test]
+fn a_host_that_is_far_from_the_majority_fires_nothing_early_and_says_so() {
+    let mut clocks = Clocks::start();
+    let host = &clocks.cluster.hosts[2];
+    courier::call(host, "a", "schedule", json!(["later", { "after": 1_800_000 }, 0])).expect(200);
+    clocks.cluster.migrate(2, "courier/a", 2);
+    clocks.set(2, 1);
+    for is_restarted in [false, true] {
+        if is_restarted {
+            clocks.restart(2);
+        }
+        let host = &clocks.cluster.hosts[2];
+        host.until_metric("granary_clock_wrong", 1.0);
+        assert!(
+            cli::granary(host, &["status"])
+                .ok()
+                .contains("ahead; using the time of the cluster's majority")
+        );
+        assert_eq!(courier::read(host, "a", "count"), 0);
+    }
+    clocks.set(1, -1);
+    clocks.cluster.hosts[1].until_metric("granary_clock_disputed", 1.0);
+    let reply = clocks.cluster.hosts[1].client().call("counter/a/add", "[1]");
+    assert_eq!(reply.integer(), 1, "without a majority, work goes on");
 }
 
 /// A machine that boots without knowing the time, and learns it later.

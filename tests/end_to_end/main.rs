@@ -7,6 +7,7 @@
 
 mod admin;
 mod applications;
+mod archive_upkeep;
 mod arguments;
 mod backups;
 mod bank;

@@ -50,6 +50,22 @@ fn alerts_and_dashboard_use_documented_metrics() {
     }
 }
 
+#[test]
+fn the_runbook_has_a_remedy_for_every_alert() {
+    let names = |path: &str| -> BTreeSet<String> {
+        let text = read(path);
+        let words = text.split(|letter: char| !letter.is_ascii_alphabetic());
+        words
+            .filter(|word| word.starts_with("Granary") && *word != "Granary")
+            .map(str::to_owned)
+            .collect()
+    };
+    assert_eq!(
+        names("tools/packaging/prometheus/alerts.yml"),
+        names("docs/operations/runbook.md")
+    );
+}
+
 /// The metrics of the documentation: each one's name, with its label in braces if it has one, and its kind.
 fn documented() -> Vec<(String, String)> {
     let text = read("docs/reference/metrics.md");

@@ -1,7 +1,5 @@
 //! Schedules on one host. Daylight saving and the arithmetic of missed runs are tested in core.
 
-use std::fs;
-
 use granary_tests::cli::granary;
 use granary_tests::courier::{self, call, effects, read, until_received};
 use granary_tests::{Host, wait};
@@ -87,20 +85,13 @@ fn a_grain_expires_by_deleting_itself() {
     assert_eq!(read(&host, "a", "schedules"), json!([]));
 }
 
-/// A host whose wall clock is ahead by as many seconds as [`set_clock`] says.
+/// A host whose wall clock is ahead by as many seconds as [`Host::set_clock`] says.
 fn with_clock() -> Host {
     let mut host = Host::prepared(&["--idle-timeout", "100ms"]);
-    set_clock(&host, 0);
-    host.sabotage(Some(format!("clock:{}", host.scratch().join("clock").display()).leak()));
+    host.bend_clock();
     host.start_again();
     host.deploy("courier");
     host
-}
-
-fn set_clock(host: &Host, seconds: i64) {
-    let new = host.scratch().join("clock.new");
-    fs::write(&new, seconds.to_string()).unwrap();
-    fs::rename(new, host.scratch().join("clock")).unwrap();
 }
 
 #[test]
@@ -121,9 +112,9 @@ fn a_sleeping_schedule_outlasts_eviction_restarts_and_clock_jumps() {
             host.start_again();
         }
         // Five runs are missed, and the clock is then set back to before all of them.
-        set_clock(&host, round * 5 * 3600 + 60);
+        host.set_clock(round * 5 * 3600 + 60);
         until_count(&host, "a", round as u64);
-        set_clock(&host, -3600);
+        host.set_clock(-3600);
         schedule(&host, "b", "now", json!({ "after": 50 }));
         until_count(&host, "b", round as u64);
         assert_eq!(read(&host, "a", "count"), round);
@@ -132,6 +123,28 @@ fn a_sleeping_schedule_outlasts_eviction_restarts_and_clock_jumps() {
             first_ms + round as u64 * 5 * HOUR_MS
         );
     }
+}
+
+#[test]
+fn repeating_schedules_resume_after_a_clock_that_was_ahead_is_corrected() {
+    let host = with_clock();
+    schedule(&host, "a", "often", json!({ "every": 100 }));
+    schedule(&host, "b", "hourly", json!({ "every": HOUR_MS }));
+    host.set_clock(3660);
+    until_count(&host, "b", 1);
+    host.until_metric("granary_clock_steps_total", 1.0);
+    let hourly = read(&host, "b", "schedules");
+    host.set_clock(0);
+    let count = || read(&host, "a", "count").as_u64().unwrap();
+    let before = count();
+    wait::until("the schedule runs again", || (count() > before + 3).then_some(()));
+    host.until_metric("granary_clock_steps_total", 2.0);
+    call(&host, "b", "record", json!(["a commit"])).expect(200);
+    assert_eq!(
+        read(&host, "b", "schedules"),
+        hourly,
+        "a single run that was made early is not repeated"
+    );
 }
 
 #[test]
@@ -155,8 +168,11 @@ fn a_deleted_receiver_leaves_storage_once_its_senders_are_done() {
     // The metric counts the removal just before its commit is appended. A request to the sender waits for that.
     courier::until_drained(&host, "courier/a");
     courier::delete(&host, "b");
-    assert_eq!(host.metric("granary_due_grains"), Some(1.0), "the mark is still stored");
-    set_clock(&host, 120);
+    // The reply to an earlier wake-up may leave the sender in the index until that is repeated.
+    wait::until_equal("only the mark is still stored", Some(1.0), || {
+        host.metric("granary_due_grains")
+    });
+    host.set_clock(120);
     wait::until_equal("nothing of it is left", json!(0), || status(&host, "b")["seq"].take());
     call(&host, "a", "forward", json!(["b", 2])).expect(200);
     until_received(&host, "b", json!([2]));

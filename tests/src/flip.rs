@@ -1,6 +1,8 @@
 //! One wrong bit in a file, as a disk may return it.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 /// The bit in the middle of what a file holds before its zeros.
 #[derive(Debug)]
@@ -25,8 +27,32 @@ impl Flip {
     }
 
     fn turn(&self) {
-        let mut bytes = std::fs::read(&self.path).unwrap();
-        bytes[self.at] ^= 0x10;
-        std::fs::write(&self.path, &bytes).unwrap();
+        // In place, because a running host may be appending to the file.
+        let (file, mut byte) = (File::options().read(true).write(true).open(&self.path).unwrap(), [0]);
+        file.read_exact_at(&mut byte, self.at as u64).unwrap();
+        file.write_all_at(&[byte[0] ^ 0x10], self.at as u64).unwrap();
     }
+}
+
+/// Flips a bit in a file, or in the fullest one below a directory.
+pub fn flip_in(path: &Path) -> Flip {
+    fn files(path: &Path) -> Vec<PathBuf> {
+        match std::fs::read_dir(path) {
+            Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),
+            Err(_) => vec![path.to_owned()],
+        }
+    }
+    let used = |file: &PathBuf| {
+        std::fs::read(file)
+            .unwrap_or_default()
+            .iter()
+            .filter(|byte| **byte != 0)
+            .count()
+    };
+    Flip::make(
+        files(path)
+            .into_iter()
+            .max_by_key(used)
+            .unwrap_or_else(|| panic!("{} is empty", path.display())),
+    )
 }

@@ -71,6 +71,31 @@ impl Host {
         self.sabotage = fault;
     }
 
+    /// Lets [`Host::set_clock`] step the wall clock from the next start on.
+    pub fn bend_clock(&mut self) {
+        self.set_clock(0);
+        self.sabotage = Some(format!("clock:{}", self.scratch().join("clock").display()).leak());
+    }
+
+    /// Puts the wall clock this many seconds ahead.
+    pub fn set_clock(&self, seconds: i64) {
+        let new = self.scratch().join("clock.new");
+        std::fs::write(&new, seconds.to_string()).unwrap();
+        std::fs::rename(new, self.scratch().join("clock")).unwrap();
+    }
+
+    /// More flags for the next start.
+    pub fn add_flags(&mut self, flags: &[&str]) {
+        self.flags.extend(flags.iter().map(|&flag| flag.to_owned()));
+    }
+
+    /// Waits until a metric has at least this value.
+    pub fn until_metric(&self, name: &str, least: f64) {
+        wait::until(&format!("{name} is at least {least}"), || {
+            self.metric(name).filter(|value| *value >= least)
+        });
+    }
+
     /// Sets a variable of the host's environment for the next start.
     pub fn set_variable(&mut self, name: &'static str, value: &'static str) {
         self.variables.push((name, value));

@@ -4,6 +4,8 @@
 //! Like a translation of addresses: each host sees each other one behind a port of its own. Needs no privileges, unlike
 //! routes and namespaces, and can cut one direction alone.
 
+mod delay;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use self::delay::Delay;
 use crate::seed::Random;
 
 /// The largest size of a datagram.
@@ -38,6 +41,7 @@ struct Shared {
     cut: Mutex<BTreeSet<(Place, Place)>>,
     /// Of a hundred datagrams so many are lost.
     loss_percent: AtomicU64,
+    delay: Delay,
     carried: AtomicU64,
     lost: AtomicU64,
 }
@@ -89,10 +93,16 @@ impl Network {
         self.shared.loss_percent.store(percent, Ordering::Relaxed);
     }
 
+    /// Delays each datagram by a random number of milliseconds from now on, which also reorders them.
+    pub fn delay(&self, ms: std::ops::Range<u64>) {
+        self.shared.delay.set(ms);
+    }
+
     /// Mends all cuts, and loses nothing more.
     pub fn heal(&self) {
         self.shared.cut.lock().unwrap().clear();
         self.lose(0);
+        self.delay(0..1);
     }
 
     /// How many datagrams were carried so far, and how many were lost.
@@ -124,7 +134,7 @@ impl Shared {
             if self.carries(self.place_of(sender), Some(to), &mut random) {
                 let listens = self.hosts.lock().unwrap()[to].0;
                 let port = self.port(sender, to, &mut outgoing);
-                let _ = port.send_to(&bytes[..length], listens);
+                self.delay.send(&port, &bytes[..length], listens, &mut random);
             }
         }
         outgoing
@@ -141,7 +151,7 @@ impl Shared {
             if let Ok(length) = port.recv(&mut bytes)
                 && self.carries(Some(to), self.place_of(sender), &mut random)
             {
-                let _ = reached.send_to(&bytes[..length], sender);
+                self.delay.send(&reached, &bytes[..length], sender, &mut random);
             }
         }
     }

@@ -1,15 +1,16 @@
 //! A host that breaks a promise on purpose, to prove that the tests of durability can fail.
 //!
 //! `sabotaged up --data DIR --listen ADDR [--dirty-tracking HOW] [--cluster-listen ADDR] [--cluster-advertise ADDR]
-//! [--cluster-join-after MS] [--join TOKEN] [--storage URL]` serves as `granary up` does, with the fault that
+//! [--cluster-join-after MS] [--join TOKEN] [--storage URL] [--archive DIR]` serves as `granary up` does, with the fault that
 //! `GRANARY_SABOTAGE` names. A program of its own, so that the product has no such switch.
 #![allow(clippy::print_stdout, reason = "whoever started it waits for the line on stdout")]
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use granary_host::clock;
-use granary_host::config::{ClusterConfig, DatabaseConfig, HostConfig, WireVersion};
+use granary_host::config::{ArchiveConfig, ClusterConfig, DatabaseConfig, HostConfig, Secret, WireVersion};
 use granary_host::host::{Ended, Host};
 use granary_host::snapshot::Choice;
 use granary_host::threads::{self, Doom};
@@ -64,8 +65,10 @@ fn settings() -> Result<HostConfig, String> {
             "--storage" => config.database = Some(DatabaseConfig::parse(&value, |_| None)?),
             "--idle-timeout" => {
                 let ms = value.strip_suffix("ms").and_then(|ms| ms.parse().ok());
-                config.idle_timeout = std::time::Duration::from_millis(ms.ok_or("--idle-timeout must be in ms")?);
+                config.idle_timeout = Duration::from_millis(ms.ok_or("--idle-timeout must be in ms")?);
             }
+            "--secret-key-file" => config.secret_key = Some(Secret::read(value.as_ref())?),
+            "--archive" => config.archive = Some(archive(value)),
             "--dirty-tracking" if value == "compare" => config.snapshot.choice = Choice::Compare,
             "--dirty-tracking" => config.snapshot.choice = Choice::Userfaultfd,
             _ => return Err(format!("unknown: {flag}")),
@@ -91,6 +94,19 @@ fn settings() -> Result<HostConfig, String> {
         other => return Err(format!("GRANARY_SABOTAGE={other} is no fault that there is")),
     }
     Ok(config)
+}
+
+/// An archive with frequent points, and a retention that only a wrong clock would exceed.
+fn archive(url: String) -> ArchiveConfig {
+    let (interval, day) = (Duration::from_millis(100), Duration::from_secs(24 * 60 * 60));
+    ArchiveConfig {
+        url,
+        options: Default::default(),
+        interval,
+        retention: day,
+        image_interval: day,
+        buffer_bytes: None,
+    }
 }
 
 fn address(value: &str) -> Result<SocketAddr, String> {

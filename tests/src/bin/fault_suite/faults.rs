@@ -4,6 +4,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use granary_tests::flip::flip_in;
+use granary_tests::network::Network;
 use granary_tests::{Host, Request, built};
 
 use crate::outage::{LIMIT, Reach};
@@ -26,7 +28,7 @@ pub(crate) struct Fault {
     pub(crate) needs_postgres: Option<bool>,
 }
 
-pub(crate) const FAULTS: [Fault; 17] = [
+pub(crate) const FAULTS: [Fault; 23] = [
     Fault::new("majority", partition, restore_network),
     Fault::new("bridge", bridge, restore_network),
     Fault::new("one-way", one_way, restore_network),
@@ -46,9 +48,31 @@ pub(crate) const FAULTS: [Fault; 17] = [
         .brief(),
     Fault::new("drain", drain, stop_drained).brief(),
     Fault::new("deploy", deploy, |_| {}).brief(),
-    Fault::new("low-disk", shrink_disk, restore_disk)
+    Fault::new("low-disk", |testbed| fill_disk(testbed, LOW_FREE_BYTES), restore_disk)
         .prepared(|testbed| testbed.mount(testbed.order[0], DISK_BYTES))
         .with_postgres(false),
+    Fault::new("full-disk", |testbed| fill_disk(testbed, 0), restore_full_disk)
+        .prepared(|testbed| testbed.mount(testbed.order[0], DISK_BYTES))
+        .with_postgres(false),
+    Fault::new("flip", flip_running, await_repairs)
+        .prepared(|testbed| testbed.set_flags(&["--scrub-interval", "2s"]))
+        .with_postgres(false),
+    Fault::new("flip-stopped", flip_stopped, start_killed)
+        .prepared(|testbed| testbed.set_flags(&["--cluster-remove-after", "5s"]))
+        .with_postgres(false)
+        .brief(),
+    Fault::new(
+        "clock-step",
+        |testbed| step_clock(testbed, 3600),
+        |testbed| _ = step_clock(testbed, 0),
+    )
+    .prepared(|testbed| testbed.cluster.hosts[testbed.order[0]].bend_clock()),
+    Fault::new("delay", delay, |testbed| {
+        testbed.cluster.network.iter().for_each(Network::heal)
+    })
+    .prepared(|testbed| testbed.use_relay())
+    .with_postgres(false),
+    Fault::new("remove", remove, |_| {}).with_postgres(false).brief(),
     Fault::new("wipe", wipe_all_but_one, start_killed).with_postgres(true),
     Fault::new("kill-database", kill_database, |testbed| {
         testbed.database().primary.start_again()
@@ -222,7 +246,9 @@ fn drain(testbed: &mut Testbed<'_>) -> Reach {
     // The condition on which `granary drain` says that the host can be stopped.
     testbed.wait_until("the host is drained", |testbed| {
         let view = host.view();
-        let is_empty = |member: &serde_json::Value| member["host"] == testbed.ids[victim] && member["slots"] == 0;
+        let is_empty = |member: &serde_json::Value| {
+            member["host"] == testbed.ids[victim] && member["slots"] == 0 && member["slots_handing_over"] == 0
+        };
         view["cluster"]["activations"] == 0 && view["members"].as_array().unwrap().iter().any(is_empty)
     });
     everyone(testbed)
@@ -246,15 +272,83 @@ fn deploy(testbed: &mut Testbed<'_>) -> Reach {
     everyone(testbed)
 }
 
-fn shrink_disk(testbed: &mut Testbed<'_>) -> Reach {
+fn fill_disk(testbed: &mut Testbed<'_>, free_bytes: u64) -> Reach {
     let disk = testbed.cluster.hosts[testbed.order[0]].scratch();
-    testbed.namespace.resize(disk, used_bytes(disk) + LOW_FREE_BYTES);
-    everyone(testbed)
+    testbed
+        .namespace
+        .resize(disk, used_bytes(disk) + free_bytes.max(1 << 20));
+    // A host exits if a write that it has admitted fails.
+    Reach(vec![testbed.order[usize::from(free_bytes == 0)..].to_vec()])
 }
 
 fn restore_disk(testbed: &mut Testbed<'_>) {
     let disk = testbed.cluster.hosts[testbed.order[0]].scratch();
     testbed.namespace.resize(disk, DISK_BYTES);
+}
+
+fn restore_full_disk(testbed: &mut Testbed<'_>) {
+    restore_disk(testbed);
+    let host = &mut testbed.cluster.hosts[testbed.order[0]];
+    if let Some(status) = host.end() {
+        assert_eq!(status.code(), Some(70), "{status}");
+        host.start_again();
+    }
+}
+
+/// The files that a running host has, whatever it has stored.
+const FLIPPED: [&str; 6] = [
+    "log",
+    "copy",
+    "modules",
+    "identity",
+    "cluster/identity",
+    "cluster/journal",
+];
+
+fn flip_running(testbed: &mut Testbed<'_>) -> Reach {
+    let data = testbed.cluster.hosts[testbed.order[0]].data();
+    FLIPPED.iter().for_each(|kind| _ = flip_in(&data.join(kind)));
+    everyone(testbed)
+}
+
+fn await_repairs(testbed: &mut Testbed<'_>) {
+    testbed.wait_until("the damage is repaired", |testbed| {
+        let metric = |name| testbed.cluster.hosts[testbed.order[0]].metric(name).unwrap();
+        // A checkpoint may retire the log, the copy or the journal before the scrub reads them.
+        metric("granary_damage_found_total") >= 3.0
+            && metric("granary_damage_repaired_total") == metric("granary_damage_found_total")
+    });
+}
+
+/// At its next start, the host sets its directory aside and rejoins.
+fn flip_stopped(testbed: &mut Testbed<'_>) -> Reach {
+    let host = &mut testbed.cluster.hosts[testbed.order[0]];
+    host.kill();
+    flip_in(&host.data().join("identity"));
+    everyone(testbed)
+}
+
+fn step_clock(testbed: &mut Testbed<'_>, seconds: i64) -> Reach {
+    testbed.cluster.hosts[testbed.order[0]].set_clock(seconds);
+    everyone(testbed)
+}
+
+/// Changes the members while each datagram takes 40 ± 20 ms.
+fn delay(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.cluster.network.iter().for_each(|network| network.delay(20..60));
+    drain(testbed);
+    stop_drained(testbed);
+    everyone(testbed)
+}
+
+/// Removes a host without a drain.
+fn remove(testbed: &mut Testbed<'_>) -> Reach {
+    testbed.cluster.hosts[testbed.order[0]].kill();
+    let request = Request::new("DELETE", format!("/v1/cluster/hosts/{}", testbed.ids[testbed.order[0]]));
+    testbed.wait_until("the host is removed", |testbed| {
+        testbed.cluster.hosts[testbed.order[1]].owner().send(&request).json()["removed"] == true
+    });
+    everyone(testbed)
 }
 
 fn used_bytes(path: &Path) -> u64 {

@@ -17,6 +17,7 @@ mod outage;
 mod probes;
 mod report;
 mod scenario;
+mod status;
 mod testbed;
 mod workloads;
 

@@ -83,6 +83,10 @@ impl Probe {
         reach.has_majority(self.host, &self.replicas) && served.last().is_none_or(|last| *last < since)
     }
 
+    pub(crate) fn was_served_since(&self, since: Duration) -> bool {
+        self.served.lock().unwrap().last().is_some_and(|last| *last >= since)
+    }
+
     pub(crate) fn longest_outage(&self, phases: &[Phase]) -> Range<Duration> {
         outage::longest(phases, self.host, &self.replicas, &self.served.lock().unwrap())
     }

@@ -15,6 +15,7 @@ use crate::namespace::Namespace;
 use crate::outage::{LIMIT, Phase, Reach};
 use crate::probes::{self, Probe};
 use crate::report::Report;
+use crate::status;
 use crate::testbed::Testbed;
 use crate::workloads::{self, Workload};
 
@@ -148,6 +149,7 @@ impl Run<'_> {
         clients.note(&format!("== injecting; victims in order {:?}", self.testbed.order));
         self.next_phase(clients, fault.inject);
         sleep(fault.hold);
+        status::check(&self.testbed, clients, probes, &self.phases.last().unwrap().reach);
         clients.note("== healing");
         let reach = self.next_phase(clients, |testbed| {
             (fault.heal)(testbed);

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use granary_tests::network::Network;
 use granary_tests::secrets::Key;
 use granary_tests::seed::Random;
 use granary_tests::{Client, Cluster, Host, Request};
@@ -68,6 +69,15 @@ impl<'a> Testbed<'a> {
     pub(crate) fn set_flags(&mut self, extra: &[&str]) {
         for (index, host) in self.cluster.hosts.iter_mut().enumerate() {
             configure(host, index, extra);
+        }
+    }
+
+    /// Sends the hosts' datagrams through a relay, because not every kernel can delay them. Call it before the start.
+    pub(crate) fn use_relay(&mut self) {
+        let network = self.cluster.network.insert(Network::new());
+        for (index, host) in self.cluster.hosts.iter_mut().enumerate() {
+            let relay = network.attach(SocketAddr::from(([127, 0, 0, 1], cluster_port(index))));
+            host.add_flags(&["--cluster-advertise", &relay.to_string()]);
         }
     }
 

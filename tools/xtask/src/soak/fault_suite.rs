@@ -11,7 +11,15 @@ use crate::workspace::Workspace;
 pub(super) fn build(workspace: &Workspace) -> Result<(), String> {
     guests::build(workspace)?;
     let mut cargo = workspace.cargo(&["build", "--locked", ANCHOR, "--package=granary-tests"]);
-    run_quietly("fault suite", cargo.args(["--bin=granary", "--bin=fault_suite"]))
+    run_quietly(
+        "fault suite",
+        cargo.args([
+            "--package=granary-sabotaged",
+            "--bin=granary",
+            "--bin=sabotaged",
+            "--bin=fault_suite",
+        ]),
+    )
 }
 
 /// Runs the suite against `GRANARY_BIN`, or else the host that [`build`] made.
@@ -20,6 +28,7 @@ pub(super) fn run(workspace: &Workspace, args: &[&str]) -> Result<(), String> {
     let status = Command::new(workspace.granary().with_file_name("fault_suite"))
         .args(args)
         .env("GRANARY_BIN", host)
+        .env("GRANARY_SABOTAGED_BIN", workspace.granary().with_file_name("sabotaged"))
         .env("GRANARY_GUESTS", workspace.modules())
         .env("GRANARY_FAULT_LOGS", workspace.target.join("fault-suite"))
         .status()

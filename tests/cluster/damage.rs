@@ -1,0 +1,167 @@
+//! One of three hosts has a damaged or outdated disk, and the cluster becomes whole without an operator.
+
+use std::process::Command;
+
+use granary_tests::flip::flip_in;
+use granary_tests::{Cluster, Host, cli, soak, wait};
+use serde_json::Value;
+
+const GRAINS: [&str; 3] = ["probe/large", "probe/small", "probe/recent"];
+
+/// A cluster whose last host has every kind of file.
+fn start() -> (Cluster, Vec<Value>) {
+    let mut cluster = Cluster::start_with(3, &["--scrub-interval", "500ms", "--cluster-remove-after", "5s"]);
+    cluster.deploy("probe");
+    let mut client = cluster.hosts[2].client();
+    cli::granary(&cluster.hosts[2], &["config", "set", "probe", "colour", "red"]).ok();
+    client.call("probe/large/churn", "[7, 20000]").expect(200);
+    client.call("probe/large/fill", "[4000000, 1]").expect(200);
+    client.call("probe/small/add", "[1]").expect(200);
+    until_whole(&cluster);
+    // A clean stop writes the images.
+    assert!(cluster.hosts[2].stop().success());
+    cluster.hosts[2].start_again();
+    until_whole(&cluster);
+    let mut client = cluster.hosts[2].client();
+    (0..20).for_each(|_| _ = client.call("probe/recent/add", "[1]").expect(200));
+    let states = states(&cluster.hosts[0]);
+    (cluster, states)
+}
+
+fn states(host: &Host) -> Vec<Value> {
+    let read = |path: String| {
+        wait::until("the grain is served", || {
+            Some(host.client().fetch(&path)).filter(|reply| reply.status == 200)
+        })
+        .json()
+    };
+    GRAINS
+        .iter()
+        .flat_map(|grain| ["checksum", "get"].map(|method| read(format!("/v1/grains/{grain}/{method}"))))
+        .collect()
+}
+
+fn until_whole(cluster: &Cluster) {
+    let is_whole = |host: &Host| {
+        let view = host.view();
+        view["cluster"]["slots_degraded"] == 0
+            && view["disk"]["damaged_grains"] == 0
+            && view["disk"]["damaged_modules"] == Value::Array(Vec::new())
+    };
+    wait::until("the cluster is whole", || {
+        (cluster.is_settled() && cluster.running().all(is_whole)).then_some(())
+    });
+}
+
+/// Proves that the last host's own disk has everything.
+fn check_alone(mut cluster: Cluster, expected: &[Value]) {
+    cluster.hosts[..2].iter_mut().for_each(Host::kill);
+    let mut host = cluster.hosts.pop().unwrap();
+    host.kill();
+    cli::run(
+        Command::new(granary_tests::built::granary())
+            .args(["repair", "--as-new", "--yes", "--data"])
+            .arg(host.data()),
+    )
+    .ok();
+    host.set_flags(&[]);
+    host.start_again();
+    assert_eq!(states(&host), expected);
+}
+
+#[test]
+fn the_scrub_repairs_a_flipped_bit_in_each_kind_of_file_of_a_running_host() {
+    let (mut cluster, expected) = start();
+    let (host, id) = (&cluster.hosts[2], cluster.id(2));
+    for kind in [
+        "images",
+        "modules",
+        "copy",
+        "log",
+        "identity",
+        "type-config",
+        "cluster/identity",
+        "cluster/journal",
+    ] {
+        println!("{kind}");
+        let repaired = host.metric("granary_damage_repaired_total").unwrap();
+        flip_in(&host.data().join(kind));
+        assert_eq!(states(host), expected, "calls use a good replica meanwhile");
+        match kind {
+            // Each pass checkpoints the log, so the bit may be in a part that nothing needs any more.
+            "log" => host.until_metric(
+                "granary_scrub_passes_total",
+                host.metric("granary_scrub_passes_total").unwrap() + 2.0,
+            ),
+            _ => host.until_metric("granary_damage_repaired_total", repaired + 1.0),
+        }
+    }
+    until_whole(&cluster);
+    cluster.hosts[2].kill();
+    cluster.hosts[2].start_again();
+    assert_eq!(cluster.id(2), id, "nothing was left that keeps the host from starting");
+    check_alone(cluster, &expected);
+}
+
+#[test]
+fn a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
+    let all = [
+        "identity",
+        "cluster/journal",
+        "type-config",
+        "log",
+        "copy",
+        "cluster/identity",
+        "snapshots",
+        "images",
+        "modules",
+    ];
+    for kind in &all[..soak::or(1, all.len() as u64) as usize] {
+        println!("{kind}");
+        let (mut cluster, expected) = start();
+        let id = cluster.id(2);
+        cluster.hosts[2].kill();
+        flip_in(&cluster.hosts[2].data().join(kind));
+        cluster.hosts[2].start_again();
+        let (host, is_new) = (&cluster.hosts[2], cluster.id(2) != id);
+        // Whether the log and the mirror can do without the bit depends on where it is.
+        assert!(
+            all[3..5].contains(kind) || is_new == all[..3].contains(kind),
+            "{is_new}"
+        );
+        let kept = || std::fs::read_dir(host.data().join("quarantine")).unwrap();
+        assert!(
+            !is_new || kept().any(|entry| entry.unwrap().path().join(kind).exists()),
+            "nothing is deleted"
+        );
+        host.until_metric("granary_scrub_passes_total", 1.0);
+        until_whole(&cluster);
+        check_alone(cluster, &expected);
+    }
+}
+
+#[test]
+fn a_restored_snapshot_never_votes_although_its_peers_have_restarted() {
+    let mut cluster = Cluster::start(3);
+    cluster.deploy("counter");
+    let add = |host: &Host| {
+        wait::until("a call succeeds", || {
+            Some(host.client().call("counter/a/add", "[1]")).filter(|it| it.status == 200)
+        })
+        .integer()
+    };
+    let (id, snapshot) = (cluster.id(2), cluster.hosts[2].scratch().join("snapshot"));
+    cluster.freeze(2, true);
+    cli::run(Command::new("cp").arg("-a").arg(cluster.hosts[2].data()).arg(&snapshot)).ok();
+    cluster.freeze(2, false);
+    // Only the first and the last host have these commits.
+    assert!(cluster.hosts[1].stop().success());
+    let value = (0..3).map(|_| add(&cluster.hosts[0])).max().unwrap();
+    cluster.hosts[2].kill();
+    assert!(cluster.hosts[0].stop().success());
+    cluster.hosts[2].wipe();
+    std::fs::rename(snapshot, cluster.hosts[2].data()).unwrap();
+    cluster.hosts.iter_mut().for_each(Host::start_again);
+    assert_ne!(cluster.id(2), id);
+    assert_eq!(add(&cluster.hosts[2]), value + 1);
+}

@@ -1,0 +1,156 @@
+//! The archive of a standalone host with a copy beside it, lost objects, a damaged grain and a clock that is stepped.
+
+use std::path::Path;
+use std::process::Command;
+
+use granary_tests::bucket::text;
+use granary_tests::flip::flip_in;
+use granary_tests::recovery::{archive, next_point, start_restored};
+use granary_tests::{Host, Request, cli, wait};
+
+fn prepared(directory: &Path, more: &[&str]) -> Host {
+    Host::prepared(&[&["--archive", text(directory), "--archive-interval", "100ms"], more].concat())
+}
+
+fn add(host: &Host, n: i64) {
+    host.client().call("counter/a/add", &format!("[{n}]")).expect(200);
+}
+
+fn restored(host: &Host, directory: &Path, flags: &[&str]) -> i64 {
+    let mut new = Host::prepared(&[]);
+    cli::granary(
+        host,
+        &[&["restore", text(directory), "--data", text(&new.data())], flags].concat(),
+    )
+    .ok();
+    start_restored(&mut new);
+    new.client().fetch("/v1/grains/counter/a/get").integer()
+}
+
+fn until_error(host: &Host, part: &str) {
+    wait::until(part, || {
+        archive(host)["error"]
+            .as_str()
+            .filter(|error| error.contains(part))
+            .map(drop)
+    });
+}
+
+#[test]
+fn a_copy_never_writes_the_archive_and_a_wiped_host_is_not_ready() {
+    let directory = tempfile::tempdir().unwrap();
+    let [mut host, mut copy, mut wiped] = [(); 3].map(|()| prepared(directory.path(), &[]));
+    host.start_again();
+    host.deploy("counter");
+    add(&host, 1);
+    next_point(&host);
+    assert!(host.stop().success());
+    cli::run(Command::new("cp").arg("-a").arg(host.data()).arg(copy.data())).ok();
+    host.start_again();
+    next_point(&host);
+    assert_eq!(archive(&host)["gaps"], 0, "a clean restart leaves no gap");
+    host.kill();
+
+    copy.start_again();
+    add(&copy, 1000);
+    until_error(&copy, "is a copy");
+    host.start_again();
+    add(&host, 1);
+    next_point(&host);
+    assert_eq!(restored(&host, directory.path(), &[]), 2);
+
+    wiped.start_again();
+    until_error(&wiped, "another host");
+    assert!(
+        wiped
+            .client()
+            .fetch("/readyz")
+            .expect(503)
+            .text()
+            .contains("restore it")
+    );
+}
+
+#[test]
+fn lost_objects_are_reported_and_written_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = prepared(directory.path(), &["--archive-retention", "1s"]);
+    host.start_again();
+    host.deploy("counter");
+    add(&host, 1);
+    for (round, lost) in ["modules", "runs"].into_iter().enumerate() {
+        next_point(&host);
+        std::fs::remove_file(directory.path().join("granary-archive.json")).unwrap();
+        std::fs::remove_dir_all(directory.path().join(lost)).unwrap();
+        host.until_metric("granary_archive_damage_total", round as f64 + 1.0);
+        next_point(&host);
+        assert_eq!(restored(&host, directory.path(), &[]), 1);
+    }
+}
+
+#[test]
+fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = prepared(directory.path(), &["--scrub-interval", "200ms"]);
+    host.start_again();
+    host.deploy("probe");
+    host.client().call("probe/large/churn", "[7, 20000]").expect(200);
+    host.client().call("probe/large/fill", "[4000000, 1]").expect(200);
+    host.client().call("probe/large/add", "[5]").expect(200);
+    let time = next_point(&host);
+    assert!(host.stop().success());
+    flip_in(&host.data().join("images"));
+    host.start_again();
+    host.until_metric("granary_damaged_grains", 1.0);
+    assert!(
+        cli::granary(&host, &["status"])
+            .ok()
+            .contains("damaged grain probe/large")
+    );
+    let failure = host.client().call("probe/large/add", "[1]").expect(500).text();
+    assert!(failure.contains("granary restore"), "{failure}");
+    assert_eq!(host.client().call("probe/other/add", "[1]").integer(), 1);
+    next_point(&host);
+
+    cli::granary(&host, &["restore", "--grain", "probe/large", "--at", &time]).ok();
+    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 6);
+    assert_eq!(host.metric("granary_damaged_grains"), Some(0.0));
+
+    flip_in(&host.data().join("modules"));
+    host.until_metric("granary_damaged_modules", 1.0);
+    cli::granary(&host, &["deploy", text(&granary_tests::built::module("probe"))]).ok();
+    assert_eq!(host.metric("granary_damaged_modules"), Some(0.0));
+    host.client()
+        .send(&Request::new("DELETE", "/v1/grains/probe/large"))
+        .expect(204);
+}
+
+#[test]
+fn steps_of_the_clock_neither_misdate_later_points_nor_delete_earlier_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = Host::prepared(&["--archive", text(directory.path())]);
+    host.bend_clock();
+    host.start_again();
+    host.deploy("counter");
+    let point = || archive(&host)["recovery_point"].as_str().unwrap().to_owned();
+    let mut times = Vec::new();
+    for seconds in [30 * 24 * 3600, -3600] {
+        add(&host, 1);
+        times.push(next_point(&host));
+        host.set_clock(seconds);
+        add(&host, 10);
+        // The hour is enough to tell which clock has dated a point.
+        let is_wrong =
+            || point()[..13] != times.last().unwrap()[..13] && (point() > *times.last().unwrap()) == (seconds > 0);
+        wait::until("a point has the wrong time", || is_wrong().then_some(()));
+        let wrong = point();
+        host.set_clock(0);
+        wait::until("a point has the right time", || {
+            (point()[..13] != wrong[..13]).then_some(())
+        });
+    }
+    let values = times
+        .iter()
+        .map(|time| restored(&host, directory.path(), &["--at", time]));
+    assert_eq!(values.collect::<Vec<_>>(), [1, 12]);
+}
