@@ -20,6 +20,13 @@ const CRATE = {
   sha256: 'a0204d8d85764c3e52c58764a91cfcd962d4f3eeb7cba6f37f570e86d4c3a940',
 };
 const ZIG_VERSION = '0.17.1';
+/** SHA-256 of its wheels for Linux and macOS, on x86-64 and aarch64. */
+const ZIG_HASHES = [
+  'ea6cc5d87b033cf0aedfbc8f9549a908cae6c50ac31f1698188fa48a74524b54',
+  'b7c5f02fccd40f89b999ee16a1f5ddced56e6182370f8affe494bcf8a28cf07e',
+  '4e0b4b9c02b8d0d220e9948010f860b62ff11d96abb39762eca5fa2ef3f7bc97',
+  '09953b6af7f64168b915180a42774f520f92d86ef6331b28e33915c7e1f0bb23',
+];
 const OWN_SOURCES = [
   'internals.c',
   'regexp.c',
@@ -190,7 +197,9 @@ function findZig(scratch) {
   }
   const target = path.join(scratch, 'zig');
   const pip = ['python3', '-m', 'pip', 'install', '--only-binary=:all:', '--no-deps', '--no-compile'];
-  step(`fetching zig ${ZIG_VERSION} (400 MB on disk)`, [...pip, '--target', target, `ziglang==${ZIG_VERSION}`]);
+  const pinned = path.join(scratch, 'requirements.txt');
+  fs.writeFileSync(pinned, `ziglang==${ZIG_VERSION} ${ZIG_HASHES.map((hash) => `--hash=sha256:${hash}`).join(' ')}\n`);
+  step(`fetching zig ${ZIG_VERSION} (400 MB on disk)`, [...pip, '--target', target, '--require-hashes', '-r', pinned]);
   if (!fs.existsSync(installed)) fs.renameSync(target, installed);
   return own;
 }
