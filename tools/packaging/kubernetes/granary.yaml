@@ -57,7 +57,8 @@ spec:
       # Otherwise the services above add GRANARY_* variables to the environment.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 30
+      # A stop takes at most 20 s, after a drain of at most 10 minutes when the set is scaled down.
+      terminationGracePeriodSeconds: 630
       securityContext:
         runAsNonRoot: true
         fsGroup: 7777
@@ -76,6 +77,8 @@ spec:
             - {name: GRANARY_SEED, value: granary-peers}
             # Keep this equal to `replicas`.
             - {name: GRANARY_CLUSTER_SIZE, value: "3"}
+            # Pods that are scaled away together hand their replicas over first.
+            - {name: GRANARY_DRAIN_ON_STOP, value: "true"}
             - {name: GRANARY_CLUSTER_SECRET_FILE, value: /etc/granary/cluster-secret}
             - {name: GRANARY_TOKEN_FILE, value: /etc/granary/tokens}
             # Add every name that clients use, such as granary.NAMESPACE.svc.

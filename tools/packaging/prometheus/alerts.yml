@@ -1,7 +1,7 @@
 # Alerting rules for Granary hosts scraped as the job `granary`. See docs/reference/metrics.md for the metrics and scrape configuration.
 #
 # `critical` needs immediate attention, `warning` within a day. Thresholds are starting points; set GranarySlow to your latency target.
-# Monitor disk space and CPU with a node exporter, and readiness by probing /readyz.
+# docs/operations/runbook.md has the remedies. Monitor CPU with a node exporter, and readiness by probing /readyz.
 #
 #   promtool test rules alerts_test.yml
 groups:
@@ -108,6 +108,59 @@ groups:
             The disk cannot keep up with writes. Check its latency and any competing I/O. Use a faster disk, add a host, or modify less
             memory per turn.
 
+      - alert: GranaryDiskLow
+        expr: granary_disk_free_bytes < 2 * granary_disk_reserve_bytes
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
+          description: >-
+            Writes fail below the reserve. Enlarge the disk, or delete grains, types or the quarantine.
+
+      - alert: GranaryLogFull
+        expr: granary_log_bytes > 0.9 * granary_log_limit_bytes
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The commit log of {{ $labels.instance }} stays near its limit"
+          description: >-
+            Checkpoints are falling behind or failing. Check the host's log and the disk's latency.
+
+      - alert: GranaryDamageUnrepaired
+        expr: granary_damaged_grains + granary_damaged_modules > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that is not being repaired"
+          description: >-
+            `granary status` names it. In a cluster, start the hosts that are down. On a standalone host, restore the grain.
+
+      - alert: GranaryDamageFound
+        expr: increase(granary_damage_found_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data"
+          description: >-
+            The disk has returned wrong bytes. Check its health, and replace it if this happens again.
+
+      - alert: GranaryScrubFailing
+        expr: granary_scrub_failing > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The scrub on {{ $labels.instance }} cannot read all stored data"
+          description: >-
+            `granary status` shows the error. Damage would go unnoticed.
+
+      - alert: GranaryDatabaseUnavailable
+        expr: granary_database_available == 0 and granary_database_requests_total > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its database"
+          description: >-
+            Calls are refused. `granary status` shows the database's last error.
+
       # Memory
       - alert: GranaryMemoryFull
         expr: >-
@@ -120,6 +173,14 @@ groups:
           description: >-
             Evicting idle grains is not freeing enough memory, so calls to non-resident grains may soon be rejected. Raise --memory-budget
             if memory is available, add a host, or look for growing grains.
+
+      - alert: GranaryGrainNearMemoryLimit
+        expr: increase(granary_memory_limit_warnings_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A grain on {{ $labels.instance }} is close to --memory-limit"
+          description: >-
+            `granary logs` names it. Split its state over more keys, or raise the limit.
 
       # Upgrades
       - alert: GranaryUpgradesStuck
@@ -194,6 +255,59 @@ groups:
             The host is partitioned or is no longer a member. Compare `granary status` on this host and its peers, and check its log. If the
             job covers several clusters, add a `cluster` label to the targets.
 
+      - alert: GranarySlotsWithoutQuorum
+        expr: granary_cluster_slots_without_quorum > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} slots have no quorum on {{ $labels.instance }}"
+          description: >-
+            Their grains are unavailable. `granary status` names the disks that are needed. Start those hosts, and wipe nothing.
+
+      - alert: GranaryLinksBroken
+        expr: granary_cluster_broken_links + granary_cluster_relayed_peers + granary_cluster_unreachable_peers > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} sees broken links between live hosts"
+          description: >-
+            `granary status` lists them. Check firewalls and routes for UDP in both directions.
+
+      - alert: GranaryClockWrong
+        expr: granary_clock_wrong + granary_clock_disputed > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} disagrees with its peers'"
+          description: >-
+            Check time synchronization. Without an agreeing majority, schedules run early or late.
+
+      - alert: GranaryClockStepped
+        expr: increase(granary_clock_steps_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} was stepped"
+          description: >-
+            Check time synchronization. On a standalone host, schedules may have run early.
+
+      # Certificates and keys
+      - alert: GranaryCertificateExpires
+        expr: (granary_tls_certificate_expiry_seconds > 0) - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires within two weeks"
+          description: >-
+            Renew the files of --tls-cert and --tls-key, and send the host SIGHUP.
+
+      - alert: GranarySecretsUnreadable
+        expr: granary_secrets_without_key > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot decrypt {{ $value }} secrets"
+          description: >-
+            Requests that need them fail. Give the host the same --secret-key-file as the others.
+
       # Archive and restore
       - alert: GranaryArchiveBehind
         expr: max by (job, cluster) (granary_archive_recovery_point_age_seconds) > 60
@@ -204,6 +318,31 @@ groups:
           description: >-
             Later commits cannot be restored. `granary status` shows the cause: the bucket may be unreachable or refuse the credentials, or
             images are still being written after a gap.
+
+      - alert: GranaryArchiveFailing
+        expr: granary_archive_failing > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive is failing on {{ $labels.instance }}"
+          description: >-
+            `granary status` shows the cause.
+
+      - alert: GranaryArchiveDamaged
+        expr: increase(granary_archive_damage_total[6h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Objects of the archive were lost"
+          description: >-
+            Some recovery points cannot be restored. Check the bucket's lifecycle rules, and who else can write to it.
+
+      - alert: GranaryArchiveGap
+        expr: granary_archive_gaps > min_over_time(granary_archive_gaps[6h])
+        labels: { severity: warning }
+        annotations:
+          summary: "The archive has a new gap"
+          description: >-
+            Times in it cannot be restored. The writer's log says when it began.
 
       - alert: GranaryRestorePaused
         expr: max by (job, cluster) (granary_restore_paused) > 0

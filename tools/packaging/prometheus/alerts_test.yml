@@ -24,6 +24,15 @@ tests:
       - { series: 'granary_memory_grain_bytes{job="granary", instance="a"}', values: "500x240" }
       - { series: 'granary_memory_table_bytes{job="granary", instance="a"}', values: "10x240" }
       - { series: 'granary_memory_charged_bytes{job="granary", instance="a"}', values: "0x240" }
+      - { series: 'granary_disk_free_bytes{job="granary", instance="a"}', values: "900x240" }
+      - { series: 'granary_disk_reserve_bytes{job="granary", instance="a"}', values: "256x240" }
+      - { series: 'granary_log_bytes{job="granary", instance="a"}', values: "30x240" }
+      - { series: 'granary_log_limit_bytes{job="granary", instance="a"}', values: "96x240" }
+      - { series: 'granary_database_available{job="granary", instance="a"}', values: "0x240" }
+      - { series: 'granary_database_requests_total{job="granary", instance="a"}', values: "0x240" }
+      - { series: 'granary_tls_certificate_expiry_seconds{job="granary", instance="a"}', values: "0x240" }
+      - { series: 'granary_damage_found_total{job="granary", instance="a"}', values: "3x240" }
+      - { series: 'granary_archive_gaps{job="granary", instance="a"}', values: "1x240" }
       - { series: 'granary_upgrade_stuck_grains{job="granary", instance="a"}', values: "0x240" }
       - { series: 'granary_cluster_other_hosts{job="granary", instance="a"}', values: "1x240" }
       - { series: 'granary_cluster_degraded_slots{job="granary", instance="a"}', values: "0x240" }
@@ -206,4 +215,203 @@ tests:
         eval_time: 30m
         exp_samples:
           - labels: 'ALERTS{alertname="GranaryDeadLetters", alertstate="firing", job="granary", cluster="one", severity="warning"}'
+            value: 1
+
+  - name: GranaryDiskLow fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_disk_free_bytes{job="granary", instance="a"}', values: "300x60" }
+      - { series: 'granary_disk_reserve_bytes{job="granary", instance="a"}', values: "256x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDiskLow", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryLogFull fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_log_bytes{job="granary", instance="a"}', values: "95x60" }
+      - { series: 'granary_log_limit_bytes{job="granary", instance="a"}', values: "96x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryLogFull", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryDamageUnrepaired fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_damaged_grains{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_damaged_modules{job="granary", instance="a"}', values: "0x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDamageUnrepaired", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryDamageFound fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_damage_found_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDamageFound", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryScrubFailing fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_scrub_failing{job="granary", instance="a"}', values: "1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryScrubFailing", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryDatabaseUnavailable fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_database_available{job="granary", instance="a"}', values: "0x60" }
+      - { series: 'granary_database_requests_total{job="granary", instance="a"}', values: "5+1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryDatabaseUnavailable", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryGrainNearMemoryLimit fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_memory_limit_warnings_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryGrainNearMemoryLimit", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranarySlotsWithoutQuorum fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_cluster_slots_without_quorum{job="granary", instance="a"}', values: "1200x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranarySlotsWithoutQuorum", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryLinksBroken fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_cluster_broken_links{job="granary", instance="a"}', values: "2x60" }
+      - { series: 'granary_cluster_relayed_peers{job="granary", instance="a"}', values: "0x60" }
+      - { series: 'granary_cluster_unreachable_peers{job="granary", instance="a"}', values: "0x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryLinksBroken", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryClockWrong fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_clock_wrong{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_clock_disputed{job="granary", instance="a"}', values: "0x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryClockWrong", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryClockStepped fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_clock_steps_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryClockStepped", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranaryCertificateExpires fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_tls_certificate_expiry_seconds{job="granary", instance="a"}', values: "86400x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryCertificateExpires", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
+  - name: GranarySecretsUnreadable fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_secrets_without_key{job="granary", instance="a"}', values: "2x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranarySecretsUnreadable", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryArchiveFailing fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_archive_failing{job="granary", instance="a"}', values: "1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryArchiveFailing", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryArchiveDamaged fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_archive_damage_total{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryArchiveDamaged", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
+  - name: GranaryArchiveGap fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_archive_gaps{job="granary", instance="a"}', values: "0x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryArchiveGap", alertstate="firing", instance="a", job="granary", severity="warning"}'
             value: 1
