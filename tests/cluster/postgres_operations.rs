@@ -143,3 +143,32 @@ fn a_certificate_of_version_1_is_verified_as_libpq_does() {
     postgres.set("ssl_max_protocol_version", "TLSv1.2");
     assert!(starts("127.0.0.1", "verify-ca", "root"));
 }
+
+#[test]
+fn a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead() {
+    if !postgres::is_there("a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead") {
+        return;
+    }
+    let postgres = Postgres::start().pooled();
+    let database = postgres.create();
+    let mut host = Host::prepared(&["--storage", &postgres.url(&database), "--cluster-listen", "127.0.0.1:0"]);
+    host.bend_clock();
+    host.set_clock(30 * 24 * 3600);
+    host.start_again();
+    host.deploy("courier");
+    call(&host, "courier/a/schedule", r#"["often", { "every": 100 }, "often"]"#);
+    host.kill();
+
+    // Only the database is watched, because a call would wake the grain.
+    let commits = || -> u64 {
+        postgres
+            .sql(&database, "SELECT max(seq) FROM granary.grains")
+            .parse()
+            .unwrap()
+    };
+    let before = commits();
+    host.wipe();
+    host.set_clock(0);
+    host.start_again();
+    wait::until("the schedule runs again", || (commits() > before + 5).then_some(()));
+}

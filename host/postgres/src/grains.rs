@@ -29,6 +29,7 @@ pub(crate) struct Session<'a> {
     pub(crate) incarnation: u32,
     pub(crate) compactor: &'a Compactor,
     pub(crate) stats: &'a Stats,
+    pub(crate) server_ms: Option<u64>,
 }
 
 impl Session<'_> {
@@ -42,7 +43,7 @@ impl Session<'_> {
     }
 
     async fn append(&self, appends: &[Append]) -> Result<Vec<bool>, Error> {
-        let (mut heads, mut ballots, mut prev_hashes) = (Heads::default(), Vec::new(), Vec::new());
+        let (mut heads, mut ballots, mut prev_hashes) = (Heads::at(self.server_ms), Vec::new(), Vec::new());
         for append in appends {
             let summary = |commit| Commit::summary(commit).expect("this host has encoded the commit");
             let bodies: Vec<&[u8]> = append.bodies().collect();

@@ -17,6 +17,7 @@ mod reads;
 mod restore;
 mod rows;
 mod schema;
+mod server_clock;
 mod snapshot;
 mod statement_timeout;
 mod store;

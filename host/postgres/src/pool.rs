@@ -18,6 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use crate::config::Config;
 use crate::error::Error;
+use crate::server_clock::ServerClock;
 use crate::statement_timeout::{BEGIN_OTHER, BEGIN_OWNERSHIP, SlowRequests};
 use crate::tls;
 
@@ -57,6 +58,7 @@ pub(crate) struct Pool {
     pub(crate) config: Config,
     pub(crate) runtime: Handle,
     pub(crate) stats: Stats,
+    pub(crate) clock: ServerClock,
     tls: MakeRustlsConnect,
     /// The server that last accepted a connection.
     primary: AtomicUsize,
@@ -88,6 +90,7 @@ impl Pool {
             config: config.clone(),
             runtime: runtime.and_then(|built| built).map_err(refused)?,
             stats: Stats::default(),
+            clock: ServerClock::default(),
             tls,
             primary: AtomicUsize::new(0),
             idle: Mutex::default(),

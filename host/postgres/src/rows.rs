@@ -33,14 +33,26 @@ pub(crate) struct Heads {
     dead_letters: Vec<bool>,
     rests: Vec<Vec<u8>>,
     chunks: Vec<Vec<u8>>,
+    server_ms: Option<u64>,
 }
 
 impl Heads {
+    /// For commits that were made when the database's clock showed `server_ms`.
+    pub(crate) fn at(server_ms: Option<u64>) -> Heads {
+        Heads {
+            server_ms,
+            ..Heads::default()
+        }
+    }
+
     pub(crate) fn push(&mut self, id: GrainId, hash: [u8; 16], last: &Summary, state: Option<i16>, chunk: Vec<u8>) {
         let agenda = last.header.map(|header| header.agenda).filter(|_| !last.deletes);
         let fields = agenda.map(|it| (it.next_due_ms, it.is_sending, it.has_dead_letters));
         let rest: Rest = (last.ballot, last.module, fields);
-        let agenda = agenda.unwrap_or_default();
+        // If this host's clock is ahead, a host with the right time must still find the grain, and resume its schedules.
+        let stamps = last.header.map(|header| header.stamp.wall_ms).zip(self.server_ms);
+        let ahead_ms = stamps.map_or(0, |(stamp_ms, server_ms)| stamp_ms.saturating_sub(server_ms));
+        let agenda = agenda.unwrap_or_default().set_back(ahead_ms);
         // A constant, because a time that changed with every commit would cost an index update each.
         let due_ms = if agenda.is_sending { Some(0) } else { agenda.next_due_ms };
         self.ids.push(id.0);

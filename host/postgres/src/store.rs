@@ -98,6 +98,7 @@ impl SharedStore for Postgres {
                 incarnation,
                 compactor: &compactor,
                 stats: &pool.stats,
+                server_ms: pool.clock.now_ms(),
             };
             session.execute(&request).await
         });
@@ -112,7 +113,8 @@ impl SharedStore for Postgres {
         } = heartbeat.host;
         let (me, statement) = (
             member.host,
-            "SELECT * FROM granary.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+            "SELECT *, (extract(epoch FROM clock_timestamp()) * 1000)::bigint AS o_now_ms \
+             FROM granary.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9)",
         );
         let arguments = vec![
             argument(me.0.to_vec(), Type::BYTEA),
@@ -126,7 +128,12 @@ impl SharedStore for Postgres {
             argument(heartbeat.version as i64, Type::INT8),
         ];
         let found = (self.pool).run(Class::Heartbeat, move |client| query(client, statement, arguments));
-        Box::pin(async move { Ok(roster(&found.await?, me)?) })
+        let pool = self.pool.clone();
+        Box::pin(async move {
+            let found = found.await?;
+            found.first().inspect(|row| pool.clock.set(row.get("o_now_ms")));
+            Ok(roster(&found, me)?)
+        })
     }
 
     fn table(&self, table: GrainId) -> StoreFuture<(u64, Option<Vec<u8>>)> {
@@ -194,11 +201,19 @@ impl SharedStore for Postgres {
             argument(after_id, Type::BYTEA),
         ];
         let due = |row: &Row| {
+            let (due_ms, mut agenda) = (
+                rows::number(row, "due_ms"),
+                rows::head(row)?.and_then(|head| head.agenda).unwrap_or_default(),
+            );
+            if !agenda.is_sending {
+                // Earlier than the head says, if its host's clock was ahead.
+                agenda.next_due_ms = Some(due_ms);
+            }
             Ok(DueGrain {
                 name: rows::name(row)?,
-                position: (rows::number(row, "due_ms"), GrainId(rows::bytes16(row, "id")?)),
+                position: (due_ms, GrainId(rows::bytes16(row, "id")?)),
                 hash: rows::bytes16(row, "hash")?,
-                agenda: rows::head(row)?.and_then(|head| head.agenda).unwrap_or_default(),
+                agenda,
             })
         };
         let statement = "SELECT * FROM granary.due($1, $2, $3, $4)";
