@@ -45,6 +45,16 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Whether the data directory's disk has no room.
+    pub fn is_full_disk(&self) -> bool {
+        // Several layers keep only the text of an error.
+        let causes = [rustix::io::Errno::NOSPC, rustix::io::Errno::DQUOT];
+        let text = self.to_string();
+        causes
+            .into_iter()
+            .any(|cause| text.contains(&io::Error::from(cause).to_string()))
+    }
+
     /// Whether the data directory is damaged, so that no later start on it would succeed.
     pub fn is_damage(&self) -> bool {
         matches!(

@@ -110,6 +110,9 @@ impl Repair {
             Whose::Alone | Whose::Members => {}
         }
         let quarantine = mending::mend(&self.dir, &*self.files, &mut self.found)?;
+        if self.found.rewrite {
+            opening::rebuild(&self.dir, &*self.files, &config)?;
+        }
         drop(self.lock);
         // The closing checkpoint empties the log, so that nothing of it lies beside newer images.
         SledStorage::open(&self.dir, config)?.close();

@@ -20,6 +20,9 @@ use crate::{Failure, replacement};
 /// How long a host that stops waits for a collector to take the last traces.
 const TRACES_PATIENCE: Duration = Duration::from_secs(2);
 
+const FULL_DISK: &str = ". The disk of --data is full. Enlarge it, or delete `compiled` or `quarantine` there, but no other \
+                         file: no data is lost";
+
 /// What a verb serves with.
 pub(crate) struct Settings {
     pub(crate) config: HostConfig,
@@ -190,9 +193,10 @@ async fn start_unless_stopped(
             output.flush();
             replacement::after_damage(&error.to_string());
         }
-        return started
-            .map(Some)
-            .map_err(|error| Failure::Refused(sources.explain(&error.to_string())));
+        return started.map(Some).map_err(|error| {
+            let remedy = if error.is_full_disk() { FULL_DISK } else { "" };
+            Failure::Refused(sources.explain(&format!("{error}{remedy}")))
+        });
     }
     startup.cancel();
     Ok(starting.await.inspect_err(|error| tracing::info!("{error}")).ok())

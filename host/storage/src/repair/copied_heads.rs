@@ -459,6 +459,7 @@ impl CopiedHeadsState {
     fn start(&mut self, reserve_file: &ReserveFile) -> Round {
         if !std::mem::replace(&mut self.changed, true) {
             reserve_file.relieve();
+            reserve_file.replenish();
         }
         self.round
     }

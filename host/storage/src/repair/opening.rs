@@ -187,6 +187,12 @@ fn renew(
     CopiedHeads::resume(inner, files, reserve_file, &contents, &compared)
 }
 
+/// Makes the store from its mirror if a repair has put it aside. The next start would report that as new damage.
+pub(super) fn rebuild(dir: &Path, files: &dyn Files, config: &StorageConfig) -> Result<(), StorageError> {
+    let store = open_sled(dir, config)?;
+    copied_heads::restore(&*store, files, false).map(drop)
+}
+
 fn open_sled(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Heads>, StorageError> {
     let before = panics::seen();
     let heads = SledHeads::open(&dir.join(SNAPSHOT_DIR), config.cache_bytes)?;

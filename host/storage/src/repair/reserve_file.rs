@@ -2,7 +2,7 @@
 //!
 //! On a full disk neither a start nor a checkpoint gets through. The snapshot store needs room to open, and space in
 //! the log is only freed after images were written. So a file of some size is kept, and removed when one of the two
-//! would find less free than that. A later start with plenty of room makes it again.
+//! would find less free than that. A later one with plenty of room makes it again.
 //!
 //! **Not here:** the reserve below which commits are refused (`space`). With it, this file is only needed if somebody
 //! else fills the disk.
@@ -10,7 +10,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::super::files::Files;
+use super::super::files::{Files, Space};
 
 pub(crate) const BALLAST: &str = "ballast";
 
@@ -57,6 +57,14 @@ impl ReserveFile {
         }
     }
 
+    /// Makes the file again while the host runs, with so much room to spare that no write is refused because of it.
+    pub(crate) fn replenish(&self) {
+        let is_ample = |space: Space| space.free >= 8 * self.bytes + space.total / 10;
+        if self.bytes > 0 && self.files.space().is_ok_and(is_ample) {
+            self.load();
+        }
+    }
+
     fn make(&self) -> io::Result<()> {
         // Thrice: the reserve file must not be what fills the disk.
         if self.bytes == 0 || self.files.space()?.free < 3 * self.bytes {
@@ -94,5 +102,10 @@ mod tests {
         reserve_file.relieve();
         assert_eq!(files.list("").unwrap().len(), 0);
         assert_eq!(files.space().unwrap().free, 199);
+        reserve_file.replenish();
+        assert_eq!(files.list("").unwrap().len(), 0);
+        free(files.space().unwrap().total / 2);
+        reserve_file.replenish();
+        assert_eq!(files.list("").unwrap(), [BALLAST]);
     }
 }
