@@ -119,6 +119,24 @@ fn a_dead_host_is_removed_by_a_command_and_the_last_host_recovers_its_cluster() 
 }
 
 #[test]
+fn two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
+    let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
+    let ids = [1, 0].map(|at| cluster.id(at));
+    for at in 0..2 {
+        cluster.hosts.iter_mut().for_each(Host::kill);
+        cluster.hosts[at].start_again();
+        until_down(&cluster.hosts[at], 2);
+        cli::granary(&cluster.hosts[at], &["recover", "--yes"]).ok();
+    }
+    cluster.hosts[0].start_again();
+    for (host, other) in cluster.hosts.iter().zip(ids) {
+        host.until_metric("granary_cluster_conflicting_hosts", 1.0);
+        let status = cli::granary(host, &["status"]).ok().to_owned();
+        assert!(status.contains(&format!("the cluster is split: {other}")), "{status}");
+    }
+}
+
+#[test]
 fn a_drained_host_is_not_ready_and_comes_back_when_the_drain_is_cancelled() {
     let cluster = start(3, &[]);
     let host = &cluster.hosts[2];

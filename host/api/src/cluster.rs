@@ -97,6 +97,8 @@ responses! {
         pub slots_arriving: usize,
         pub slots_degraded: Option<usize>,
         pub slots_without_quorum: usize,
+        /// Running hosts that have a conflicting configuration, and so form a second cluster.
+        pub conflicting_hosts: Vec<String>,
         /// Grain replicas on this host.
         pub copies: usize,
         pub activations: usize,

@@ -178,6 +178,8 @@ pub(super) struct Counts {
     pub(super) lagging: Mutex<SlotSet>,
     /// Slots of this configuration whose new replicas are known to serve them.
     pub(super) served: Mutex<(ConfigNumber, SlotSet)>,
+    /// Hosts that have shown another configuration under the number that goes with each.
+    pub(super) conflicting: Mutex<Vec<(ConfigNumber, HostId)>>,
     /// Whether the journal's file is damaged, and must be written again from memory.
     pub(super) is_journal_damaged: AtomicBool,
 }

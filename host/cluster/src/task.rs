@@ -395,6 +395,9 @@ impl ClusterTask {
             Output::Forked { n, host, is_odd } => {
                 tracing::error!(n = n.0, %host, "ignoring a host with a conflicting configuration of the same number; its data directory may have \
                      been copied");
+                let mut conflicting = self.counts.conflicting.lock().expect("no panic under this lock");
+                conflicting.retain(|(of, _)| *of == n);
+                conflicting.push((n, host));
                 if is_odd {
                     tracing::error!("a majority of voters have a conflicting configuration; exiting");
                     threads::exit_on_fault();

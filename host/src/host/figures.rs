@@ -121,7 +121,7 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 )];
 
 /// Figures in `/metrics` of the cluster.
-pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 18] = [
+pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 19] = [
     (
         "granary_cluster_broken_links",
         "Links between live hosts that do not work directly.",
@@ -211,5 +211,10 @@ pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 18] = [
         "granary_cluster_slots_without_quorum",
         "Slots for which this host sees no quorum of replicas.",
         |counts| counts.without_quorum,
+    ),
+    (
+        "granary_cluster_conflicting_hosts",
+        "Running hosts with a configuration that conflicts with this host's.",
+        |counts| counts.conflicting,
     ),
 ];

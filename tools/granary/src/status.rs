@@ -176,6 +176,12 @@ fn cluster(view: &HostStatus) -> Vec<String> {
     if let count @ 1.. = cluster.slots_without_quorum {
         lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
     }
+    let split = |host| {
+        format!(
+            "the cluster is split: {host} has a conflicting configuration, and serves the same grains. Stop one side"
+        )
+    };
+    lines.extend(cluster.conflicting_hosts.iter().map(split));
     lines.extend(view.members.iter().filter_map(needed_disk));
     lines.extend(cluster.broken_links.iter().map(broken_link));
     lines

@@ -264,6 +264,14 @@ groups:
           description: >-
             Their grains are unavailable. `granary status` names the disks that are needed. Start those hosts, and wipe nothing.
 
+      - alert: GranaryClusterSplit
+        expr: granary_cluster_conflicting_hosts > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} sees hosts with a conflicting configuration"
+          description: >-
+            Two clusters serve the same grains, usually because hosts were started again after `granary recover`. Stop one side.
+
       - alert: GranaryLinksBroken
         expr: granary_cluster_broken_links + granary_cluster_relayed_peers + granary_cluster_unreachable_peers > 0
         for: 5m

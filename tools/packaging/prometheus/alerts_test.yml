@@ -317,6 +317,18 @@ tests:
           - labels: 'ALERTS{alertname="GranarySlotsWithoutQuorum", alertstate="firing", instance="a", job="granary", severity="critical"}'
             value: 1
 
+  - name: GranaryClusterSplit fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_cluster_conflicting_hosts{job="granary", instance="a"}', values: "1x60" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryClusterSplit", alertstate="firing", instance="a", job="granary", severity="critical"}'
+            value: 1
+
   - name: GranaryLinksBroken fires
     interval: 30s
     input_series:

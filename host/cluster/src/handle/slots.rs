@@ -38,6 +38,16 @@ impl Handle {
         !self.counts.lagging.lock().expect("no panic under this lock").is_empty()
     }
 
+    /// The hosts whose configuration has the number of this host's, but another content.
+    pub(crate) fn conflicting(&self) -> Vec<HostId> {
+        let n = self.config().map(|config| config.n);
+        let all = self.counts.conflicting.lock().expect("no panic under this lock");
+        all.iter()
+            .filter(|(of, _)| Some(*of) == n)
+            .map(|(_, host)| *host)
+            .collect()
+    }
+
     fn served(&self, config: &Config) -> SlotSet {
         let served = self.counts.served.lock().expect("no panic under this lock");
         if served.0 == config.n {

@@ -34,6 +34,7 @@ pub struct MemberCounts {
     pub configuration: u64,
     pub degraded: u64,
     pub without_quorum: u64,
+    pub conflicting: u64,
     pub broken_links: u64,
 }
 
@@ -80,6 +81,8 @@ pub struct ClusterView {
     pub degraded: usize,
     /// Slots of the whole cluster for which this host sees no quorum of replicas.
     pub without_quorum: usize,
+    /// Running hosts that have a conflicting configuration, and so form a second cluster.
+    pub conflicting: Vec<HostId>,
     /// Grains of which this host has a copy.
     pub copies: usize,
     /// Activations on this host.
@@ -118,6 +121,7 @@ impl ClusterMember {
             configuration: config.as_ref().map_or(0, |config| config.n.0),
             degraded: config.as_ref().map_or(0, |config| self.degraded(config, &members)) as u64,
             without_quorum: self.availability().without_quorum as u64,
+            conflicting: self.conflicting(&members).len() as u64,
             broken_links: self.quic.broken_links().len() as u64,
         }
     }
@@ -136,6 +140,12 @@ impl ClusterMember {
             .filter(|it| it.status.is_active() || (it.status == MemberStatus::Left && is_connected(it.host)));
         let there: BTreeSet<HostId> = there.map(|member| member.host).collect();
         move |host| host == me || there.contains(&host)
+    }
+
+    fn conflicting(&self, seen: &membership::MembershipView) -> Vec<HostId> {
+        let mut hosts = self.handle.conflicting();
+        hosts.retain(|host| seen.is_active(*host));
+        hosts
     }
 
     /// Counts the slots that lack a copy, as far as this host knows.
@@ -213,6 +223,7 @@ impl ClusterMember {
             installing: cluster_task.installing,
             degraded: config.map_or(0, |config| self.degraded(config, seen)),
             without_quorum: slots.without_quorum,
+            conflicting: self.conflicting(seen),
             copies: cluster_task.registers,
             activations: cluster_task.activations,
             isolated: cluster_task.isolated,

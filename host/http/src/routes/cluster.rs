@@ -124,6 +124,7 @@ fn cluster(view: &ClusterView) -> body::Cluster {
         slots_arriving: view.installing,
         slots_degraded: Some(view.degraded),
         slots_without_quorum: view.without_quorum,
+        conflicting_hosts: view.conflicting.iter().map(ToString::to_string).collect(),
         copies: view.copies,
         activations: view.activations,
         activations_without_quorum: view.isolated,
