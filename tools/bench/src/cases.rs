@@ -12,6 +12,7 @@ mod neighbours;
 mod overload;
 pub(crate) mod presence;
 mod resident;
+mod scrub;
 mod state;
 mod streams;
 mod three_hosts;
@@ -102,4 +103,5 @@ pub(crate) const ALL: &[Case] = &[
     ("growth", growth::measure),
     ("archive", archive::calls),
     ("backup", archive::backup),
+    ("scrub", scrub::measure),
 ];
