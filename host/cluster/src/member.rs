@@ -168,8 +168,8 @@ impl ClusterMember {
         })
     }
 
-    /// Answers other hosts from now on.
-    pub fn serve(&self, answerer: Arc<dyn RpcHandler>) {
+    /// Sets the handler of other hosts' requests. Call it before [`Member::participate`], which dials them.
+    pub fn set_handler(&self, answerer: Arc<dyn RpcHandler>) {
         let dispatch = Dispatch {
             me: self.me,
             quic: Arc::downgrade(&self.quic),
@@ -178,7 +178,12 @@ impl ClusterMember {
             answerer,
             runtime: tokio::runtime::Handle::current(),
         };
-        self.quic.serve(Arc::new(dispatch));
+        self.quic.set_events(Arc::new(dispatch));
+    }
+
+    /// Accepts connections of other hosts from now on. Call it once.
+    pub fn serve(&self) {
+        self.quic.serve();
     }
 
     /// Returns whether no host has ever joined, so that this host may be alone until one does.

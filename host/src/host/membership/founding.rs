@@ -37,10 +37,11 @@ impl Membership {
     pub(in crate::host) async fn begin(self: &Arc<Self>) -> Result<(), MemberError> {
         let (parts, takes_part) = (self.services.parts(), !self.member.is_unknown());
         let is_empty = parts.modules.all().is_empty();
+        self.member.set_handler(self.clone());
         if takes_part {
             self.take_part().await?;
         }
-        self.member.serve(self.clone());
+        self.member.serve();
         if takes_part {
             self.member.ready().await;
             // From a quorum, because a restarted host is ready before it has seen any peer alive.

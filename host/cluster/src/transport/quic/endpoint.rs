@@ -174,13 +174,16 @@ impl Quic {
         }))
     }
 
-    /// Takes connections of other hosts from now on.
-    pub(crate) fn serve(self: &Arc<Self>, events: Arc<dyn Events>) {
-        if self.events.set(events).is_ok() {
-            self.spawn(threads::task("net-accept", accept(self.clone())));
-            self.spawn(threads::task("net-renewal", renew(self.clone())));
-            self.spawn(threads::task("net-links", report_links(self.clone())));
-        }
+    /// Sets the handler of everything that other hosts send. Call it before any host is dialled: a handshake asks it too.
+    pub(crate) fn set_events(&self, events: Arc<dyn Events>) {
+        self.events.get_or_init(|| events);
+    }
+
+    /// Takes connections of other hosts from now on. Call it once, after [`Quic::set_events`].
+    pub(crate) fn serve(self: &Arc<Self>) {
+        self.spawn(threads::task("net-accept", accept(self.clone())));
+        self.spawn(threads::task("net-renewal", renew(self.clone())));
+        self.spawn(threads::task("net-links", report_links(self.clone())));
     }
 
     /// Returns the runtime of the network's thread.
@@ -402,7 +405,10 @@ impl Quic {
     }
 
     pub(super) fn events(&self) -> Arc<dyn Events> {
-        self.events.get().expect("nobody is heard before `serve`").clone()
+        self.events
+            .get()
+            .expect("`set_events` precedes all connections")
+            .clone()
     }
 
     pub(super) fn address(&self, host: HostId) -> Option<SocketAddr> {

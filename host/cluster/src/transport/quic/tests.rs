@@ -179,7 +179,8 @@ fn speaking(
     })
     .unwrap();
     let heard = Arc::new(Heard::default());
-    quic.serve(heard.clone());
+    quic.set_events(heard.clone());
+    quic.serve();
     Side { quic, heard, folder }
 }
 
