@@ -79,7 +79,7 @@ pub async fn in_memory(clock: Clock) -> (Arc<Calls>, Arc<MemoryStorage>) {
         waits: Arc::new(Mutex::new(WaitGraph::new())),
         clock,
         limits: Limits::default(),
-        upgrade_timeout: Duration::from_secs(10),
+        upgrade_timeout: wasm.turn_cpu,
         metrics,
         tokens: AtomicU64::new(1),
         absent: Mutex::new(AbsentTables::new(absent::LIMIT)),
