@@ -29,6 +29,9 @@ pub(crate) struct Manifest {
     pub(crate) age_ms: Option<u64>,
     #[serde(default)]
     pub(crate) timeline: Timeline,
+    /// What is wrong with the newest manifest, if this is the one before it.
+    #[serde(skip)]
+    pub(crate) damaged_successor: Option<String>,
 }
 
 /// The host or cluster whose history an archive holds.
@@ -41,6 +44,9 @@ pub struct Owner {
     /// Random for each process, to tell a host from a copy of it. Earlier releases leave it out.
     #[serde(default)]
     pub session: Option<u64>,
+    /// The time within which this process writes its next point; 0 if it has stopped. Earlier releases leave it out.
+    #[serde(default)]
+    pub next_within_ms: Option<u64>,
 }
 
 /// The history from the start of one base to the start of the next.
@@ -84,14 +90,19 @@ impl Manifest {
                 return Ok(None);
             };
             let found = match Manifest::read(bucket, name).await {
-                Err(error @ ArchiveError::Damaged(_)) if !earlier.is_empty() => {
-                    tracing::error!(%error, "using the manifest before it, which lacks the newest recovery point");
+                Err(ArchiveError::Damaged(damage)) if !earlier.is_empty() => {
+                    tracing::error!(
+                        damage,
+                        "the archive's newest manifest is damaged; reading the one before it"
+                    );
                     // The next manifest must still come after the damaged one.
                     let number = name.split(['/', '-']).nth(1).and_then(|number| number.parse().ok());
                     let manifest = Manifest::read(bucket, earlier).await?;
-                    manifest
-                        .zip(number)
-                        .map(|(manifest, number)| Manifest { number, ..manifest })
+                    manifest.zip(number).map(|(manifest, number)| Manifest {
+                        number,
+                        damaged_successor: Some(damage),
+                        ..manifest
+                    })
                 }
                 read => read?,
             };

@@ -95,6 +95,7 @@ impl Archive {
     /// The newest recovery point that is not after `time_ms`, or the newest of all.
     pub async fn recovery_point(&self, time_ms: Option<u64>) -> Result<RecoveryPoint, ArchiveError> {
         let time_ms = time_ms.unwrap_or(u64::MAX);
+        self.check_intact_through(time_ms)?;
         for run in self.manifest.runs().rev().filter(|run| run.first_ms <= time_ms) {
             let index = self.index(run).await?;
             let mut earlier = index.points.iter().rev().filter(|point| {
@@ -200,6 +201,21 @@ impl Archive {
         match name.ends_with(blake3::hash(&bytes).to_hex().as_str()) {
             true => Ok(bytes),
             false => Err(ArchiveError::damaged(name, "the contents do not match the name")),
+        }
+    }
+
+    /// Fails if the point for `time_ms` may be one that only a damaged manifest lists.
+    fn check_intact_through(&self, time_ms: u64) -> Result<(), ArchiveError> {
+        let Some(damage) = &self.manifest.damaged_successor else {
+            return Ok(());
+        };
+        match self.windows().last() {
+            Some(window) if time_ms <= window.through_ms => Ok(()),
+            Some(window) => Err(ArchiveError::Damaged(format!(
+                "{damage}. Only the newest recovery point is lost: restore the one before it with --at {}",
+                format_time(window.through_ms)
+            ))),
+            None => Err(ArchiveError::Damaged(damage.clone())),
         }
     }
 

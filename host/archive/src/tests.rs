@@ -21,6 +21,7 @@ const OWNER: Owner = Owner {
     cluster: None,
     host: HostId([1; 16]),
     session: None,
+    next_within_ms: None,
 };
 
 /// Grains whose memory is one page.
@@ -539,12 +540,14 @@ async fn a_damaged_manifest_costs_one_point() {
             )
             .unwrap();
         }
-        let newest = Archive::open(url, &options)
-            .await
-            .unwrap()
-            .recovery_point(None)
-            .await
-            .unwrap();
-        assert_eq!(newest.time_ms, if time_ms == 2 { 1 } else { time_ms });
+        let archive = Archive::open(url, &options).await.unwrap();
+        let newest = archive.recovery_point(None).await;
+        if time_ms == 2 {
+            let error = newest.unwrap_err().to_string();
+            assert!(error.contains(&format!("--at {}", format_time(1))), "{error}");
+            assert_eq!(archive.recovery_point(Some(1)).await.unwrap().time_ms, 1);
+        } else {
+            assert_eq!(newest.unwrap().time_ms, time_ms);
+        }
     }
 }

@@ -86,7 +86,11 @@ impl Writer {
         let (published, manifest) = newest.unzip();
         Writer {
             bucket,
-            manifest: manifest.unwrap_or_default(),
+            // The next point replaces one that a damaged manifest has lost.
+            manifest: Manifest {
+                damaged_successor: None,
+                ..manifest.unwrap_or_default()
+            },
             published,
             catalog: String::new(),
             compactions: JoinSet::new(),

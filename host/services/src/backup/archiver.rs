@@ -23,7 +23,7 @@ use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
 const PAUSE: Duration = Duration::from_secs(1);
-/// A host that takes over waits for one interval and this margin, to see whether another writer is still at work.
+/// A host that takes over waits for the last writer's interval and this margin, to see whether another writer is still at work.
 const QUIET_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long a standalone host that shuts down tries to archive its last commits.
@@ -50,6 +50,8 @@ struct Upkeep {
     checks: Checks,
     /// Why the newest point cannot be restored, until a new base is complete.
     damage: Option<String>,
+    /// The time until this process writes its next point; zero once it shuts down.
+    interval: Duration,
 }
 
 impl BackupService {
@@ -63,6 +65,7 @@ impl BackupService {
             lineage: Lineage::open(data),
             checks: Checks::new(),
             damage: None,
+            interval: config.interval,
         };
         let ended = on_own_thread("archive", move || async move {
             this.keep_archiving(&config, upkeep, stopped).await
@@ -95,8 +98,11 @@ impl BackupService {
             }
         };
         if wants_last_point {
+            upkeep.interval = Duration::ZERO;
             let last = async { while self.archive_once(config, &mut writing, &mut upkeep).await.is_zero() {} };
-            let _ = tokio::time::timeout(LAST_POINT, last).await;
+            if tokio::time::timeout(LAST_POINT, last).await.is_err() {
+                tracing::warn!("the last commits are not archived yet; they will be after the next start");
+            }
         }
     }
 
@@ -240,7 +246,10 @@ impl BackupService {
             )));
         }
         // A copy that was made a moment ago looks like a restart, until the original writes its next point.
-        let quiet = config.interval + QUIET_MARGIN;
+        let quiet = match owner.next_within_ms.map_or(config.interval, Duration::from_millis) {
+            Duration::ZERO => return Ok(()),
+            interval => interval.saturating_add(QUIET_MARGIN),
+        };
         let newest_ms = writer.windows().last().map_or(u64::MAX, |window| window.through_ms);
         tokio::time::sleep(quiet.saturating_sub(Duration::from_millis(wall_millis().saturating_sub(newest_ms)))).await;
         writer.check().await
@@ -284,9 +293,11 @@ impl BackupService {
         let unclaimed =
             |error| ArchiveError::Store(format!("cannot write archive-writer in the data directory: {error}"));
         upkeep.lineage.claim(writer.number()).map_err(unclaimed)?;
-        writer
-            .publish(Some(self.archive_owner(&upkeep.lineage)), progress)
-            .await?;
+        let owner = Owner {
+            next_within_ms: u64::try_from(upkeep.interval.as_millis()).ok(),
+            ..self.archive_owner(&upkeep.lineage)
+        };
+        writer.publish(Some(owner), progress).await?;
         upkeep.damage.take_if(|_| ends_base);
         if let Some(damage) = upkeep.checks.run(writer, config.retention).await {
             tracing::error!(%damage, "recovery points are lost: check the bucket's lifecycle rules, and who else can write to it");
@@ -303,6 +314,7 @@ impl BackupService {
             cluster: config.map(|config| config.cluster.to_string()),
             host: self.host.id,
             session: Some(lineage.session),
+            next_within_ms: None,
         }
     }
 }
