@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// The bit in the middle of what a file holds before its zeros.
+/// The bit in the middle of what a file holds before its zeros, or in the last image of an image file.
 #[derive(Debug)]
 pub struct Flip {
     path: PathBuf,
@@ -16,7 +16,10 @@ impl Flip {
     pub fn make(path: PathBuf) -> Flip {
         let bytes = std::fs::read(&path).unwrap();
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-        let flip = Flip { path, at: used / 2 };
+        // A checkpoint may have replaced any image but the last, and damage to a replaced one goes unreported.
+        let has_images = path.parent().is_some_and(|directory| directory.ends_with("images"));
+        let at = if has_images { used - 1024 } else { used / 2 };
+        let flip = Flip { path, at };
         flip.turn();
         flip
     }
