@@ -168,7 +168,7 @@ impl ClusterMember {
         })
     }
 
-    /// Sets the handler of other hosts' requests. Call it before [`Member::participate`], which dials them.
+    /// Sets the handler of other hosts' requests. Call it before [`Self::participate`], which dials them.
     pub fn set_handler(&self, answerer: Arc<dyn RpcHandler>) {
         let dispatch = Dispatch {
             me: self.me,
