@@ -45,6 +45,7 @@ pub mod modules;
 pub mod problem;
 pub mod queries;
 pub mod states;
+pub mod tasks;
 
 /// Encodes a body of this crate without spare capacity, which would count against the host's memory for responses.
 pub fn encode(body: &impl serde::Serialize) -> String {

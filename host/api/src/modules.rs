@@ -34,6 +34,9 @@ reports! {
         /// Why some pending work was not counted.
         #[serde(default)]
         pub pending_skipped: Vec<String>,
+        /// Set if waiting tasks would keep some of the tried grains on their revision for now.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub held_back: Option<HeldBack>,
     }
 }
 
@@ -79,6 +82,9 @@ responses! {
         pub failed: u64,
         pub left: u64,
         pub stuck: u64,
+        /// Grains that waiting tasks keep on their revision for now.
+ #[serde(default)]
+        pub held_back: u64,
     }
 
     pub struct UpgradeStatus {
@@ -87,6 +93,14 @@ responses! {
         #[serde(flatten)]
         pub counts: UpgradeCounts,
         pub failures: Vec<UpgradeFailure>,
+        /// The first grains that are held back.
+        #[serde(default)]
+        pub held: Vec<UpgradeFailure>,
+    }
+
+    pub struct HeldBack {
+        pub grains: u64,
+        pub example: String,
     }
 
     /// Why a grain stays on `revision`.

@@ -80,6 +80,12 @@ metrics! {
     deliveries_undone: IntCounter = "granary_deliveries_undone_total";
     /// Messages and scheduled runs that became dead letters.
     dead_letters: IntCounter = "granary_dead_letters_total";
+    /// Tasks that were accepted.
+    tasks_started: IntCounter = "granary_tasks_started_total";
+    /// Tasks that have returned a value.
+    tasks_completed: IntCounter = "granary_tasks_completed_total";
+    /// Tasks that have returned an error, or were cancelled or killed.
+    tasks_failed: IntCounter = "granary_tasks_failed_total";
     /// Requests by which this host woke a grain that was due.
     wakeups: IntCounter = "granary_wakeups_total";
     /// Guests' HTTP requests that ended on this host, by outcome.

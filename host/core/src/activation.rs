@@ -45,6 +45,7 @@ mod ousting;
 mod pipeline;
 mod precondition;
 mod publishing;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod upgrade;

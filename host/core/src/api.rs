@@ -124,6 +124,8 @@ codes! {
     UnknownType = "unknown_type", 404, retry false;
     /// The type has no such method.
     UnknownMethod = "unknown_method", 404, retry false;
+    /// The grain has no such task, or none that could get a signal.
+    UnknownTask = "unknown_task", 404, retry false;
     /// There is nothing at this path.
     NotFound = "not_found", 404, retry false;
     /// GET on a method that writes, or a verb that the path doesn't have.
@@ -144,6 +146,14 @@ codes! {
     TooManySchedules = "too_many_schedules", 409, retry false;
     /// A retry of a message, schedule or callback was stopped, because it could have repeated a call that took effect.
     PartlyApplied = "partly_applied", 409, retry false;
+    /// The key of a workflow is in use, with another method or other arguments.
+    TaskExists = "task_exists", 409, retry false;
+    /// The task was cancelled.
+    Cancelled = "cancelled", 409, retry false;
+    /// The task was ended without running its code: by an operator, or with its grain's state.
+    Killed = "killed", 409, retry false;
+    /// A waiting task keeps the grain on its revision.
+    HeldBack = "held_back", 409, retry false;
     /// There is no earlier revision to go back to.
     NoRevision = "no_revision", 409, retry false;
     /// Earlier states need an archive, and the host has none.
@@ -169,6 +179,8 @@ codes! {
     IdempotencyFull = "idempotency_full", 429, retry true;
     /// The grain has as many pending messages as it may.
     OutboxFull = "outbox_full", 429, retry true;
+    /// The grain has as many tasks or unread signals as it may.
+    TooManyTasks = "too_many_tasks", 429, retry true;
     /// The caller has used up its share.
     Quota = "quota", 429, retry true;
     /// The guest trapped; its grain is as it was before the call.

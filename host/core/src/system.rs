@@ -1,4 +1,4 @@
-//! The part of a grain's state that the host owns: cached replies, messages, schedules, dead letters and events.
+//! The part of a grain's state that the host owns: cached replies, messages, schedules, tasks, dead letters and events.
 //!
 //! It is committed together with the grain's memory, but does not depend on the module, so it survives upgrades and
 //! rollbacks. [`SystemState::apply`] is pure: activations, log replay and replicas all reach the same state.
@@ -36,6 +36,8 @@ mod presence;
 mod retries;
 pub(crate) mod rules;
 mod staged;
+mod task_ids;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -57,10 +59,15 @@ pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
 };
 pub use self::lanes::{Lanes, Shipment};
-pub(crate) use self::ledger::{Ledger, Origin, Task};
+pub(crate) use self::ledger::{Delivery, Ledger, Origin};
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};
-pub use self::staged::TurnEffects;
+pub use self::staged::{StepInput, TurnEffects};
+pub use self::tasks::{
+    Control, EventKind, Progress, REPLY, SIGNAL_LIMIT, Signal, TASK_BYTE_LIMIT, TASK_LIMIT, Task, TaskEdit, TaskError,
+    TaskEvent, TaskFilter, TaskId, TaskRequest, TaskResult, TaskState, TaskView, Tasks, USER_TASK_LIMIT, WAIT_LIMIT,
+    Wait, WaitId, WaitKind,
+};
 pub use self::timing::{INTERVAL_LEAST_MS, Repeat, TIME_LIMIT_MS, Timing};
 pub use self::work::{Awake, Batch, Details, FetchView, Listing, Receipt, Resolution, Resolved, SystemWork, TopicView};
 use crate::codec::{DecodeError, Reader, put_varint};

@@ -9,6 +9,7 @@ import { keep } from './live.js';
 import { records } from './logs.js';
 import { markdown } from './markdown.js';
 import { schemaForm } from './schema-form.js';
+import { tasks } from './tasks.js';
 
 const PAUSE = 2000;
 /** Characters of a state that is still read after each change. Serializing a larger one would hold up the grain's calls. */
@@ -22,10 +23,12 @@ export function render(place, signal, type, key) {
   const state = element('pre', { id: 'state', tabindex: '0', role: 'region', 'aria-label': 'State' });
   const refresh = () => saved(path, signal).then((text) => { state.textContent = text; });
   const form = element('div');
+  const [taskList, refreshTasks] = tasks(signal, type, key);
   place.append(status,
     section('Call', form),
     section('State', element('p', {}, element('button', { type: 'button', click: refresh }, 'Refresh'),
       ' The last committed state, as serialized by the grain. It follows new commits unless it is large.'), state),
+    section('Tasks', taskList),
     section('Pending work', pending),
     section('History', history(signal, type, key)),
     section('Recent turns', turns),
@@ -45,9 +48,10 @@ export function render(place, signal, type, key) {
     ]);
     show(turns, element('p', { class: 'hint' }, 'Turns since activation that changed state, failed or were slow.'),
       table('Recent turns', ['When', 'Method', '#Duration', '#Commit', '#Size', 'Failure'], rows));
-    // Both activate the grain, so they are read only when it has changed.
+    // These activate the grain, so they are read only when it has changed.
     if (found.seq === seq) return;
     if (state.textContent.length < FOLLOWED) await refresh();
+    await refreshTasks();
     const listed = (await askExactly(`${path}?effects=true`, signal)).effects;
     // Redrawing would close the details that the user has opened.
     if (format.pretty(listed) !== work) show(pending, effects(listed));

@@ -272,6 +272,8 @@ mod tests {
             users: None,
             presence: None,
             stale_ms: None,
+            task: false,
+            signal: false,
             params,
             result: serde_json::Value::Null,
             error: None,

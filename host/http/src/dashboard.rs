@@ -49,6 +49,7 @@ static FILES: &[File] = &files! {
     "busiest.js"
     "grain.js"
     "history.js"
+    "tasks.js"
     "waits.js"
     "dead-letters.js"
     "logs.js"

@@ -6,6 +6,7 @@ use granary_api::problem::Problem;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::RequestId;
 use granary_core::message::Reply;
+use granary_core::system::TaskId;
 
 use super::ReplyBody;
 use super::arguments::path;
@@ -22,6 +23,8 @@ pub(super) struct HttpError {
     reply: Option<Box<Reply>>,
     /// Whether the failure already accounts for earlier attempts of the call.
     is_outcome: bool,
+    /// The task whose result this is.
+    pub(super) task: Option<TaskId>,
 }
 
 impl HttpError {
@@ -86,6 +89,12 @@ impl HttpError {
         if !self.is_outcome && may_write && is_keyed && request.uri.path().starts_with(path::PREFIX) {
             self.failure = Box::new(adapt(*self.failure));
         }
+        self
+    }
+
+    /// The error of a call that has started this task, whatever has happened since.
+    pub(super) fn after_start(mut self, task: TaskId) -> HttpError {
+        (self.failure.committed, self.is_outcome, self.task) = (Committed::Yes, true, Some(task));
         self
     }
 
@@ -157,6 +166,7 @@ impl HttpError {
         if let Some(reply) = &self.reply {
             headers::stamp(headers, reply);
         }
+        headers.extend(self.task.map(|task| (headers::TASK, headers::task(task))));
         if let Some(allow) = self.allow {
             headers.insert(header::ALLOW, HeaderValue::from_static(allow));
         }
@@ -185,6 +195,7 @@ impl From<CallFailure> for HttpError {
             status: None,
             reply: None,
             is_outcome: false,
+            task: None,
         }
     }
 }
@@ -210,7 +221,7 @@ fn retry_after_seconds(code: Code) -> Option<&'static str> {
         Code::MailboxFull | Code::Quota | Code::Overloaded | Code::NoQuorum | Code::Moved | Code::InProgress => {
             Some("1")
         }
-        Code::IdempotencyFull | Code::OutboxFull => Some("10"),
+        Code::IdempotencyFull | Code::OutboxFull | Code::TooManyTasks => Some("10"),
         Code::DiskReserve => Some("30"),
         _ => None,
     }
@@ -255,6 +266,12 @@ fn title(code: Code) -> &'static str {
         Code::InternalMethod => "Method is internal",
         Code::UnknownType => "Unknown grain type",
         Code::UnknownMethod => "Unknown method",
+        Code::UnknownTask => "Unknown task",
+        Code::TaskExists => "Workflow already started",
+        Code::Cancelled => "Task was cancelled",
+        Code::Killed => "Task was killed",
+        Code::HeldBack => "Upgrade is held back",
+        Code::TooManyTasks => "Too many tasks",
         Code::NotFound => "Not found",
         Code::ReadOnlyVerb => "HTTP method not allowed",
         Code::SlowClient => "Request timed out",

@@ -10,6 +10,7 @@ use granary_base::spans::{OpenSpan, TraceParent};
 use granary_core::admission::Source;
 use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId, SpanId};
+use granary_runtime::calls::Queued;
 use http_body_util::Either;
 use hyper::body::Body;
 use tower::ServiceExt;
@@ -212,6 +213,25 @@ where
             tokio::time::sleep(delay).await;
         }
     }
+    // The wait for a task is no load, and no call's latency.
+    let started = called
+        .as_ref()
+        .ok()
+        .and_then(|it| it.extensions().get::<invoke::Started>());
+    let called = match started.filter(|_| !headers::prefers_async(&parts.headers)).cloned() {
+        Some(invoke::Started(grain, id)) => {
+            parts.extensions.get().into_iter().for_each(Queued::signal);
+            let waited = Box::pin(invoke::task_result(
+                api,
+                caller,
+                (&grain, id),
+                timeout.saturating_sub(took),
+            ))
+            .await;
+            waited.map_err(|error| error.after_start(id))
+        }
+        None => called,
+    };
     called.map_err(|error| match caller.by {
         Principal::User(_) => error.for_user(caller.id),
         _ => error,
@@ -278,7 +298,7 @@ fn allow_origin(headers: &mut HeaderMap, origin: HeaderValue) {
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(header::VARY, HeaderValue::from_static("origin"));
     let exposed = "granary-request-id, granary-seq, granary-revision, granary-durability, granary-read, granary-host, retry-after, \
-                   www-authenticate, etag";
+                   www-authenticate, etag, granary-task";
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
 }
 

@@ -112,6 +112,8 @@ fn plain() -> Method {
         users: None,
         presence: None,
         stale_ms: None,
+        task: false,
+        signal: false,
         params: vec![
             param("a", "integer", true),
             param("b", "string", false),

@@ -10,6 +10,7 @@ use granary_core::id::RequestId;
 use granary_core::idempotency::{KEY_LIMIT, address_scope, is_valid_key};
 use granary_core::identity::Identity;
 use granary_core::message::Reply;
+use granary_core::system::TaskId;
 use granary_runtime::calls::{Freshness, IdempotencyKey};
 
 use super::config::HttpConfig;
@@ -32,6 +33,10 @@ pub(super) const SEQ: HeaderName = HeaderName::from_static("granary-seq");
 pub(super) const REVISION: HeaderName = HeaderName::from_static("granary-revision");
 /// The durability that holds for the reply.
 pub(super) const DURABILITY: HeaderName = HeaderName::from_static("granary-durability");
+/// The task that a call has started, or whose result a response is.
+pub(super) const TASK: HeaderName = HeaderName::from_static("granary-task");
+/// RFC 7240. With `respond-async`, a caller does not wait for the task that it starts.
+pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 /// The host that answered, in every reply.
 pub(super) const HOST: HeaderName = HeaderName::from_static("granary-host");
 
@@ -186,6 +191,21 @@ pub(super) fn stamp(headers: &mut HeaderMap, reply: &Reply) {
 }
 
 /// A number as a header, in one allocation: the library's own way takes two.
+pub(super) fn task(id: TaskId) -> HeaderValue {
+    HeaderValue::try_from(id.to_string()).expect("digits are a header value")
+}
+
+pub(super) fn prefers_async(headers: &HeaderMap) -> bool {
+    let values = headers
+        .get_all(PREFER)
+        .into_iter()
+        .filter_map(|value| value.to_str().ok());
+    let mut names = values
+        .flat_map(|value| value.split(','))
+        .filter_map(|it| it.split(';').next());
+    names.any(|name| name.trim().eq_ignore_ascii_case("respond-async"))
+}
+
 fn number(number: u64) -> HeaderValue {
     HeaderValue::from_str(itoa::Buffer::new().format(number)).expect("digits are a header value")
 }

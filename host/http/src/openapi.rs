@@ -40,6 +40,9 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
                     operations.as_message(),
                 );
             }
+            if method.task {
+                paths.insert(format!("/v1/tasks/{kind}/{{key}}/{{task}}/result"), task_result(kind));
+            }
             if method.kind == MethodKind::Read && !description.stateless {
                 paths.insert(
                     format!("/v1/watch/{kind}/{{key}}/{}", method.name),
@@ -76,6 +79,29 @@ pub(super) fn document(types: &[Deployed], with_tokens: bool) -> Value {
     document
 }
 
+fn pending() -> Value {
+    let schema = json!({ "type": "object", "properties": { "task": { "type": "string" } }, "required": ["task"] });
+    json!({
+        "description": "The task has not ended yet: wait for its result with this ID",
+        "content": { "application/json": { "schema": schema } },
+    })
+}
+
+/// Waiting for any task of a type.
+fn task_result(kind: &str) -> Value {
+    let task = json!({ "name": "task", "in": "path", "required": true, "schema": { "type": "string" } });
+    json!({
+        "parameters": [components::parameter("key"), task],
+        "get": {
+            "operationId": format!("wait_{kind}"),
+            "tags": [kind],
+            "summary": "Waits for a task's result",
+            "parameters": [components::parameter("granary-timeout")],
+            "responses": { "200": components::value(&json!({})), "202": pending(), "default": components::problem(None) },
+        },
+    })
+}
+
 /// The operations on a method's path.
 struct Services<'a> {
     kind: &'a str,
@@ -93,13 +119,17 @@ impl<'a> Services<'a> {
         let params = method.params.iter().enumerate();
         let result = place("result", &method.result);
         let error = method.error.as_ref().map(|error| place("error", error));
+        let mut responses = json!({ "200": components::value(&result), "default": components::problem(error) });
+        if method.task {
+            responses["202"] = pending();
+        }
         Services {
             kind,
             method,
             params: params
                 .map(|(index, param)| place(&format!("argument-{index}"), &param.schema))
                 .collect(),
-            responses: json!({ "200": components::value(&result), "default": components::problem(error) }),
+            responses,
             result,
         }
     }

@@ -32,6 +32,7 @@ pub(super) mod queries;
 mod restore;
 mod send;
 mod states;
+mod tasks;
 mod type_config;
 pub(super) mod upgrades;
 
@@ -99,6 +100,7 @@ pub(super) fn table(api: Arc<Api>) -> Router {
         .route("/v1/deliveries/{type}/{key}", delete(deliveries::drop_messages))
         .route("/v1/deliveries/{type}/{key}/pause", post(deliveries::set_paused))
         .route("/v1/deliveries/{type}/{key}/resume", post(deliveries::set_paused))
+        .route("/v1/tasks/{*rest}", get(tasks::answer).post(tasks::answer))
         .route("/v1/tickets", post(credentials::ticket))
         .route("/v1/dev/token", post(credentials::dev_token))
         .route("/v1/states/{*rest}", any(images::answer))

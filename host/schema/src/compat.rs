@@ -116,6 +116,16 @@ fn of_method(old: &Method, new: &Method, found: &mut Vec<String>) {
     if old.users.is_some() && new.users.is_none() {
         found.push(format!("`{name}` is no longer open to users"));
     }
+    match (old.task, new.task) {
+        (false, true) => found.push(format!(
+            "`{name}` became a task: ordinary methods can no longer call it"
+        )),
+        (true, false) => found.push(format!("`{name}` is no longer a task")),
+        _ => {}
+    }
+    if old.signal && !new.signal {
+        found.push(format!("`{name}` is no longer a signal"));
+    }
     match (old.kind, new.kind) {
         (MethodKind::Read, MethodKind::Write) => {
             found.push(format!(

@@ -7,6 +7,7 @@ mod format;
 mod meaning;
 mod presence;
 pub mod spelling;
+mod tasks;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use serde_json::Value;
 
 pub use self::meaning::is_decimal;
 pub use self::presence::Presence;
+pub use self::tasks::TaskOptions;
 pub use self::users::{Action, Topic, UserRule};
 
 /// The newest edition that this release supports.
@@ -56,6 +58,15 @@ pub struct Description {
     /// Whether an upgrade to this module accepts a state that fails the old module's round-trip check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_save_check: bool,
+    /// Whether each grain exists for one task, and is deleted when its result expires.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub workflow: bool,
+    /// How long a task's result is kept, such as `7d`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task_retention: Option<String>,
+    /// How long new tasks wait for an upgrade that others hold back, such as `2m`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task_drain: Option<String>,
     /// The version of the state's shape, for upgrades.
     #[serde(default = "first_version")]
     pub version: u32,
@@ -79,6 +90,12 @@ pub struct Method {
     pub doc: String,
     /// Whether the method's turns commit.
     pub kind: MethodKind,
+    /// Whether calling the method starts a task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub task: bool,
+    /// Whether the method sends a signal to a task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub signal: bool,
     /// Who may call the method.
     #[serde(default, skip_serializing_if = "Visibility::is_public")]
     pub visibility: Visibility,
@@ -188,6 +205,8 @@ pub struct Contract {
     pub retry_for: Window,
     /// Where grains are activated.
     pub placement: Policy,
+    /// Set if the type has tasks.
+    pub tasks: Option<TaskOptions>,
     by_name: BTreeMap<Arc<str>, usize>,
     /// For each method, which parameters have lists that are sets.
     sets: Vec<Vec<bool>>,
@@ -250,6 +269,7 @@ impl Contract {
             .map(|method| method.params.iter().map(has_sets).collect())
             .collect();
         Ok(Contract {
+            tasks: tasks::options(&description)?,
             sets,
             floats: description.methods.iter().map(has_floats).collect(),
             decimals: with_decimals.map(|method| method.name.clone()).collect(),

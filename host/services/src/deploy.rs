@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use granary_cluster::Router;
 use granary_core::api::{CallFailure, Code, Committed};
+use granary_core::backoff::Backoff;
 use granary_core::id::{GrainName, GrainType, ModuleHash, RequestId, Revision};
 use granary_core::message::Work;
 use granary_runtime::modules::{Deploy, Deployment, RevisionSummary};
@@ -31,6 +32,7 @@ const REQUEST_BUDGET: Duration = Duration::from_secs(5);
 /// How many grains are deleted concurrently: enough to share syncs, and few enough to leave memory for other types.
 const BATCH: usize = 32;
 const GRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const SWEEP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// How often a host looks for unfinished deletions.
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -219,7 +221,19 @@ impl DeployService {
             .host
             .calls
             .envelope(request, grain.clone(), Work::Upgrade, None, GRAIN_TIMEOUT);
-        let reply = self.host.calls.serve_discarding(envelope).await;
+        let mut reply = self.host.calls.serve_discarding(envelope.clone()).await;
+        // A grain whose tasks have callers stays until it has told them.
+        for attempt in 0..8 {
+            if !reply
+                .result
+                .as_ref()
+                .is_err_and(|failure| failure.code == Code::Overloaded)
+            {
+                break;
+            }
+            tokio::time::sleep(SWEEP_BACKOFF.delay(attempt)).await;
+            reply = self.host.calls.serve_discarding(envelope.clone()).await;
+        }
         if let Some(driver) = self.host.catalog.find(grain.id()) {
             driver.evict();
         }

@@ -21,6 +21,7 @@ pub mod restart;
 pub mod scheduler;
 pub mod scrub;
 pub mod streams;
+pub mod tasks;
 pub mod tickets;
 pub mod upgrade;
 pub mod vacancies;
@@ -50,6 +51,7 @@ use self::restart::RestartService;
 use self::scheduler::Scheduler;
 use self::scrub::ScrubService;
 use self::streams::Streams;
+use self::tasks::TaskService;
 use self::tickets::Tickets;
 use self::upgrade::UpgradeService;
 use self::vacancies::VacancyService;
@@ -69,6 +71,7 @@ pub struct Services {
     pub scheduler: Arc<Scheduler>,
     pub scrub: Arc<ScrubService>,
     pub streams: Arc<Streams>,
+    pub tasks: Arc<TaskService>,
     pub tickets: Arc<Tickets>,
     pub upgrade: Arc<UpgradeService>,
     pub vacancies: Arc<VacancyService>,
@@ -92,12 +95,14 @@ impl Services {
         let (backup, upgrade) = (BackupService::new(host, archive), UpgradeService::new(host));
         let (inspect, cluster) = (InspectService::new(host), ClusterService::new(host, &backup));
         let deploy = DeployService::new(host, &inspect, &upgrade);
+        let scheduler = Scheduler::new(host, FetchService::new(host, &claims), &streams);
         Arc::new(Services {
             balance: BalanceService::new(host),
             history: HistoryService::new(host, &backup, &deploy, &inspect),
             query: QueryService::new(host, &inspect),
             restart: RestartService::new(host, &cluster, restarter, is_fallback),
-            scheduler: Scheduler::new(host, FetchService::new(host, &claims), &streams),
+            tasks: TaskService::new(host, &inspect, &scheduler, &streams),
+            scheduler,
             clocks: ClockService::new(host),
             scrub: ScrubService::new(host),
             tickets: Tickets::new(host),

@@ -6,6 +6,7 @@
 //!
 //! **Not here:** the protocol (`granary_core::stream`), authorization and sockets (`granary_http`).
 
+mod changes;
 mod inbox;
 mod links;
 mod presence;
@@ -28,7 +29,7 @@ use granary_core::system::{Claim, Cursor, Publication};
 use granary_runtime::activation::Parts;
 use granary_runtime::calls::{Calls, Invocation};
 use granary_runtime::modules::TypeRevisions;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub use self::inbox::{Inbox, Shared, Update};
 use self::links::Link;
@@ -79,6 +80,8 @@ struct Feed {
     activated: Option<u64>,
     topics: HashMap<Arc<str>, Vec<Group>>,
     watches: HashMap<Arc<WatchKey>, Watch>,
+    /// The requests that wait for any change, by stream.
+    followers: HashMap<u64, Arc<Notify>>,
     users: Users,
 }
 
@@ -94,6 +97,7 @@ pub struct Stream {
 enum Source {
     Topic(Arc<str>),
     Watch(Arc<WatchKey>),
+    Changes,
 }
 
 impl Streams {
@@ -193,6 +197,7 @@ impl Streams {
             Notice::Changed => {
                 feed.activated = None;
                 self.refresh_watches(feed);
+                feed.notify_followers();
                 self.declare_if_unrecorded(feed);
             }
             // Otherwise the requests that a doubt causes could activate the grain again, without end.
@@ -217,6 +222,7 @@ impl Streams {
     fn doubt(self: &Arc<Self>, feed: &mut Feed) {
         self.follow_topics(feed, || Input::Doubt);
         self.refresh_watches(feed);
+        feed.notify_followers();
         self.declare(feed);
     }
 
@@ -267,7 +273,9 @@ impl Streams {
 
 impl State {
     fn remove_if_unused(&mut self, grain: GrainId) {
-        let is_unused = |feed: &Feed| feed.topics.is_empty() && feed.watches.is_empty() && feed.users.is_unused();
+        let is_unused = |feed: &Feed| {
+            feed.topics.is_empty() && feed.watches.is_empty() && feed.followers.is_empty() && feed.users.is_unused()
+        };
         if self.feeds.get(&grain).is_some_and(|feed| is_unused(feed)) {
             for peer in self.feeds.remove(&grain).into_iter().flat_map(|feed| feed.peers) {
                 self.links
@@ -290,6 +298,7 @@ impl Feed {
             activated: None,
             topics: HashMap::new(),
             watches: HashMap::new(),
+            followers: HashMap::new(),
             users: Users::default(),
         })
     }
@@ -309,6 +318,7 @@ impl Drop for Stream {
             match &self.source {
                 Source::Topic(topic) => streams.leave_topic(feed, topic, self.id),
                 Source::Watch(key) => streams.leave_watch(feed, key, self.id),
+                Source::Changes => drop(feed.followers.remove(&self.id)),
             }
             self.user.take().into_iter().for_each(|user| streams.exit(feed, user));
         }

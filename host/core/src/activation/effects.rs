@@ -1,7 +1,7 @@
 //! How an activation commits, sends and runs effects. The rules are in [`system`](crate::system).
 //!
 //! A batch of messages or a wake-up is one request in the mailbox that may run many turns. After each turn's commit
-//! it returns to the mailbox, and looks at the committed state again to find its next task.
+//! it returns to the mailbox, and looks at the committed state again to find its next delivery.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use super::mailbox::SLICE_NANOS;
 use super::pipeline::Pending;
 use super::{Activation, Makes, Now, Output, Phase, Running, TurnEnd};
 use crate::api::{CallFailure, Code, Durability};
-use crate::id::{GrainName, Lsn, RequestId};
+use crate::id::{GrainName, Lsn, RequestId, Revision};
 use crate::message::{Caller, Once, Request, RestsOn, Work};
 use crate::reply_table::Outcome;
 use crate::system::rules::Rule;
 use crate::system::{
-    Aftermath, Awake, Claimed, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt, Resolution,
-    Shipment, SystemWork, Task, TurnEffects, Verdict,
+    Aftermath, Awake, Claimed, Delivery, Effects, EffectsChange, Encoding, Ledger, Origin, Publication, Receipt,
+    Resolution, Shipment, SystemWork, TurnEffects, Verdict,
 };
 use crate::time::Time;
 
@@ -34,11 +34,13 @@ pub(super) struct ActiveEffects {
     pub(super) publications: VecDeque<(Lsn, Arc<Publication>)>,
     /// The running turn's effects.
     staged: Option<TurnEffects>,
-    /// The running turn's task, and the request that it came from.
-    task: Option<(Task, Request)>,
+    /// The running turn's delivery, and the request that it came from.
+    delivery: Option<(Delivery, Request)>,
     /// The request to put back in the mailbox after the commit that is being appended.
     unfinished: Option<Request>,
     slice_ends: Option<Time>,
+    /// The revision that tasks have last kept the grain from.
+    pub(super) held_from: Option<Revision>,
 }
 
 impl Activation {
@@ -49,7 +51,11 @@ impl Activation {
 
     /// The effects that the turn of [`Output::Run`] starts with.
     pub fn begin_turn(&self) -> TurnEffects {
-        let begin = |active: &ActiveEffects| active.ledger.begin_turn(active.task.as_ref().map(|(task, _)| task));
+        let begin = |active: &ActiveEffects| {
+            active
+                .ledger
+                .begin_turn(active.delivery.as_ref().map(|(delivery, _)| delivery))
+        };
         let mut turn = self.effects.as_deref().map_or_else(TurnEffects::default, begin);
         turn.salt = self.seed ^ self.seq.0;
         turn
@@ -69,7 +75,7 @@ impl Activation {
         }
     }
 
-    fn active(&mut self) -> &mut ActiveEffects {
+    pub(super) fn active(&mut self) -> &mut ActiveEffects {
         let seed = self.seed;
         let new = || ActiveEffects::new(Ledger::new(None, Lsn(0), seed));
         self.effects.get_or_insert_with(new)
@@ -136,6 +142,9 @@ impl Activation {
         };
         let ledger = self.ledger(now);
         let reply = match &**work {
+            SystemWork::Deliver(batch) if ledger.has_new_replies(batch) && ledger.takes_results() => return false,
+            SystemWork::Tasks(request) if request.control.is_some() || request.filter.is_behind => return false,
+            SystemWork::Tasks(request) => ledger.serve_tasks(request, false).to_bytes(),
             SystemWork::Deliver(batch) => match ledger.next_message(batch) {
                 Ok(_) => return false,
                 Err(ticket @ Receipt::Ticket(_)) => {
@@ -167,7 +176,7 @@ impl Activation {
                 None => return false,
             },
             SystemWork::CompleteFetch(complete) => match ledger.callback(complete) {
-                Some(task) if ledger.is_held(&task) => false.to_bytes(),
+                Some(delivery) if ledger.is_held(&delivery) => false.to_bytes(),
                 Some(_) => return false,
                 None => true.to_bytes(),
             },
@@ -191,27 +200,24 @@ impl Activation {
         let (Work::System(work), running) = (&request.work, Running::of(Some(&request))) else {
             return false;
         };
-        let (work, exists, ledger) = (work.clone(), self.exists, self.ledger(now));
+        let (work, exists, is_held, ledger) = (work.clone(), self.exists, self.is_held(now), self.ledger(now));
         let result = match &*work {
+            SystemWork::Deliver(batch) if ledger.has_new_replies(batch) => {
+                ledger.witness(batch.clock);
+                ledger.accept_replies(batch);
+                self.active().unfinished = Some(request);
+                Ok(Vec::new())
+            }
+            SystemWork::Tasks(request) => Ok(ledger.serve_tasks(request, is_held).to_bytes()),
             SystemWork::Deliver(batch) => {
                 ledger.witness(batch.clock);
-                let task = ledger
+                let delivery = ledger
                     .next_message(batch)
                     .expect("otherwise the request has been answered");
-                return self.run_task(now, task, request, out);
+                return self.run_delivery(now, delivery, request, out);
             }
             SystemWork::Wake => {
-                ledger.promote();
-                ledger.resume_stranded();
-                ledger.remove_acknowledged();
-                if ledger.has_edits() {
-                    self.active().unfinished = Some(request);
-                    Ok(Vec::new())
-                } else if let Some(task) = ledger.next_schedule() {
-                    return self.run_task(now, task, request, out);
-                } else {
-                    Ok(ledger.sweep().to_bytes())
-                }
+                return self.wake(now, request, out);
             }
             SystemWork::Forget(marks) => {
                 ledger.forget(marks);
@@ -233,10 +239,10 @@ impl Activation {
             SystemWork::DropMessages(method) => Ok(ledger.drop_messages(method.as_deref()).to_bytes()),
             SystemWork::ClaimFetch(claim) => Ok(ledger.claim(claim).to_bytes()),
             SystemWork::CompleteFetch(complete) => {
-                let task = ledger
+                let delivery = ledger
                     .callback(complete)
                     .expect("otherwise the request has been answered");
-                return self.run_task(now, task, request, out);
+                return self.run_delivery(now, delivery, request, out);
             }
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
             SystemWork::Probe { .. } | SystemWork::List { .. } | SystemWork::Inspect(_) | SystemWork::ReadTopic(..) => {
@@ -251,13 +257,41 @@ impl Activation {
         commits
     }
 
-    fn run_task(&mut self, now: Now, task: Task, mut request: Request, out: &mut Vec<Output>) -> bool {
+    /// Does the next thing that is due. Returns whether the activation is now busy.
+    fn wake(&mut self, now: Now, request: Request, out: &mut Vec<Output>) -> bool {
+        let (running, ledger) = (Running::of(Some(&request)), self.ledger(now));
+        ledger.promote();
+        ledger.resume_stranded();
+        ledger.remove_acknowledged();
+        if ledger.expire_tasks() {
+            self.end_workflow(now, running, out);
+            return true;
+        }
+        let reply = match ledger.next_due() {
+            Some(delivery) if !ledger.has_edits() => return self.run_delivery(now, delivery, request, out),
+            _ if ledger.has_edits() => {
+                self.active().unfinished = Some(request);
+                Vec::new()
+            }
+            _ => ledger.sweep().to_bytes(),
+        };
+        self.record(now, running, reply, out);
+        true
+    }
+
+    fn run_delivery(&mut self, now: Now, delivery: Delivery, mut request: Request, out: &mut Vec<Output>) -> bool {
         request.deadline = request.deadline.min(now.time.plus_nanos(REQUEST_NANOS));
-        let message = &task.message;
-        let (id, span) = match task.origin {
-            Origin::Message(..) | Origin::Fetch(_) => (message.request, message.span),
+        if self.ledger(now).complete_for_task(&delivery) {
+            let running = Running::of(Some(&request));
+            let reply = self.active().after(now, &delivery, request);
+            self.record(now, running, reply, out);
+            return true;
+        }
+        let message = &delivery.message;
+        let (id, span) = match delivery.origin {
+            Origin::Message(..) | Origin::Fetch(_) | Origin::Step(_) => (message.request, message.span),
             // A schedule may repeat forever, so each run is a request of its own.
-            Origin::Schedule(..) => (RequestId(task.call.0), None),
+            Origin::Schedule(..) => (RequestId(delivery.call.0), None),
         };
         out.push(Output::Run(Request {
             token: request.token,
@@ -269,26 +303,26 @@ impl Activation {
                 revision: message.revision,
             },
             caller: Caller::Effect,
-            identity: task.identity(),
+            identity: delivery.identity(),
             deadline: now.time.plus_nanos(TURN_NANOS),
             chain: Arc::default(),
             // Only the root of the turn's own calls. The mark or the schedule prevents a second run.
             once: Some(Once {
-                call: task.call,
+                call: delivery.call,
                 fingerprint: [0; 16],
                 client: 0,
                 legacy: None,
                 alias: None,
                 exact: None,
             }),
-            record: task.record.clone(),
+            record: delivery.record.clone(),
             rerun: None,
             span,
         }));
         self.phase = Phase::Running(Running::of(Some(&request)));
         let active = self.active();
         active.slice_ends.get_or_insert(now.time.plus_nanos(SLICE_NANOS));
-        active.task = Some((task, request));
+        active.delivery = Some((delivery, request));
         true
     }
 
@@ -303,29 +337,40 @@ impl Activation {
         let Some(active) = &mut self.effects else {
             return Some((running, end));
         };
-        let (staged, task, ledger) = (active.staged.take(), active.task.take(), &mut active.ledger);
+        let (staged, delivery, ledger) = (active.staged.take(), active.delivery.take(), &mut active.ledger);
         ledger.wall_ms = now.wall_ms;
         let (failure, has_run) = match end {
             TurnEnd::Done(outcome) if running.may_commit => {
                 // Before the turn's own edits, which would make the retry look cancelled.
-                task.iter().for_each(|(task, _)| drop(ledger.end_retry(&task.origin)));
-                running.delete = staged.is_some_and(|staged| ledger.accept(staged));
-                let Some((task, request)) = task else {
+                delivery
+                    .iter()
+                    .for_each(|(delivery, _)| drop(ledger.end_retry(&delivery.origin)));
+                let mut caller = delivery.as_ref().and_then(|(delivery, _)| delivery.awaited_by());
+                running.delete = staged.is_some_and(|staged| ledger.accept_awaited(staged, &mut caller));
+                let Some((delivery, request)) = delivery else {
                     return Some((running, TurnEnd::Done(outcome)));
                 };
-                // Nobody waits for the method's own result. The driver has logged an error.
-                if let Origin::Message(sender, number) = &task.origin {
+                // Unless a task waits for the method's result, the driver has logged an error.
+                if let Some(caller) = caller {
+                    let result = outcome.into_result().map(Box::from);
+                    ledger.send_reply(
+                        caller,
+                        &result.map_err(|it| it.for_guest(true).into()),
+                        &delivery.message,
+                    );
+                }
+                if let Origin::Message(sender, number) = &delivery.origin {
                     ledger.advance_mark(sender, *number, 0);
                 }
-                let reply = active.after(now, &task, request);
+                let reply = active.after(now, &delivery, request);
                 return Some((running, TurnEnd::Done(Outcome::Value(reply))));
             }
             TurnEnd::Done(outcome) => {
                 staged.into_iter().for_each(|staged| ledger.accept_read(staged));
                 return Some((running, TurnEnd::Done(outcome)));
             }
-            TurnEnd::Refused(failure) if task.is_some() => (failure, false),
-            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) if task.is_some() => (failure, true),
+            TurnEnd::Refused(failure) if delivery.is_some() => (failure, false),
+            TurnEnd::Undone(failure) | TurnEnd::Failed(failure) if delivery.is_some() => (failure, true),
             end => return Some((running, end)),
         };
         drop(staged);
@@ -334,7 +379,7 @@ impl Activation {
             out.push(Output::Drop);
             self.mailbox.end_slice();
         }
-        self.task_failed(now, running, task?, (failure, has_run), out);
+        self.delivery_failed(now, running, delivery?, (failure, has_run), out);
         None
     }
 
@@ -343,11 +388,11 @@ impl Activation {
         self.effects.iter_mut().for_each(|active| active.staged = None);
     }
 
-    fn task_failed(
+    fn delivery_failed(
         &mut self,
         now: Now,
         running: Running,
-        (task, request): (Task, Request),
+        (delivery, request): (Delivery, Request),
         (mut failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
@@ -357,34 +402,44 @@ impl Activation {
         );
         // A grain that is still waiting for its upgrade may have the method afterwards.
         let is_up_to_date = self.revision == now.target || self.refusal.is_some();
+        if let Origin::Step(task) = delivery.origin {
+            if !self.ledger(now).fail_step(task, &failure, has_run, !is_up_to_date) {
+                return self.reply(now, running, Err(failure), RestsOn::State, 0, out);
+            }
+            let reply = self.active().after(now, &delivery, request);
+            return self.record(now, running, reply, out);
+        }
+        // Tasks that wait for room in each other's tables would wait forever.
+        let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
+        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
         let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
             Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
-            _ if is_misfit => (Some(Verdict::Final), None),
+            _ if is_misfit || is_refused => (Some(Verdict::Final), None),
             _ => (
                 (has_run && failure.code != Code::Overloaded).then_some(Verdict::Trap),
                 None,
             ),
         };
         let verdict = verdict.filter(|_| is_up_to_date || !is_misfit);
-        let progress = match &task.origin {
+        let progress = match &delivery.origin {
             Origin::Message(_, number) => Some(Receipt::Through(number - 1).to_bytes()),
-            Origin::Schedule(..) => None,
+            Origin::Schedule(..) | Origin::Step(_) => None,
             Origin::Fetch(_) => Some(false.to_bytes()),
         };
         if verdict.is_none() && calls.as_ref().is_none_or(Vec::is_empty) {
             return self.reply(now, running, progress.ok_or(failure), RestsOn::State, 0, out);
         }
         let verdict = verdict.unwrap_or(Verdict::Transient(u64::MAX));
-        let is_finished = self.ledger(now).fail(&task, &failure, (verdict, calls));
+        let is_finished = self.ledger(now).fail(&delivery, &failure, (verdict, calls));
         let reply = match progress {
             Some(receipt) if !is_finished => receipt,
-            _ => self.active().after(now, &task, request),
+            _ => self.active().after(now, &delivery, request),
         };
         self.record(now, running, reply, out);
     }
 
     /// Commits the ledger's edits without running a turn.
-    fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
+    pub(super) fn record(&mut self, now: Now, running: Running, reply: Vec<u8>, out: &mut Vec<Output>) {
         self.ledger(now);
         let stored = self.stored_replies(now, &running, &Outcome::Value(reply.clone()));
         stored.iter().for_each(|stored| self.replies.insert(stored.clone()));
@@ -416,7 +471,9 @@ impl Activation {
 
     /// The effects' part of the commit that is being ordered.
     pub(super) fn take_effects(&mut self, makes: Makes) -> Option<Box<EffectsChange>> {
-        let ledger = &mut self.effects.as_mut()?.ledger;
+        let is_pinned = self.is_pinned();
+        let ActiveEffects { ledger, held_from, .. } = &mut **self.effects.as_mut()?;
+        held_from.take_if(|_| !is_pinned);
         if makes == Makes::Deletion {
             ledger.clear();
         }
@@ -473,19 +530,20 @@ impl ActiveEffects {
             ledger,
             publications: VecDeque::new(),
             staged: None,
-            task: None,
+            delivery: None,
             unfinished: None,
             slice_ends: None,
+            held_from: None,
         })
     }
 
-    /// Returns the request's reply if `task` was its last. Otherwise the request continues after the task's commit.
-    fn after(&mut self, now: Now, task: &Task, request: Request) -> Vec<u8> {
+    /// Returns the request's reply if `delivery` was its last. Otherwise the request continues after the delivery's commit.
+    fn after(&mut self, now: Now, delivery: &Delivery, request: Request) -> Vec<u8> {
         let is_last = |number: u64| matches!(&request.work, Work::System(work) if work.last_number() == Some(number));
         let is_late = request.deadline <= now.time;
-        let reply = match task.origin {
+        let reply = match delivery.origin {
             Origin::Message(_, number) if is_late || is_last(number) => Receipt::Through(number).to_bytes(),
-            Origin::Schedule(..) if is_late => Awake::after(0).to_bytes(),
+            Origin::Schedule(..) | Origin::Step(_) if is_late => Awake::after(0).to_bytes(),
             Origin::Fetch(_) => true.to_bytes(),
             _ => {
                 self.unfinished = Some(request);
@@ -499,7 +557,7 @@ impl ActiveEffects {
 
 impl Running {
     /// The work of a system request, or of the activation itself.
-    fn of(request: Option<&Request>) -> Running {
+    pub(super) fn of(request: Option<&Request>) -> Running {
         Running {
             token: request.map(|request| request.token),
             caller: Caller::Outside,

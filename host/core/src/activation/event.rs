@@ -147,6 +147,8 @@ pub enum UpgradeEnd {
     Unwritten(Upgraded),
     /// The grain's type was deleted after the grain's revision, so the grain is deleted instead; there is no instance.
     TypeDeleted,
+    /// The grain is [pinned](super::Activation::is_pinned), and the instance is as it was.
+    HeldBack(CallFailure),
     /// Old code, new code or a limit refuses; there is no instance. The grain stays as it is.
     Failed(CallFailure),
     /// The host has no room for an upgrade now: a turn goes first, then another try.

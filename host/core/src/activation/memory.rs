@@ -33,6 +33,8 @@ impl Activation {
         self.exists = true;
         self.backoff.succeeded();
         self.ledger(now).reset_streams();
+        self.ledger(now)
+            .kill_tasks("the state of the task's grain was replaced");
         let replies = self.unsaved_replies();
         self.order_commit(Makes::Changes, replies, out);
         self.phase = Phase::Switching(order, upgraded);

@@ -10,6 +10,7 @@ mod ousting;
 mod repeats;
 mod resting;
 mod retries;
+mod tasks;
 mod upgrade;
 
 use super::*;

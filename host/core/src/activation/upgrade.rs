@@ -39,9 +39,11 @@ impl Activation {
                 .is_some_and(|refusal| refusal.target == now.target)
         };
         match &request.work {
-            Work::System(work) if !work.runs_turns() => false,
+            Work::System(work) if !work.needs_upgrade() => false,
             Work::Memory(work) if **work == MemoryWork::Snapshot => false,
-            Work::Call { .. } | Work::System(_) | Work::Memory(_) => is_away && !self.postponed && !has_failed(),
+            Work::Call { .. } | Work::System(_) | Work::Memory(_) => {
+                is_away && !self.postponed && !has_failed() && !self.is_held(now)
+            }
             Work::Upgrade => is_away,
             // A deleted grain needs no new form.
             Work::Delete | Work::DeleteIf(_) | Work::Expire => false,
@@ -99,7 +101,14 @@ impl Activation {
                 switches_module,
             } => self.replaced(now, order, upgraded, switches_module, out),
             UpgradeEnd::Unchanged(result) => self.answer_upgrade(now, order, result, out),
+            UpgradeEnd::HeldBack(failure) => {
+                self.active().held_from = Some(order.target);
+                self.answer_upgrade(now, order, Err(failure), out);
+            }
             UpgradeEnd::Done(upgraded) => {
+                if self.tasks().is_some() {
+                    self.ledger(now).restart_tasks();
+                }
                 let replies = self.unsaved_replies();
                 self.order_commit(Makes::Changes, replies, out);
                 self.phase = Phase::Switching(order, upgraded);
@@ -108,6 +117,7 @@ impl Activation {
                 self.adopt(now, &upgraded);
                 self.answer_upgrade(now, order, Ok(b"null".to_vec()), out);
             }
+            UpgradeEnd::TypeDeleted if self.lingers(now, &order, out) => {}
             UpgradeEnd::TypeDeleted => self.delete_with_type(&order, out),
             UpgradeEnd::Failed(failure) => {
                 let told = CallFailure::before(Code::UpgradeFailed, failure.detail.clone());

@@ -14,6 +14,7 @@ use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Cursor;
 use super::fetches::{Claim, Fetch, FetchProgress};
 use super::retries::{Attempted, Retry, RetryKey};
+use super::tasks::TaskEdit;
 use crate::codec::{DecodeError, Reader, put_bytes};
 
 /// A section's tag and an encoded key.
@@ -52,6 +53,8 @@ pub enum Edit {
     DeadCalls(u64, Option<Attempted>),
     /// Since when an operator has paused the grain's deliveries, in Unix milliseconds.
     Paused(Option<u64>),
+    /// An entry of the table of tasks. Written only at format level 3.
+    Task(TaskEdit),
     /// An entry of a later release, by section and key.
     Unknown(SectionKey, Option<Box<[u8]>>),
 }
@@ -73,6 +76,11 @@ mod section {
     pub(super) const RETRIES: u8 = 12;
     pub(super) const DEAD_CALLS: u8 = 13;
     pub(super) const PAUSED: u8 = 14;
+    pub(super) const TASKS: u8 = 15;
+    pub(super) const TASK_PROGRESS: u8 = 16;
+    pub(super) const WAITS: u8 = 17;
+    pub(super) const SIGNALS: u8 = 18;
+    pub(super) const TASK_EVENTS: u8 = 19;
 }
 
 impl Encoding for Edit {
@@ -93,6 +101,11 @@ impl Encoding for Edit {
             Edit::Retry(key, value) => put_typed(out, section::RETRIES, key, value.as_ref()),
             Edit::DeadCalls(key, value) => put_typed(out, section::DEAD_CALLS, key, value.as_ref()),
             Edit::Paused(value) => put_typed(out, section::PAUSED, &0_u32, value.as_ref()),
+            Edit::Task(TaskEdit::Task(key, value)) => put_typed(out, section::TASKS, key, value.as_ref()),
+            Edit::Task(TaskEdit::Progress(key, value)) => put_typed(out, section::TASK_PROGRESS, key, value.as_ref()),
+            Edit::Task(TaskEdit::Wait(key, value)) => put_typed(out, section::WAITS, key, value.as_ref()),
+            Edit::Task(TaskEdit::Signal(key, value)) => put_typed(out, section::SIGNALS, key, value.as_ref()),
+            Edit::Task(TaskEdit::Event(key, value)) => put_typed(out, section::TASK_EVENTS, key, value.as_ref()),
             Edit::Unknown((section, key), value) => put_entry(out, *section, key, value.as_deref()),
         }
     }
@@ -116,6 +129,11 @@ impl Encoding for Edit {
             section::RETRIES => typed(key, value, Edit::Retry),
             section::DEAD_CALLS => typed(key, value, Edit::DeadCalls),
             section::PAUSED if key == [0] => typed(key, value, |_: u32, since_ms| Edit::Paused(since_ms)),
+            section::TASKS => typed(key, value, TaskEdit::Task).map(Edit::Task),
+            section::TASK_PROGRESS => typed(key, value, TaskEdit::Progress).map(Edit::Task),
+            section::WAITS => typed(key, value, TaskEdit::Wait).map(Edit::Task),
+            section::SIGNALS => typed(key, value, TaskEdit::Signal).map(Edit::Task),
+            section::TASK_EVENTS => typed(key, value, TaskEdit::Event).map(Edit::Task),
             _ => Ok(Edit::Unknown((section, key.into()), value.map(Box::from))),
         }
     }
@@ -132,10 +150,10 @@ fn put_entry(out: &mut Vec<u8>, section: u8, key: &[u8], value: Option<&[u8]>) {
     value.iter().for_each(|value| put_bytes(out, value));
 }
 
-fn typed<K: Encoding, V: Encoding>(
+fn typed<K: Encoding, V: Encoding, E>(
     key: &[u8],
     value: Option<&[u8]>,
-    edit: fn(K, Option<V>) -> Edit,
-) -> Result<Edit, DecodeError> {
+    edit: fn(K, Option<V>) -> E,
+) -> Result<E, DecodeError> {
     Ok(edit(K::from_bytes(key)?, value.map(V::from_bytes).transpose()?))
 }

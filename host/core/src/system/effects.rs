@@ -10,6 +10,7 @@ use super::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 use super::events::Topics;
 use super::fetches::{Claim, Fetch, FetchProgress};
 use super::retries::{Attempted, Holdup, Retry, RetryKey};
+use super::tasks::Tasks;
 use crate::codec::{DecodeError, Reader};
 
 /// Pending messages per grain. Every image and full copy of the grain carries them.
@@ -64,7 +65,7 @@ fields!(Agenda: next_due_ms, is_sending, has_dead_letters);
 /// What a pending call belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WorkKind {
-    /// A message, which may be delayed.
+    /// A message, which may be delayed, or a task that has yet to start on the current code.
     Message,
     /// A schedule's next run.
     Schedule,
@@ -90,6 +91,8 @@ pub struct Effects {
     pub(super) retries: BTreeMap<RetryKey, Arc<Retry>>,
     pub(super) dead_calls: BTreeMap<u64, Attempted>,
     pub(super) paused_ms: Option<u64>,
+    /// `None` while it would be empty.
+    tasks: Option<Box<Tasks>>,
     unknown: BTreeMap<SectionKey, Box<[u8]>>,
     /// Schedules by due time, so that no commit has to scan them.
     pub(super) by_time: BTreeSet<(u64, Arc<str>)>,
@@ -108,10 +111,17 @@ impl Effects {
     /// Every call that the grain still has to deliver, to itself or to another grain.
     pub fn pending_work(&self) -> impl Iterator<Item = (WorkKind, &Message)> {
         let messages = self.outbox.values().chain(self.delayed.values());
-        let messages = messages.map(|message| (WorkKind::Message, &**message));
+        let starts = self.tasks().into_iter().flat_map(Tasks::pending_starts);
+        let messages = messages.map(|it| &**it).chain(starts).map(|it| (WorkKind::Message, it));
         let schedules = self.schedules.values().map(|it| (WorkKind::Schedule, &*it.message));
         let callbacks = self.fetches.values().map(|fetch| (WorkKind::Callback, &fetch.callback));
-        messages.chain(schedules).chain(callbacks)
+        let all = messages.chain(schedules).chain(callbacks);
+        all.filter(|(_, message)| !message.is_internal())
+    }
+
+    /// The grain's tasks, if it has any.
+    pub fn tasks(&self) -> Option<&Tasks> {
+        self.tasks.as_deref()
     }
 
     /// The claims under which users are present.
@@ -139,6 +149,7 @@ impl Effects {
             && self.leases.is_empty()
             && self.retries.is_empty()
             && self.paused_ms.is_none()
+            && self.tasks.is_none()
             && self.unknown.is_empty()
     }
 
@@ -172,6 +183,10 @@ impl Effects {
                 set(&mut self.dead_calls, key, value, bytes, |calls| calls.record.cost());
             }
             Edit::Paused(since_ms) => self.paused_ms = since_ms,
+            Edit::Task(edit) => {
+                self.tasks.get_or_insert_default().apply(edit);
+                self.tasks.take_if(|tasks| tasks.is_empty());
+            }
             Edit::Unknown(key, value) => set(&mut self.unknown, key, value, &mut 0, |_| 0),
         }
     }
@@ -181,7 +196,8 @@ impl Effects {
         let schedule = self.by_time.first().map(|(due_ms, _)| *due_ms);
         let delayed = self.delayed.keys().next().map(|(due_ms, _)| *due_ms);
         let is_running = self.paused_ms.is_none();
-        let due_ms = schedule.into_iter().chain(delayed).filter(|_| is_running);
+        let task = self.tasks().and_then(Tasks::next_due_ms);
+        let due_ms = schedule.into_iter().chain(delayed).chain(task).filter(|_| is_running);
         Agenda {
             next_due_ms: due_ms.chain(self.counters.sweep_ms).min(),
             is_sending: is_running && !self.outbox.is_empty(),
@@ -211,6 +227,7 @@ impl Effects {
             .chain(edits(&self.retries, Edit::Retry))
             .chain(edits(&self.dead_calls, Edit::DeadCalls))
             .chain(self.paused_ms.map(|since_ms| Edit::Paused(Some(since_ms))))
+            .chain(self.tasks().into_iter().flat_map(Tasks::edits).map(Edit::Task))
             .chain(edits(&self.unknown, Edit::Unknown));
         EffectsChange {
             header: self.header,

@@ -44,6 +44,38 @@ macro_rules! fields {
 }
 pub(super) use fields;
 
+/// Gives an enum without fields its words, and encodes it as the position in the list, which may only grow.
+macro_rules! variants {
+    ($name:ident: $($variant:ident = $word:literal),+) => {
+        impl $name {
+            /// All variants.
+            pub const ALL: &[$name] = &[$($name::$variant),+];
+
+            /// The word in the API.
+            pub fn as_str(self) -> &'static str {
+                match self { $($name::$variant => $word),+ }
+            }
+
+            /// The variant that `word` names.
+            pub fn from_word(word: &str) -> Option<$name> {
+                $name::ALL.iter().copied().find(|variant| variant.as_str() == word)
+            }
+        }
+
+        impl $crate::system::encoding::Encoding for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                out.extend($name::ALL.iter().position(|variant| variant == self).map(|at| at as u8));
+            }
+
+            fn take(reader: &mut $crate::codec::Reader<'_>) -> Result<$name, $crate::codec::DecodeError> {
+                let variant = $name::ALL.get(usize::from(reader.byte()?)).copied();
+                variant.ok_or_else(|| reader.error(stringify!($name)))
+            }
+        }
+    };
+}
+pub(super) use variants;
+
 macro_rules! primitives {
     ($($name:ty: |$value:ident, $out:ident| $put:expr, |$reader:ident| $take:expr;)+) => {$(
         impl Encoding for $name {
@@ -83,6 +115,23 @@ impl<T: Encoding> Encoding for Option<T> {
 
     fn take(reader: &mut Reader<'_>) -> Result<Option<T>, DecodeError> {
         bool::take(reader)?.then(|| T::take(reader)).transpose()
+    }
+}
+
+impl<T: Encoding, E: Encoding> Encoding for Result<T, E> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.is_ok().put(out);
+        match self {
+            Ok(value) => value.put(out),
+            Err(error) => error.put(out),
+        }
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Result<T, E>, DecodeError> {
+        match bool::take(reader)? {
+            true => T::take(reader).map(Ok),
+            false => E::take(reader).map(Err),
+        }
     }
 }
 

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use super::encoding::fields;
+use super::encoding::{Encoding, fields};
+use super::task_ids::{CANCEL, REPLY, WaitId};
 use super::timing::{Repeat, STEP_MS};
+use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, RequestId, Revision, SpanId};
 use crate::identity::Identity;
 
 /// What an entry counts for in byte limits, besides its names and arguments.
 const ENTRY_COST: usize = 64;
 
-/// A call that nobody waits for.
+/// A call that no turn waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The receiver.
@@ -27,10 +29,55 @@ pub struct Message {
     pub span: Option<SpanId>,
     /// The caller of a message that a grain delivers to itself for somebody else: a client's, or a retried dead letter.
     pub on_behalf_of: Option<Arc<Identity>>,
+    /// The sender's wait for this message's result, or the receiver's that it ends. Set only at format level 3.
+    pub reply_to: Option<WaitId>,
 }
-fields!(Message: target, method, args, revision, request, span, on_behalf_of);
+
+/// Follows the fields that all messages have, where the older format has 0 or 1.
+const HAS_WAIT: u8 = 2;
+
+impl Encoding for Message {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.target.put(out);
+        self.method.put(out);
+        self.args.put(out);
+        (self.revision, (self.request, self.span)).put(out);
+        if let Some(wait) = self.reply_to {
+            out.push(HAS_WAIT);
+            wait.put(out);
+        }
+        self.on_behalf_of.put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Message, DecodeError> {
+        let ((target, method), args) = Encoding::take(reader)?;
+        let (revision, (request, span)) = Encoding::take(reader)?;
+        let has_wait = reader.rest().first() == Some(&HAS_WAIT);
+        let reply_to = has_wait.then(|| reader.byte().and_then(|_| WaitId::take(reader)));
+        Ok(Message {
+            target,
+            method,
+            args,
+            revision,
+            request,
+            span,
+            reply_to: reply_to.transpose()?,
+            on_behalf_of: Encoding::take(reader)?,
+        })
+    }
+}
 
 impl Message {
+    /// The wait that this message ends, if it is a reply.
+    pub fn replies_to(&self) -> Option<WaitId> {
+        self.reply_to.filter(|_| *self.method == *REPLY)
+    }
+
+    /// Whether the receiver's host handles it, instead of a method.
+    pub fn is_internal(&self) -> bool {
+        self.reply_to.is_some() && [REPLY, CANCEL].contains(&&*self.method)
+    }
+
     /// Bytes that the message counts for in limits.
     pub fn cost(&self) -> usize {
         let target = self.target.kind.as_str().len() + self.target.key.as_str().len();
@@ -134,6 +181,7 @@ impl DeadLetter {
     pub(super) fn retry(&self) -> Message {
         Message {
             on_behalf_of: Some(Arc::new(self.caller())),
+            reply_to: None,
             ..Message::clone(&self.message)
         }
     }

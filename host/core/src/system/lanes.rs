@@ -87,6 +87,8 @@ struct Lane {
     /// Failed attempts to deliver the first message.
     failures: u32,
     ticket: Option<u64>,
+    /// Whether the last batch had only the replies to tasks, from anywhere in the queue.
+    has_sent_replies: bool,
 }
 
 impl Lanes {
@@ -127,6 +129,11 @@ impl Lanes {
         let target = self.retries.pop().or_else(|| self.ready.pop_front_if(|_| has_room))?;
         let lane = self.lanes.get_mut(&target)?;
         let (mut bytes, since) = (0, lane.queue.front()?.2);
+        // The first message may be waiting for an upgrade that a task holds back until it has its reply.
+        let is_reply = |(_, message, _): &&(u64, Arc<Message>, Time)| message.replies_to().is_some();
+        let is_stuck = lane.failures > 0 && lane.ticket.is_none() && !lane.has_sent_replies;
+        let only_replies = is_stuck && lane.queue.iter().skip(1).any(|entry| is_reply(&entry));
+        lane.has_sent_replies = only_replies;
         let fits = |(_, message, _): &&(u64, Arc<Message>, Time)| {
             let has_room = bytes < BATCH_BYTES;
             bytes += message.cost();
@@ -135,6 +142,7 @@ impl Lanes {
         let messages: Vec<_> = lane
             .queue
             .iter()
+            .filter(|entry| !only_replies || is_reply(entry))
             .take(BATCH_MESSAGES)
             .take_while(fits)
             .map(|(number, message, _)| (*number, message.clone()))
@@ -145,7 +153,11 @@ impl Lanes {
         self.in_flight += usize::from(lane.is_counted);
         Some(Shipment {
             target,
-            backoff_ms: if ticket.is_some() { 0 } else { backoff_ms(lane.failures) },
+            backoff_ms: if ticket.is_some() || only_replies {
+                0
+            } else {
+                backoff_ms(lane.failures)
+            },
             ticket,
             since,
             generation,
@@ -162,6 +174,14 @@ impl Lanes {
         self.in_flight -= usize::from(std::mem::take(&mut lane.is_counted));
         match receipt {
             Some(Receipt::Ticket(ticket)) => lane.ticket = Some(ticket),
+            Some(Receipt::Through(through)) if lane.has_sent_replies => lane.queue.retain(|(number, message, _)| {
+                let is_acknowledged = *number <= through && message.replies_to().is_some();
+                if is_acknowledged {
+                    self.acknowledged.push(*number);
+                    self.acknowledged_bytes += message.cost();
+                }
+                !is_acknowledged
+            }),
             Some(Receipt::Through(through)) => {
                 lane.failures = lane.failures.saturating_add(1);
                 while let Some((number, message, _)) = lane.queue.pop_front_if(|(number, ..)| *number <= through) {
@@ -207,4 +227,45 @@ impl Lanes {
 pub(super) fn backoff_ms(failures: u32) -> u64 {
     let pause = |times| doubled(BACKOFF_FIRST_MS, times, BACKOFF_MOST_MS);
     failures.checked_sub(1).map_or(0, pause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{GrainKey, GrainType, RequestId, Revision};
+    use crate::system::{REPLY, TaskId, WaitId};
+
+    #[test]
+    fn a_reply_overtakes_any_number_of_stuck_messages() {
+        let target = GrainName::new(GrainType::new("a").unwrap(), GrainKey::new("b").unwrap());
+        let message = |method: &str, reply_to| Message {
+            target: target.clone(),
+            method: method.into(),
+            args: Box::default(),
+            revision: Revision(1),
+            request: RequestId([0; 16]),
+            span: Default::default(),
+            on_behalf_of: None,
+            reply_to,
+        };
+        let (mut lanes, task) = (Lanes::new(0), TaskId(1));
+        for number in 1..=600 {
+            let message = match number {
+                500 => message(REPLY, Some(WaitId { task, number })),
+                _ => message("novel", None),
+            };
+            lanes.push(number, Arc::new(message), Time::default());
+        }
+        let mut deliver = |through| {
+            let numbers = lanes.next(1, 1).unwrap().messages.into_iter().map(|(number, _)| number);
+            lanes.delivered(target.clone(), Some(Receipt::Through(through)));
+            numbers.collect::<Vec<_>>()
+        };
+        let first = deliver(0);
+        assert_eq!(
+            (deliver(500), deliver(0), deliver(0)),
+            (vec![500], first.clone(), first)
+        );
+        assert_eq!(lanes.acknowledged(), [500]);
+    }
 }

@@ -11,6 +11,7 @@ mod presence;
 mod repairs;
 #[cfg(test)]
 mod stream_tests;
+mod tasks;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use super::events::Publication;
 use super::lanes::{Lanes, Shipment};
 use super::rules::Rule;
 use super::staged::TurnEffects;
+use super::task_ids::{TaskId, WaitId};
 use super::work::{Awake, Batch, Receipt};
 use crate::id::{CallId, GrainName, Lsn};
 use crate::identity::Identity;
@@ -44,7 +46,7 @@ const PROMOTIONS: usize = 1024;
 
 /// A turn that runs because of an effect.
 #[derive(Debug)]
-pub(crate) struct Task {
+pub(crate) struct Delivery {
     pub(crate) origin: Origin,
     pub(crate) message: Arc<Message>,
     /// The same in every attempt, so that a retried turn does not repeat its synchronous calls.
@@ -53,24 +55,25 @@ pub(crate) struct Task {
     pub(crate) record: Option<Arc<CallRecord>>,
 }
 
-impl Task {
+impl Delivery {
     /// The caller that the turn sees.
     pub(crate) fn identity(&self) -> Identity {
         match (&self.message.on_behalf_of, &self.origin) {
             (Some(caller), _) => Identity::clone(caller),
             (None, Origin::Message(sender, _)) => Identity::Grain(sender.grain.clone()),
             (None, Origin::Schedule(name, _)) => Identity::Schedule(name.clone()),
-            (None, Origin::Fetch(_)) => Identity::Callback,
+            (None, Origin::Fetch(_) | Origin::Step(_)) => Identity::Callback,
         }
     }
 }
 
-/// The entry that a task's commit consumes.
+/// The entry that a delivery's commit consumes.
 #[derive(Debug)]
 pub(crate) enum Origin {
     Message(Sender, u64),
     Schedule(Arc<str>, Arc<Schedule>),
     Fetch(u64),
+    Step(TaskId),
 }
 
 /// The effects of one activation.
@@ -170,7 +173,16 @@ impl Ledger {
     }
 
     /// The batch's next message to run, or the reply if there is none.
-    pub(crate) fn next_message(&self, batch: &Batch) -> Result<Task, Receipt> {
+    pub(crate) fn next_message(&self, batch: &Batch) -> Result<Delivery, Receipt> {
+        if self.has_new_replies(batch) {
+            // There is no room for them yet.
+            return Err(Receipt::Through(0));
+        }
+        let last_reply = batch.messages.last().filter(|(_, it)| it.replies_to().is_some());
+        let last_reply = last_reply.map_or(0, |(number, _)| *number);
+        if batch.has_only_replies() {
+            return Err(Receipt::Through(last_reply));
+        }
         let mark = self.mark(&batch.sender).map(|mark| mark.number);
         if mark.is_none() && batch.ticket != Some(self.ticket) && Rule::RequireTicket.holds() {
             return Err(Receipt::Ticket(self.ticket));
@@ -178,31 +190,38 @@ impl Ledger {
         let mark = mark.unwrap_or(0);
         let is_first_copy = |number: &u64| *number > mark || (*number < mark && !Rule::SkipDuplicates.holds());
         let mut first_copies = batch.messages.iter().filter(|(number, _)| is_first_copy(number));
-        let next = first_copies.find(|(number, message)| !self.is_dropped(&batch.sender, *number, message));
-        let (number, message) = next.ok_or(Receipt::Through(mark))?;
-        let task = self.resumed(Task {
+        let next =
+            first_copies.find(|(number, it)| it.replies_to().is_none() && !self.is_dropped(&batch.sender, *number, it));
+        let (number, message) = next.ok_or(Receipt::Through(mark.max(last_reply)))?;
+        let delivery = self.resumed(Delivery {
             call: call_id(&(batch.sender.clone(), *number)),
             origin: Origin::Message(batch.sender.clone(), *number),
             message: message.clone(),
             record: None,
         });
-        match self.is_held(&task) {
+        match self.is_held(&delivery) {
             true => Err(Receipt::Through(mark)),
-            false => Ok(task),
+            false => Ok(delivery),
         }
     }
 
-    /// The schedule that has been due for longest.
-    pub(crate) fn next_schedule(&self) -> Option<Task> {
+    /// The schedule or step that has been due for longest.
+    pub(crate) fn next_due(&self) -> Option<Delivery> {
+        let due = self.next_schedule().into_iter().chain(self.next_step());
+        due.min_by_key(|(due_ms, _)| *due_ms).map(|(_, delivery)| delivery)
+    }
+
+    fn next_schedule(&self) -> Option<(u64, Delivery)> {
         let state = self.state.as_ref().filter(|_| !self.is_paused())?;
-        let (_, name) = state.by_time.first().filter(|(due_ms, _)| *due_ms <= self.wall_ms)?;
+        let (due_ms, name) = state.by_time.first().filter(|(due_ms, _)| *due_ms <= self.wall_ms)?;
         let schedule = state.schedules.get(name)?;
-        Some(self.resumed(Task {
+        let delivery = self.resumed(Delivery {
             call: call_id(&(state.header.generation, (schedule.number, schedule.next_ms))),
             origin: Origin::Schedule(name.clone(), schedule.clone()),
             message: schedule.message.clone(),
             record: None,
-        }))
+        });
+        Some((*due_ms, delivery))
     }
 
     /// The reply to a wake-up, unless something is due or acknowledgements wait for a commit.
@@ -230,19 +249,28 @@ impl Ledger {
     }
 
     /// What a turn starts with. A schedule's own turn sees it as already advanced, so it can cancel or replace it.
-    pub(crate) fn begin_turn(&self, task: Option<&Task>) -> TurnEffects {
+    pub(crate) fn begin_turn(&self, delivery: Option<&Delivery>) -> TurnEffects {
         let mut turn = TurnEffects::new(self.state.clone());
-        if let Some(Origin::Schedule(name, schedule)) = task.map(|task| &task.origin) {
+        if let Some(Origin::Schedule(name, schedule)) = delivery.map(|delivery| &delivery.origin) {
             turn.replace(name, schedule.advanced(self.wall_ms));
         }
-        if let Some(Origin::Fetch(number)) = task.map(|task| &task.origin) {
+        if let Some(Origin::Fetch(number)) = delivery.map(|delivery| &delivery.origin) {
             turn.cancel_fetch(*number);
         }
+        if let Some(Origin::Step(task)) = delivery.map(|delivery| &delivery.origin) {
+            turn.step = Some(*task);
+        }
+        turn.is_awaited = delivery.is_some_and(|delivery| delivery.message.reply_to.is_some());
         turn
     }
 
     /// Takes over the effects of a turn that commits. Returns whether it deletes the grain.
     pub(crate) fn accept(&mut self, turn: TurnEffects) -> bool {
+        self.accept_awaited(turn, &mut None)
+    }
+
+    /// The same for a turn that `caller` waits for. That is taken if it has to wait for a task instead.
+    pub(crate) fn accept_awaited(&mut self, turn: TurnEffects, caller: &mut Option<(GrainName, WaitId)>) -> bool {
         // Editing the state while the turn still shares it would copy all of it.
         drop(turn.base);
         self.accept_fetches(turn.fetches);
@@ -261,6 +289,9 @@ impl Ledger {
                 None => Edit::Outbox(number, Some(message)),
                 Some(due_ms) => Edit::Delayed((due_ms, number), Some(message)),
             });
+        }
+        if let Some(tasks) = turn.tasks {
+            self.accept_tasks(*tasks, caller);
         }
         turn.deletes
     }
@@ -332,8 +363,9 @@ impl Ledger {
         }
     }
 
-    /// Prepares the grain's deletion, which ends its schedules, HTTP requests, topics and presence.
+    /// Prepares the grain's deletion, which ends its tasks, schedules, HTTP requests, topics and presence.
     pub(crate) fn vacate(&mut self) {
+        self.kill_tasks("the task's grain was deleted");
         self.remove_fetches();
         self.remove_topics();
         self.remove_presence();
@@ -365,6 +397,7 @@ impl Ledger {
         self.remove_acknowledged();
         // This commit replaces the stamp that shows the step.
         self.resume_stranded();
+        self.release_queued_tasks();
         let state = self.state.as_ref()?;
         // Marks are all that keeps a deleted grain in storage, so it checks even a single one.
         let has_many_marks = state.marks.len() > if is_vacant { 0 } else { MARKS_KEPT };
@@ -379,6 +412,7 @@ impl Ledger {
         let state = self.state_mut();
         if !edits.is_empty() {
             edits.retain(|edit| !matches!(edit, Edit::Counters(_)));
+            tasks::without_superseded(&mut edits);
             edits.push(Edit::Counters(state.counters));
         }
         state.header.agenda = agenda;

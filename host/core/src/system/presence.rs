@@ -55,6 +55,7 @@ impl Hook {
             request: RequestId([0; 16]),
             span: None,
             on_behalf_of: None,
+            reply_to: None,
         })
     }
 }

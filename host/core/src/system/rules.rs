@@ -29,6 +29,18 @@ pub(crate) enum Rule {
     ExpireDoubts,
     /// No retry continues a turn that has compensated.
     StopCompensation,
+    /// A step's commit removes the results that it has got.
+    ConsumeResults,
+    /// A task's call that fails for good gets a reply.
+    ReplyToFailures,
+    /// A waiting task keeps its grain on its revision.
+    Pin,
+    /// A task that starts again gives its waits new IDs.
+    FreshWaitIds,
+    /// Deleting or replacing a memory ends its tasks.
+    EndWithMemory,
+    /// A grain of a deleted type stays until it has replied to the tasks that wait for it.
+    ReplyBeforeDeletion,
     /// A follower that doubts during a read reads again.
     ReadAgain,
     /// A follower reports the events that the history no longer has.

@@ -3,14 +3,18 @@
 
 mod events;
 mod fetches;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) use self::events::StagedEvents;
 pub(super) use self::fetches::StagedFetches;
+pub use self::tasks::StepInput;
+pub(super) use self::tasks::{StagedStep, StagedTasks};
 use super::effects::{ARGUMENT_LIMIT, Effects, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT, SCHEDULE_LIMIT, SCHEDULE_NAME_LIMIT};
 use super::entries::{Message, Schedule};
+use super::task_ids::TaskId;
 use super::timing::Timing;
 use crate::api::{CallFailure, Code};
 
@@ -25,6 +29,11 @@ pub struct TurnEffects {
     pub(super) schedules: BTreeMap<Arc<str>, Option<Arc<Schedule>>>,
     pub(super) fetches: StagedFetches,
     pub(super) events: Option<Box<StagedEvents>>,
+    pub(super) tasks: Option<Box<StagedTasks>>,
+    /// The task that the turn is a step of, unless the turn starts it.
+    pub step: Option<TaskId>,
+    /// Whether the turn is for a message whose result a task waits for.
+    pub is_awaited: bool,
     /// Differs between the turns that commit. The epochs of new topics derive from it.
     pub(crate) salt: u64,
     pub(super) deletes: bool,
@@ -50,6 +59,7 @@ impl TurnEffects {
             && self.schedules.is_empty()
             && self.fetches.is_empty()
             && self.events.is_none()
+            && self.tasks.is_none()
             && !self.deletes
     }
 

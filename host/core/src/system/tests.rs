@@ -20,6 +20,7 @@ fn message(bytes: usize) -> Message {
         request: RequestId([4; 16]),
         span: Some(SpanId([5; 8])),
         on_behalf_of: None,
+        reply_to: None,
     }
 }
 
@@ -43,7 +44,7 @@ fn every_section() -> SystemChange {
         .unwrap();
     ledger.accept(turn);
     let failure = crate::api::CallFailure::before(Code::UnknownMethod, "gone");
-    assert!(ledger.fail(&ledger.next_schedule().unwrap(), &failure, (Verdict::Final, None)));
+    assert!(ledger.fail(&ledger.next_due().unwrap(), &failure, (Verdict::Final, None)));
     let sender = Sender {
         grain: grain("s"),
         generation: 9,
@@ -118,7 +119,7 @@ fn a_schedule_that_is_cancelled_between_attempts_leaves_a_dead_letter_with_its_c
     });
     for _ in 0..2 {
         let attempt = (Verdict::Transient(1000), Some(calls.to_vec()));
-        assert!(!ledger.fail(&ledger.next_schedule().unwrap(), &failure, attempt));
+        assert!(!ledger.fail(&ledger.next_due().unwrap(), &failure, attempt));
     }
     let mut turn = ledger.begin_turn(None);
     assert!(turn.cancel("a"));
@@ -330,12 +331,12 @@ fn a_retried_dead_letter_keeps_its_caller() {
             grain: grain("a/b"),
             generation: 1,
         };
-        let task = Task {
+        let delivery = Delivery {
             origin: Origin::Message(own, 1),
             message: Arc::new(dead.retry()),
             call: crate::id::CallId([0; 16]),
             record: None,
         };
-        assert_eq!(task.identity(), expected);
+        assert_eq!(delivery.identity(), expected);
     }
 }

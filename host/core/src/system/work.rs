@@ -8,6 +8,7 @@ use super::events::Cursor;
 use super::fetches::{Claim, ClaimFetch, CompleteFetch, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
+use super::tasks::TaskRequest;
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -64,6 +65,8 @@ pub enum SystemWork {
     Pause(bool),
     /// Drop the grain's pending messages for this method, or all of them. Replies with their count, a `u64`.
     DropMessages(Option<Arc<str>>),
+    /// List or change tasks. Sent only at format level 3.
+    Tasks(TaskRequest),
 }
 
 /// Which of a grain's dead letters to remove, and what becomes of them.
@@ -107,6 +110,12 @@ pub struct Batch {
     pub messages: Vec<(u64, Arc<Message>)>,
 }
 fields!(Batch: sender, clock, ticket, messages);
+
+impl Batch {
+    pub(super) fn has_only_replies(&self) -> bool {
+        self.messages.iter().all(|(_, message)| message.replies_to().is_some())
+    }
+}
 
 /// A receiver's reply to a [`Batch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -219,15 +228,23 @@ impl SystemWork {
     /// Whether a second copy of the request has the same effect and the same reply.
     pub fn is_idempotent(&self) -> bool {
         use SystemWork::{DropMessages, Post, Resolve, ResolveSome};
-        !matches!(self, Post { .. } | Resolve { .. } | ResolveSome(_) | DropMessages(_))
+        match self {
+            SystemWork::Tasks(request) => request.control.is_none(),
+            work => !matches!(work, Post { .. } | Resolve { .. } | ResolveSome(_) | DropMessages(_)),
+        }
     }
 
     /// Whether the request may run guest code.
     pub fn runs_turns(&self) -> bool {
-        matches!(
-            self,
-            SystemWork::Deliver(_) | SystemWork::Wake | SystemWork::CompleteFetch(_)
-        )
+        match self {
+            SystemWork::Deliver(batch) => !batch.has_only_replies(),
+            work => matches!(work, SystemWork::Wake | SystemWork::CompleteFetch(_)),
+        }
+    }
+
+    /// Whether the grain has to try its upgrade first. Only that shows whether tasks hold it back.
+    pub(crate) fn needs_upgrade(&self) -> bool {
+        self.runs_turns() || matches!(self, SystemWork::Tasks(request) if request.filter.is_behind)
     }
 
     /// The number of a batch's last message.
@@ -273,6 +290,7 @@ impl Encoding for SystemWork {
             SystemWork::Inspect(after) => tagged(out, 12, after),
             SystemWork::Pause(is_paused) => tagged(out, 13, is_paused),
             SystemWork::DropMessages(method) => tagged(out, 14, method),
+            SystemWork::Tasks(request) => tagged(out, 15, request),
         }
     }
 
@@ -297,7 +315,8 @@ impl Encoding for SystemWork {
             12 => Encoding::take(reader).map(SystemWork::Inspect),
             13 => Encoding::take(reader).map(SystemWork::Pause),
             14 => Encoding::take(reader).map(SystemWork::DropMessages),
-            _ => Err(reader.error("a system request from 0 to 14")),
+            15 => Encoding::take(reader).map(SystemWork::Tasks),
+            _ => Err(reader.error("a system request from 0 to 15")),
         }
     }
 }

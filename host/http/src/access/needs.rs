@@ -62,6 +62,10 @@ impl Need {
         if let Some(kind) = of_work.and_then(type_of) {
             return Need::Deploy(kind);
         }
+        // Likewise. The handler checks the rights to see a task, to wait for it and to cancel it.
+        if let Some(kind) = path.strip_prefix("/v1/tasks/").and_then(type_of) {
+            return if sees { Need::Nothing } else { Need::Deploy(kind) };
+        }
         // Whoever deploys a type's code could have it write any state. Handlers check the right to see states.
         let of_states = ["/v1/states/", "/v1/restore/"]
             .iter()
@@ -82,7 +86,10 @@ impl Need {
     /// Whether end users may request a path that is not a grain's.
     pub(crate) fn is_for_users(path: &str) -> bool {
         let covers = |open: &&str| path == *open || (open.ends_with('/') && path.starts_with(open));
-        FOR_USERS.iter().any(covers)
+        let task = path
+            .strip_prefix("/v1/tasks/")
+            .map(|rest| rest.split('/').collect::<Vec<_>>());
+        FOR_USERS.iter().any(covers) || matches!(task.as_deref(), Some([_, _, _] | [_, _, _, "result" | "cancel"]))
     }
 
     /// The act that a caller has to have a right to.
@@ -148,6 +155,10 @@ mod tests {
             ("GET", "/v1/deliveries", Need::Watch),
             ("DELETE", "/v1/deliveries/cart/a", Need::Deploy(cart())),
             ("POST", "/v1/deliveries/cart/a/pause", Need::Deploy(cart())),
+            ("GET", "/v1/tasks/cart", Need::Nothing),
+            ("POST", "/v1/tasks/cart/cancel", Need::Deploy(cart())),
+            ("POST", "/v1/tasks/cart/a/1/cancel", Need::Nothing),
+            ("POST", "/v1/tasks/cart/a/1/kill", Need::Deploy(cart())),
             ("GET", "/v1/states/cart/a", Need::Nothing),
             ("POST", "/v1/states/cart", Need::Deploy(cart())),
             ("PUT", "/v1/states/cart/a/image", Need::Deploy(cart())),

@@ -131,6 +131,8 @@ mod tests {
             users: None,
             presence: None,
             stale_ms: None,
+            task: false,
+            signal: false,
             params,
             result: Value::Null,
             error: None,

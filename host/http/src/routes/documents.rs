@@ -87,6 +87,7 @@ fn counts(status: &UpgradeProgress) -> UpgradeCounts {
         failed: status.failed,
         left: status.left,
         stuck: status.stuck,
+        held_back: status.held.0.as_ref().map_or(0, |(count, _)| *count),
     }
 }
 
@@ -97,5 +98,9 @@ pub(super) fn upgrade(status: &UpgradeStatus) -> body::UpgradeStatus {
         revision: status.revision.0,
         counts: counts(&status.progress),
         failures: status.progress.failures.iter().map(upgrade_failure).collect(),
+        held: (status.progress.held.0.iter())
+            .flat_map(|(_, listed)| listed)
+            .map(upgrade_failure)
+            .collect(),
     }
 }

@@ -6,10 +6,12 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::request::Parts;
 use axum::http::{self, Method, Uri};
+use granary_api::tasks::Pending;
 use granary_base::timeout;
 use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::{GrainName, GrainType};
 use granary_core::message::{Principal, Reply, RestsOn};
+use granary_core::system::TaskId;
 use granary_runtime::calls::{AdmittedCall, Freshness, Invocation};
 use granary_schema::description::{self, Action, MethodKind};
 use granary_services::deploy::Deployed;
@@ -26,6 +28,10 @@ use crate::{Response, arguments, full, headers};
 
 /// The pause between lookups of a type while there is no quorum.
 const LOOKUP_BACKOFF: Duration = Duration::from_millis(250);
+
+/// Marks the response to a call that has started a task.
+#[derive(Clone, Debug)]
+pub(crate) struct Started(pub(crate) GrainName, pub(crate) TaskId);
 
 /// Calls a method of a grain, which was taken on.
 pub(crate) async fn call<B>(
@@ -53,10 +59,7 @@ where
     let by_query = by_query(&parts.method, described)?;
     let idempotency = headers::idempotency(&parts.headers, &caller.client)?;
     let freshness = headers::freshness(&parts.headers)?;
-    if freshness == Freshness::AnyCopy && described.kind != MethodKind::Read {
-        let detail = format!("`{method}` is a write method: only read methods allow stale reads");
-        return Err(HttpError::new(Code::BadArguments, detail));
-    }
+    check_freshness(freshness, method, described.kind)?;
     let depth_limit = api.config.depth_limit;
     let _place = api.place()?;
     let user = caller.client.identity.user();
@@ -92,13 +95,20 @@ where
         freshness,
         span: caller.span,
     };
-    let queued = parts.extensions.get();
+    let (queued, grain) = (parts.extensions.get(), described.task.then(|| invocation.grain.clone()));
     let reply = api.services.calls.invoke_in_order(invocation, queued).await;
     if reply.by.is_some() {
         admitted.ran_elsewhere();
     }
+    // A stored reply may be from before the method became a task.
+    let task = |json: &Vec<u8>| serde_json::from_slice::<Pending>(json).ok()?.task.parse().ok();
+    let started = grain.and_then(|grain| Some(Started(grain, task(reply.result.as_ref().ok()?)?)));
     let old = why_old(freshness, reply.rests_on);
     let mut response = respond(&memory, described.kind, reply).await?;
+    if let Some(started) = started {
+        mark_pending(&mut response, started.1);
+        response.extensions_mut().insert(started);
+    }
     if let Some(why) = old {
         headers::mark_old(response.headers_mut(), why);
     }
@@ -106,6 +116,56 @@ where
         headers::not_cached(response.headers_mut());
     }
     Ok(response)
+}
+
+/// Waits for a task's result. Answers 202 if there is none in time.
+pub(crate) async fn task_result(
+    api: &Api,
+    caller: &Caller,
+    (grain, id): (&GrainName, TaskId),
+    timeout: Duration,
+) -> Result<Response, HttpError> {
+    let mut draining = api.draining.subscribe();
+    let reply = tokio::select! {
+        reply = api.services.tasks.wait(grain, id, timeout) => reply?,
+        // The caller gets the ID before the connection closes, and does not hold up a restart.
+        _ = draining.wait_for(|is_draining| *is_draining) => None,
+    };
+    let Some(reply) = reply else {
+        let mut response = http::Response::new(full(granary_api::encode(&Pending { task: id.to_string() })));
+        headers::json(response.headers_mut());
+        mark_pending(&mut response, id);
+        return Ok(response);
+    };
+    let user = caller.client.identity.user();
+    let memory = api.body_memory.for_user(user.map(|user| &user.subject));
+    let has_failed = reply.result.is_err();
+    let mut responded = respond(&memory, MethodKind::Write, reply).await;
+    match &mut responded {
+        Ok(response) => _ = response.headers_mut().insert(headers::TASK, headers::task(id)),
+        Err(error) if has_failed => error.task = Some(id),
+        Err(_) => {
+            let detail = format!("task {id} has completed, but the host has no memory available for its result");
+            return Err(HttpError::from(CallFailure {
+                committed: Committed::Yes,
+                ..CallFailure::before(Code::Overloaded, detail)
+            }));
+        }
+    }
+    responded
+}
+
+fn check_freshness(freshness: Freshness, method: &str, kind: MethodKind) -> Result<(), HttpError> {
+    if freshness == Freshness::AnyCopy && kind != MethodKind::Read {
+        let detail = format!("`{method}` is a write method: only read methods allow stale reads");
+        return Err(HttpError::new(Code::BadArguments, detail));
+    }
+    Ok(())
+}
+
+fn mark_pending(response: &mut Response, id: TaskId) {
+    *response.status_mut() = http::StatusCode::ACCEPTED;
+    response.headers_mut().insert(headers::TASK, headers::task(id));
 }
 
 /// Why a reply may not show the grain's latest state.

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 const ID_LIMIT: u64 = (1 << 53) - 1;
 
 /// The field of `ok` that lists the additions to the protocol. A host that lacks one refuses its fields.
-pub(super) const FEATURES: &str = r#""features":["after"]"#;
+pub(super) const FEATURES: &str = r#""features":["after","async"]"#;
 
 /// What a client asks for.
 #[derive(Debug)]
@@ -33,8 +33,8 @@ pub(super) struct Target {
     pub(super) args: String,
 }
 
-/// The values of the headers `idempotency-key`, `granary-timeout` and `granary-read`.
-pub(super) type CallOptions = [Option<String>; 3];
+/// The values of the headers `idempotency-key`, `granary-timeout`, `granary-read` and `prefer`.
+pub(super) type CallOptions = [Option<String>; 4];
 
 /// All fields of all requests. serde cannot keep raw JSON inside a tagged enum.
 #[derive(Default, Deserialize)]
@@ -54,6 +54,7 @@ struct Fields<'a> {
     timeout: Option<String>,
     read: Option<String>,
     after: Option<u64>,
+    r#async: Option<bool>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -96,7 +97,14 @@ impl Fields<'_> {
         let request = match required(&mut self.op, "op")? {
             Op::Auth => Request::Auth(required(&mut self.token, "token")?),
             Op::Call => {
-                let options = [&mut self.idempotency_key, &mut self.timeout, &mut self.read].map(Option::take);
+                let mut prefer = (self.r#async.take() == Some(true)).then(|| "respond-async".to_owned());
+                let options = [
+                    &mut self.idempotency_key,
+                    &mut self.timeout,
+                    &mut self.read,
+                    &mut prefer,
+                ]
+                .map(Option::take);
                 Request::Call(self.target()?, options, self.after.take())
             }
             Op::Watch => Request::Watch(self.target()?),
@@ -119,6 +127,7 @@ impl Fields<'_> {
             ("timeout", self.timeout.is_some()),
             ("read", self.read.is_some()),
             ("after", self.after.is_some()),
+            ("async", self.r#async.is_some()),
         ];
         match unused.into_iter().find(|(_, is_given)| *is_given) {
             Some((name, _)) => Err(bad(format!("this `op` takes no `{name}`"))),

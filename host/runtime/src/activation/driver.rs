@@ -13,6 +13,7 @@ mod record;
 mod replace;
 mod state;
 mod status;
+mod tasks;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -279,6 +280,7 @@ impl Driver {
                 if self.is_over() {
                     // The grain is on another host now, which tries the upgrade for itself.
                     self.revisions().failed_upgrades().forget(self.grain.id);
+                    self.revisions().held_back().forget(self.grain.id);
                 }
                 after.gone = true;
             }
@@ -430,6 +432,18 @@ impl Driver {
             drop(resident);
             self.step(self.lock(), Input::Upgraded(UpgradeEnd::TypeDeleted));
             return;
+        }
+        {
+            let mut state = self.lock();
+            let tasks = state
+                .machine
+                .tasks()
+                .filter(|_| state.machine.is_pinned() && resident.deployment.module != target.module);
+            if let Some(held) = tasks.and_then(|it| tasks::hold_back(&self.grain, it, (from, target.revision))) {
+                state.put_back(resident);
+                self.step(state, Input::Upgraded(UpgradeEnd::HeldBack(held)));
+                return;
+            }
         }
         let upgraded = Upgraded {
             revision: target.revision,

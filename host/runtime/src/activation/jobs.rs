@@ -21,6 +21,7 @@ mod log_only;
 mod overtaking;
 mod stall;
 pub(super) mod stateless;
+mod tasks;
 pub(super) mod translate;
 pub(super) mod turn;
 mod turn_calls;

@@ -16,7 +16,8 @@ impl Queued {
         (Queued(Arc::new(Mutex::new(Some(sender)))), receiver)
     }
 
-    pub(super) fn signal(&self) {
+    /// Lets the next call start.
+    pub fn signal(&self) {
         self.0.lock().expect("no panic under this lock").take();
     }
 }

@@ -40,6 +40,7 @@ pub struct TypeRevisions {
     records: Mutex<Vec<ModuleRecord>>,
     older: tokio::sync::Mutex<Older>,
     failed_upgrades: FailedUpgrades,
+    held_back: FailedUpgrades,
     departures: Departures,
 }
 
@@ -127,6 +128,7 @@ impl TypeRevisions {
             wanted: AtomicU64::default(),
             awaited_ms: AtomicU64::default(),
             failed_upgrades: FailedUpgrades::new(current.revision),
+            held_back: FailedUpgrades::new(current.revision),
             current: RwLock::new(current),
             records: Mutex::new(records),
             older: tokio::sync::Mutex::default(),
@@ -192,7 +194,7 @@ impl TypeRevisions {
 
     /// Whether a grain that runs `revision` is on its way to another one, as opposed to up to date or stuck.
     pub(crate) fn is_leaving(&self, grain: GrainId, revision: Revision) -> bool {
-        revision != self.revision() && !self.failed_upgrades.contains(grain)
+        revision != self.revision() && !self.failed_upgrades.contains(grain) && !self.held_back.contains(grain)
     }
 
     /// Notes that the type has followed a version of the agreed table.
@@ -217,6 +219,11 @@ impl TypeRevisions {
     /// Grains that could not be upgraded to the current revision.
     pub fn failed_upgrades(&self) -> &FailedUpgrades {
         &self.failed_upgrades
+    }
+
+    /// The grains that tasks keep from the current revision, as far as an upgrade was tried.
+    pub fn held_back(&self) -> &FailedUpgrades {
+        &self.held_back
     }
 
     /// Grains that have left memory here before their last commit had a quorum.
@@ -245,6 +252,7 @@ impl TypeRevisions {
             last
         };
         self.failed_upgrades.turn_to(revision);
+        self.held_back.turn_to(revision);
         // Grains still have the last revision. When somebody loads code just now, the grains in memory keep it well
         // enough.
         if let Ok(mut older) = self.older.try_lock() {

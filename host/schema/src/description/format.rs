@@ -27,7 +27,7 @@ enum Format {
 /// A field: its name, its format, and whether it has to be there.
 type Field = (&'static str, Format, bool);
 
-const TYPE: [Field; 12] = [
+const TYPE: [Field; 15] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("durability", Format::Text, true),
@@ -40,8 +40,11 @@ const TYPE: [Field; 12] = [
     ("topics", Format::List, false),
     ("edition", Format::Version, false),
     ("retry_for", Format::Text, false),
+    ("workflow", Format::Flag, false),
+    ("task_retention", Format::Text, false),
+    ("task_drain", Format::Text, false),
 ];
-const METHOD: [Field; 11] = [
+const METHOD: [Field; 13] = [
     ("name", Format::Text, true),
     ("doc", Format::Text, false),
     ("kind", Format::Text, true),
@@ -53,6 +56,8 @@ const METHOD: [Field; 11] = [
     ("result", Format::Schema, false),
     ("error", Format::Error, false),
     ("formerly", Format::List, false),
+    ("task", Format::Flag, false),
+    ("signal", Format::Flag, false),
 ];
 const TOPIC: [Field; 3] = [
     ("name", Format::Text, true),

@@ -100,6 +100,7 @@ impl BalanceService {
             ));
             // From now on that host says whether the grain is stuck.
             driver.revisions().failed_upgrades().forget(id);
+            driver.revisions().held_back().forget(id);
         }
         drop(migration);
         taken.map(|_| pause).ok_or_else(|| {

@@ -56,7 +56,8 @@ enum FetchResult<'a> {
     },
 }
 
-/// The callback with the result as its argument `param`. The body is encoded in place, without an intermediate copy.
+/// The callback with the result as its argument `param`, or for a task in place of its arguments. The body
+/// is encoded in place, without an intermediate copy.
 pub(super) fn with_result(callback: Message, param: &str, result: Result<Response, Failure>) -> Message {
     let body_bytes = result.as_ref().map_or(0, |response| response.body.len());
     let result = match &result {
@@ -79,7 +80,11 @@ pub(super) fn with_result(callback: Message, param: &str, result: Result<Respons
     args.insert(param, Argument::Result(result));
     // With room for common headers, so that a large buffer is not doubled for its last bytes.
     let mut encoded = Vec::with_capacity(callback.args.len() + body_bytes / 3 * 4 + (4 << 10));
-    serde_json::to_writer(&mut encoded, &args).expect("JSON can be written to memory");
+    let written = match callback.reply_to {
+        Some(_) => serde_json::to_writer(&mut encoded, &args[param]),
+        None => serde_json::to_writer(&mut encoded, &args),
+    };
+    written.expect("JSON can be written to memory");
     Message {
         args: encoded.into(),
         ..callback

@@ -88,6 +88,7 @@ impl InspectService {
         let revisions = parts.modules.revisions(&grain.kind)?;
         let current = revisions.current();
         let upgrade_failure = revisions.failed_upgrades().find(grain.id());
+        let upgrade_failure = upgrade_failure.or_else(|| revisions.held_back().find(grain.id()));
         if let Some(driver) = self.host.catalog.find(grain.id()) {
             let status = driver.status();
             if status.is_loaded {

@@ -93,15 +93,12 @@ impl Scheduler {
         if resolution.method.is_some() || resolution.code.is_some() {
             self.require_editions("selecting dead letters by method or code")?;
         }
-        let from = GrainName::new(kind.clone(), after.clone().unwrap_or_else(first_key));
-        let found = self.dead_letter_grains(Some(&from)).await?.into_iter().take(PAGE);
-        let mut grains: Vec<GrainName> = found.filter(|grain| grain.kind == *kind).collect();
+        let (keys, next) = self.keys_with_dead_letters(kind, after.as_ref()).await?;
+        let grains: Vec<_> = keys.into_iter().map(|key| GrainName::new(kind.clone(), key)).collect();
         let mut page = BulkPage {
-            next: grains.get(PAGE - 1).map(|last| last.key.clone()),
+            next,
             ..BulkPage::default()
         };
-        // Its retried dead letters may have failed again by now.
-        grains.retain(|grain| Some(&grain.key) != after.as_ref());
         let results = join_all(grains.iter().map(|grain| self.resolve(grain, resolution))).await;
         for (grain, result) in grains.into_iter().zip(results) {
             match result {
@@ -113,6 +110,21 @@ impl Scheduler {
             }
         }
         Ok(page)
+    }
+
+    /// One page of a type's keys that have dead letters, and its last key if there may be more.
+    pub(crate) async fn keys_with_dead_letters(
+        &self,
+        kind: &GrainType,
+        after: Option<&GrainKey>,
+    ) -> Result<(Vec<GrainKey>, Option<GrainKey>), CallFailure> {
+        let from = GrainName::new(kind.clone(), after.cloned().unwrap_or_else(first_key));
+        let found = self.dead_letter_grains(Some(&from)).await?.into_iter().take(PAGE);
+        let mut keys: Vec<GrainKey> = found.filter(|it| it.kind == *kind).map(|it| it.key).collect();
+        let next = keys.get(PAGE - 1).cloned();
+        // Its retried dead letters may have failed again by now.
+        keys.retain(|key| Some(key) != after);
+        Ok((keys, next))
     }
 
     /// Lists one page of dead letters.

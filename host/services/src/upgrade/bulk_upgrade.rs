@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use granary_base::threads;
+use granary_cluster::Since;
 use granary_core::api::{CallFailure, Code};
 use granary_core::backoff::Backoff;
 use granary_core::id::{GrainKey, GrainName, GrainType, Revision};
@@ -53,6 +54,7 @@ struct BulkUpgrade {
     total: AtomicU64,
     moved: AtomicU64,
     failed: AtomicU64,
+    held: AtomicU64,
     /// The division whose share this host has finished; `None` while it works on one.
     swept: Mutex<Option<Division>>,
     /// The time when somebody last asked for the progress.
@@ -97,15 +99,20 @@ impl UpgradeService {
             count(|bulk_upgrade| &bulk_upgrade.moved),
             count(|bulk_upgrade| &bulk_upgrade.failed),
         );
-        let total = count(|bulk_upgrade| &bulk_upgrade.total).max(moved + failed);
+        let done = moved + failed + count(|bulk_upgrade| &bulk_upgrade.held);
+        let (total, held) = (
+            count(|bulk_upgrade| &bulk_upgrade.total).max(done),
+            revisions.held_back(),
+        );
         UpgradeProgress {
             total,
             moved,
             failed,
-            left: total - moved - failed,
+            left: total - done,
             running: bulk_upgrade.is_some_and(|bulk_upgrade| bulk_upgrade.is_at_work(&self.division())),
             stuck: revisions.failed_upgrades().count(),
             failures: revisions.failed_upgrades().listed(),
+            held: Since(Some((held.count(), held.listed()))),
         }
     }
 
@@ -144,6 +151,7 @@ impl BulkUpgrade {
             total: AtomicU64::new(0),
             moved: AtomicU64::new(0),
             failed: AtomicU64::new(0),
+            held: AtomicU64::new(0),
             swept: Mutex::new(None),
             watched: Mutex::new(Instant::now()),
             is_over: AtomicBool::new(false),
@@ -167,7 +175,7 @@ impl BulkUpgrade {
     /// Sets all counts back.
     fn begin(&self) {
         *self.swept.lock().expect("no panic under this lock") = None;
-        for count in [&self.moved, &self.failed, &self.total] {
+        for count in [&self.moved, &self.failed, &self.held, &self.total] {
             count.store(0, Ordering::Release);
         }
     }
@@ -294,6 +302,10 @@ async fn one(
         match ask(&service, &revisions, &grain).await {
             Ok(()) => {
                 bulk_upgrade.moved.fetch_add(1, Ordering::AcqRel);
+                return;
+            }
+            Err(failure) if failure.code == Code::HeldBack => {
+                bulk_upgrade.held.fetch_add(1, Ordering::AcqRel);
                 return;
             }
             Err(failure) => {

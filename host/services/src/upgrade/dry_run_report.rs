@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use granary_api::modules::{self as body, DryRunReport, UpgradeFailure};
+use granary_cluster::Since;
 use granary_core::id::GrainType;
 use granary_runtime::activation::Trial;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,8 @@ pub(crate) struct DryRun {
     pub sampled: bool,
     /// Other reasons why grains were not tried.
     pub skipped: BTreeSet<String>,
+    /// How many grains tasks would hold back, and the key of one.
+    pub held: Since<7, (u64, String)>,
 }
 
 /// A field whose data an upgrade would drop.
@@ -70,6 +73,7 @@ impl DryRun {
             skipped: self.skipped.into_iter().collect(),
             failed: self.failed,
             failures: self.failures,
+            held_back: self.held.0.map(|(grains, example)| body::HeldBack { grains, example }),
             drops: (!self.drops_unknown).then(|| drops.collect()),
             ..DryRunReport::default()
         }
@@ -82,6 +86,10 @@ impl DryRun {
         };
         match trial {
             Trial::Unneeded => return,
+            Trial::Held(trial) => {
+                self.held.0.get_or_insert_with(|| (0, key.to_owned())).0 += 1;
+                return self.record(key, *trial);
+            }
             Trial::Upgraded(None) => one.drops_unknown = true,
             Trial::Upgraded(Some((declared, undeclared))) => {
                 for (fields, declared) in [(declared, true), (undeclared, false)] {
@@ -121,6 +129,10 @@ impl DryRun {
             }
         }
         self.sampled |= other.sampled;
+        if let Some((count, example)) = other.held.0 {
+            let held = self.held.0.get_or_insert((0, example));
+            held.0 = held.0.saturating_add(count);
+        }
         other.skipped.iter().for_each(|why| self.skip(why));
     }
 

@@ -15,6 +15,7 @@ fn batch(token: u64, ticket: Option<u64>) -> Request {
         request: RequestId([0; 16]),
         span: None,
         on_behalf_of: None,
+        reply_to: None,
     };
     let batch = Batch {
         sender: Sender {

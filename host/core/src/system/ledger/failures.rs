@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Ledger, Origin, Task};
+use super::{Delivery, Ledger, Origin};
 use crate::api::{CallFailure, Code};
 use crate::system::call_record::{CallRecord, RecordedCall, Verdict, trim};
 use crate::system::edit::Edit;
@@ -11,6 +11,7 @@ use crate::system::effects::{DEAD_LETTER_LIMIT, OUTBOX_BYTE_LIMIT, TRAP_LIMIT};
 use crate::system::entries::{DeadLetter, Schedule, Sender};
 use crate::system::lanes::backoff_ms;
 use crate::system::retries::{Attempted, Retry, RetryKey};
+use crate::system::rules::Rule;
 
 /// Characters kept of a dead letter's failure.
 const DETAIL_LIMIT: usize = 1024;
@@ -23,20 +24,22 @@ pub(super) const ABANDONED: &str =
     "it was cancelled or dropped between two attempts, after some of its calls had been made";
 
 impl Ledger {
-    /// Continues a task where its earlier attempts have left it.
-    pub(super) fn resumed(&self, mut task: Task) -> Task {
-        if let Some(retry) = self.retry(&task.origin) {
-            (task.call, task.record) = (retry.attempted.root, Some(retry.attempted.record.clone()));
+    /// Continues a delivery where its earlier attempts have left it.
+    pub(super) fn resumed(&self, mut delivery: Delivery) -> Delivery {
+        if let Some(retry) = self.retry(&delivery.origin) {
+            (delivery.call, delivery.record) = (retry.attempted.root, Some(retry.attempted.record.clone()));
         }
-        task
+        delivery
     }
 
-    /// Whether a task has to wait, because the grain is paused, its last attempt was too recent, or there would be no room
+    /// Whether a delivery has to wait, because the grain is paused, its last attempt was too recent, or there would be no room
     /// to record a failure.
-    pub(crate) fn is_held(&self, task: &Task) -> bool {
+    pub(crate) fn is_held(&self, delivery: &Delivery) -> bool {
         let is_full = || self.state.as_ref().is_some_and(|it| it.retry_bytes > RETRY_BYTE_LIMIT);
-        let retry = self.retry(&task.origin);
-        self.is_paused() || retry.map_or_else(is_full, |retry| retry.is_pausing(self.wall_ms))
+        let retry = self.retry(&delivery.origin);
+        self.is_paused()
+            || self.lacks_room_for(delivery)
+            || retry.map_or_else(is_full, |retry| retry.is_pausing(self.wall_ms))
     }
 
     /// Whether a message of this sender waits for another attempt. Its mark counts the traps, and has to stay.
@@ -63,25 +66,25 @@ impl Ledger {
         sample.map(|(sender, number)| (sender.clone(), number)).collect()
     }
 
-    /// Forgets the failed attempts of a task, and returns them.
+    /// Forgets the failed attempts of a delivery, and returns them.
     pub(crate) fn end_retry(&mut self, origin: &Origin) -> Option<Arc<Retry>> {
         let retry = self.retry(origin)?.clone();
-        self.edit(Edit::Retry(origin.key(), None));
+        self.edit(Edit::Retry(origin.key()?, None));
         Some(retry)
     }
 
-    /// Records a failed attempt, or a dead letter if there is to be no other. Returns whether the task is finished.
+    /// Records a failed attempt, or a dead letter if there is to be no other. Returns whether the delivery is finished.
     ///
     /// `calls` is the attempt's record, if it has run and kept one.
     pub(crate) fn fail(
         &mut self,
-        task: &Task,
+        delivery: &Delivery,
         failure: &CallFailure,
         (verdict, calls): (Verdict, Option<Vec<RecordedCall>>),
     ) -> bool {
-        let (attempted, now_ms) = (self.attempted(task, calls), self.wall_ms);
+        let (attempted, now_ms) = (self.attempted(delivery, calls), self.wall_ms);
         let traps = self
-            .traps(&task.origin)
+            .traps(&delivery.origin)
             .saturating_add((verdict == Verdict::Trap).into());
         let is_final = match verdict {
             Verdict::Transient(for_ms) => attempted
@@ -92,14 +95,23 @@ impl Ledger {
         };
         let state = self.state_mut();
         let has_room = state.dead_letters.len() < DEAD_LETTER_LIMIT
-            && state.dead_letter_bytes + task.message.cost() <= OUTBOX_BYTE_LIMIT;
-        let mut last = letter(task, failure, now_ms);
+            && state.dead_letter_bytes + delivery.message.cost() <= OUTBOX_BYTE_LIMIT;
+        let mut last = letter(delivery, failure, now_ms);
+        // The task that waits gets the failure, and a retry by an operator must not contradict that.
+        if let Some(caller) = delivery
+            .awaited_by()
+            .filter(|_| is_final && Rule::ReplyToFailures.holds())
+        {
+            self.skip(&delivery.origin);
+            self.send_reply(caller, &Err(failure.clone().for_guest(true).into()), &delivery.message);
+            return true;
+        }
         if is_final && has_room {
             if let (Verdict::Transient(1..), Some(Attempted { count, since_ms, .. })) = (verdict, &attempted) {
                 let seconds = now_ms.saturating_sub(*since_ms) / 1000;
                 last.detail = format!("gave up after {count} attempts in {seconds} s: {}", last.detail).into();
             }
-            self.skip(&task.origin);
+            self.skip(&delivery.origin);
             self.bury(last, attempted);
             return true;
         }
@@ -108,9 +120,9 @@ impl Ledger {
         let retry = attempted.map(|attempted| Arc::new(Retry { last, attempted }));
         let pause_ms = backoff_ms(retry.as_ref().map_or(traps, |retry| retry.attempted.count));
         let retry_ms = (now_ms + pause_ms).max(retry.as_ref().map_or(0, |retry| retry.not_before_ms()));
-        self.postpone(&task.origin, traps, retry_ms);
-        if retry.is_some() {
-            self.edit(Edit::Retry(task.origin.key(), retry));
+        self.postpone(&delivery.origin, traps, retry_ms);
+        if let Some(key) = delivery.origin.key().filter(|_| retry.is_some()) {
+            self.edit(Edit::Retry(key, retry));
         }
         false
     }
@@ -152,12 +164,12 @@ impl Ledger {
 
     pub(super) fn retry(&self, origin: &Origin) -> Option<&Arc<Retry>> {
         let state = self.state.as_ref().filter(|state| !state.retries.is_empty())?;
-        state.retries.get(&origin.key())
+        state.retries.get(&origin.key()?)
     }
 
     /// Adds this attempt to the earlier ones, whose entry it removes. `None` if none of them has kept a record.
-    fn attempted(&mut self, task: &Task, calls: Option<Vec<RecordedCall>>) -> Option<Attempted> {
-        let earlier = self.end_retry(&task.origin).map(|retry| Attempted {
+    fn attempted(&mut self, delivery: &Delivery, calls: Option<Vec<RecordedCall>>) -> Option<Attempted> {
+        let earlier = self.end_retry(&delivery.origin).map(|retry| Attempted {
             since_ms: retry.attempted.since_ms.saturating_add(retry.idle_ms(self.wall_ms)),
             ..retry.attempted.clone()
         });
@@ -167,13 +179,13 @@ impl Ledger {
                 if self.state_mut().retry_bytes > 2 * RETRY_BYTE_LIMIT {
                     trim(&mut calls, 0);
                 }
-                let is_forced = task.record.as_ref().is_some_and(|record| record.is_forced);
+                let is_forced = delivery.record.as_ref().is_some_and(|record| record.is_forced);
                 Arc::new(CallRecord { calls, is_forced })
             }
         };
         let earlier = earlier.filter(|earlier| earlier.count > 0);
         Some(Attempted {
-            root: task.call,
+            root: delivery.call,
             count: earlier.as_ref().map_or(0, |earlier| earlier.count).saturating_add(1),
             since_ms: earlier.map_or(self.wall_ms, |earlier| earlier.since_ms.min(self.wall_ms)),
             record,
@@ -185,10 +197,11 @@ impl Ledger {
             Origin::Message(sender, _) => self.mark(sender).map_or(0, |mark| mark.traps),
             Origin::Schedule(_, schedule) => schedule.traps,
             Origin::Fetch(number) => self.callback_traps(*number),
+            Origin::Step(_) => 0,
         }
     }
 
-    /// Leaves a task pending. Only a schedule needs a time: senders and HTTP clients back off by themselves.
+    /// Leaves a delivery pending. Only a schedule needs a time: senders and HTTP clients back off by themselves.
     fn postpone(&mut self, origin: &Origin, traps: u32, retry_ms: u64) {
         match origin {
             // Batches have no gaps, so every earlier message of this sender is done.
@@ -202,10 +215,11 @@ impl Ledger {
                 self.edit(Edit::Schedule(name.clone(), Some(Arc::new(retry))));
             }
             Origin::Fetch(number) => self.set_callback_traps(*number, traps),
+            Origin::Step(_) => {}
         }
     }
 
-    /// Consumes a task without its turn.
+    /// Consumes a delivery without its turn.
     fn skip(&mut self, origin: &Origin) {
         match origin {
             Origin::Message(sender, number) => self.advance_mark(sender, *number, 0),
@@ -214,6 +228,7 @@ impl Ledger {
                 self.edit(Edit::Schedule(name.clone(), next.map(Arc::new)));
             }
             Origin::Fetch(number) => self.remove_fetch(*number),
+            Origin::Step(_) => {}
         }
     }
 
@@ -227,23 +242,25 @@ impl Ledger {
 }
 
 impl Origin {
-    fn key(&self) -> RetryKey {
+    /// A step has none: it makes no writing calls, so there is nothing to record.
+    fn key(&self) -> Option<RetryKey> {
         match self {
-            Origin::Message(sender, number) => RetryKey::Message(sender.clone(), *number),
-            Origin::Schedule(name, _) => RetryKey::Schedule(name.clone()),
-            Origin::Fetch(number) => RetryKey::Fetch(*number),
+            Origin::Message(sender, number) => Some(RetryKey::Message(sender.clone(), *number)),
+            Origin::Schedule(name, _) => Some(RetryKey::Schedule(name.clone())),
+            Origin::Fetch(number) => Some(RetryKey::Fetch(*number)),
+            Origin::Step(_) => None,
         }
     }
 }
 
-fn letter(task: &Task, failure: &CallFailure, at_ms: u64) -> DeadLetter {
-    let (sender, schedule) = match &task.origin {
+fn letter(delivery: &Delivery, failure: &CallFailure, at_ms: u64) -> DeadLetter {
+    let (sender, schedule) = match &delivery.origin {
         Origin::Message(sender, _) => (Some(sender.grain.clone()), None),
         Origin::Schedule(name, _) => (None, Some(name.clone())),
-        Origin::Fetch(_) => (None, None),
+        Origin::Fetch(_) | Origin::Step(_) => (None, None),
     };
     DeadLetter {
-        message: task.message.clone(),
+        message: delivery.message.clone(),
         sender,
         schedule,
         code: failure.code.as_str().into(),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::listing::without_arguments;
-use super::{Ledger, Origin, Task, call_id};
+use super::{Delivery, Ledger, Origin, call_id};
+use crate::api::Code;
 use crate::system::edit::Edit;
 use crate::system::effects::Agenda;
 use crate::system::fetches::{ClaimFetch, Claimed, CompleteFetch, Fetch, FetchId, FetchProgress, PendingFetch};
@@ -39,13 +40,13 @@ impl Ledger {
     }
 
     /// The callback to run, unless its request is gone.
-    pub(crate) fn callback(&self, complete: &CompleteFetch) -> Option<Task> {
+    pub(crate) fn callback(&self, complete: &CompleteFetch) -> Option<Delivery> {
         self.fetch(complete.id)?;
         let origin = Origin::Fetch(complete.id.number);
         // The recorded calls were made for the first response, so a retry gets no other.
         let stored = self.retry(&origin).map(|retry| &retry.last.message);
         let message = stored.or(Some(&complete.callback).filter(|callback| !callback.args.is_empty()))?;
-        Some(self.resumed(Task {
+        Some(self.resumed(Delivery {
             origin,
             message: message.clone(),
             call: call_id(&(complete.callback.target.clone(), (complete.id, 0_u32))),
@@ -99,7 +100,14 @@ impl Ledger {
             counters.last_number += staged.numbers;
             self.edit(Edit::Counters(counters));
         }
-        staged.removed.into_iter().for_each(|number| self.remove_fetch(number));
+        for number in staged.removed {
+            let wait = self
+                .state
+                .as_ref()
+                .and_then(|it| it.fetches.get(&number)?.callback.reply_to);
+            self.fail_wait(wait, Code::Cancelled, "the request was cancelled");
+            self.remove_fetch(number);
+        }
         for (number, fetch) in staged.added {
             self.edit(Edit::Fetch(number, Some(fetch)));
         }

@@ -91,7 +91,8 @@ impl Ledger {
 
 /// A message with its arguments if they fit into `room`, and otherwise without them.
 fn shown(message: &Arc<Message>, room: &mut usize) -> Arc<Message> {
-    if let Some(left) = room.checked_sub(message.args.len()) {
+    // The arguments of a reply are not JSON.
+    if let Some(left) = room.checked_sub(message.args.len()).filter(|_| !message.is_internal()) {
         *room = left;
         return message.clone();
     }

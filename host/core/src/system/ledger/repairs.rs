@@ -12,6 +12,7 @@ use crate::system::effects::{OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT};
 use crate::system::entries::{DeadLetter, Message, Sender};
 use crate::system::lanes::Shipment;
 use crate::system::retries::{Attempted, Retry, RetryKey};
+use crate::system::tasks::Control;
 use crate::system::work::{Resolution, Resolved};
 
 impl Ledger {
@@ -46,7 +47,16 @@ impl Ledger {
             if attempted.is_some() {
                 self.edit(Edit::DeadCalls(*id, None));
             }
-            if resolution.retries {
+            if let Some(paused) = dead.message.reply_to.filter(|wait| wait.number == 0) {
+                self.control(
+                    paused.task,
+                    if resolution.retries {
+                        Control::Retry
+                    } else {
+                        Control::Kill
+                    },
+                );
+            } else if resolution.retries {
                 self.resend(dead, attempted.as_ref(), resolution);
             }
         }
@@ -74,7 +84,8 @@ impl Ledger {
     pub(crate) fn drop_messages(&mut self, method: Option<&str>) -> u64 {
         self.remove_acknowledged();
         let Some(state) = &self.state else { return 0 };
-        let is_selected = |message: &Message| method.is_none_or(|method| *message.method == *method);
+        // Without its reply, a task would wait forever.
+        let is_selected = |it: &Message| it.replies_to().is_none() && method.is_none_or(|method| *it.method == *method);
         let sendable = state.outbox.iter().filter(|(_, message)| is_selected(message));
         let sendable: Vec<_> = sendable.map(|(number, message)| (*number, message.clone())).collect();
         let delayed = state.delayed.iter().filter(|(_, message)| is_selected(message));
@@ -86,6 +97,11 @@ impl Ledger {
             self.edit(Edit::Outbox(*number, None));
             let key = self.key_of_own(message, *number);
             self.abandon(key);
+            self.fail_wait(
+                message.reply_to.filter(|_| !message.is_internal()),
+                Code::Deadline,
+                "an operator has dropped the call, which may have run",
+            );
         }
         (sendable.len() + delayed.len()) as u64
     }

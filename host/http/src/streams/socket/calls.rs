@@ -167,9 +167,14 @@ fn request(options: CallOptions, queued: Queued) -> Result<Parts, HttpError> {
     let (mut request, ()) = http::Request::new(()).into_parts();
     (request.method, request.uri) = (Method::POST, Uri::from_static(path::PREFIX));
     request.extensions.insert(queued);
-    for (name, value) in [headers::IDEMPOTENCY_KEY, headers::TIMEOUT, headers::READ]
-        .into_iter()
-        .zip(options)
+    for (name, value) in [
+        headers::IDEMPOTENCY_KEY,
+        headers::TIMEOUT,
+        headers::READ,
+        headers::PREFER,
+    ]
+    .into_iter()
+    .zip(options)
     {
         let invalid = |_| {
             HttpError::new(
@@ -213,15 +218,17 @@ async fn answer(
     }
     let number = |name| head.headers.get(name).map_or(&b"0"[..], HeaderValue::as_bytes);
     let (seq, revision) = (number(headers::SEQ), number(headers::REVISION));
-    let fields = [
-        br#""op":"result","seq":"#,
-        seq,
-        br#","revision":"#,
-        revision,
-        br#","value":"#,
-    ];
+    let mut fields = [br#""op":"result","seq":"#, seq, br#","revision":"#, revision].concat();
+    if let Some(task) = head.headers.get(headers::TASK) {
+        fields.extend([br#","task":""#, task.as_bytes(), b"\""].concat());
+    }
+    if head.status == http::StatusCode::ACCEPTED {
+        fields.extend(br#","pending":true"#);
+        return Ok(Output::new(None, fields));
+    }
+    fields.extend(br#","value":"#);
     Ok(Output {
         value,
-        ..Output::new(None, fields.concat())
+        ..Output::new(None, fields)
     })
 }

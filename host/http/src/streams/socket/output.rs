@@ -28,7 +28,12 @@ impl Output {
     }
 
     pub(super) fn error(id: u64, error: HttpError, request: RequestId) -> Output {
-        Output::new(Some(id), error_fields("error", error, request))
+        let task = error
+            .task
+            .map(|task| format!(r#""task":"{task}","#))
+            .unwrap_or_default();
+        let fields: Bytes = error_fields("error", error, request).into();
+        Output::new(Some(id), [task.as_bytes(), &fields].concat())
     }
 
     pub(super) fn into_frames(self) -> Frames {

@@ -390,6 +390,7 @@ impl Scripted<UpgradeService> {
             kind: kind.clone(),
             revision: Revision(3),
             progress: UpgradeProgress {
+                held: Default::default(),
                 total: 10,
                 moved: 5,
                 failed: 1,

@@ -11,7 +11,7 @@ use granary_core::time::Time;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
 
-use super::{Job, effects};
+use super::{Job, effects, tasks};
 use crate::activation::commit_path::LastCommit;
 use crate::activation::grain::Grain;
 use crate::activation::jobs::load::{CommitContext, Unsaved};
@@ -146,6 +146,7 @@ impl DriverState {
         grain.parts.outgoing.pending().note_commit(grain.id, &order);
         if matches!(order.makes, Makes::Vacancy | Makes::Deletion) {
             (self.changes, self.unsaved_changes) = (None, None);
+            grain.revisions.held_back().forget(grain.id);
             grain.revisions.failed_upgrades().forget(grain.id);
         }
         let change = match order.makes {
@@ -160,6 +161,7 @@ impl DriverState {
         };
         if let Some(change) = &order.system.effects {
             effects::report(grain, change);
+            tasks::report(grain, change, self.machine.effects().map(|effects| &**effects));
             effects::report_holdup(grain, change, self.machine.effects());
         }
         let commit = Commit {

@@ -120,7 +120,7 @@ fn checked(answer: Answer) -> Result<Answer, TurnFailure> {
 
 /// Checks only the grammar, as for arguments. Decoding the values would refuse what JSON allows and a guest may have
 /// been sent, such as the escape of a lone surrogate or an integer of any length.
-fn check_json(what: &str, json: &[u8]) -> Result<(), TurnFailure> {
+pub(super) fn check_json(what: &str, json: &[u8]) -> Result<(), TurnFailure> {
     if json.len() > LEVELS && json_depth::of(json) > LEVELS {
         let why = format!("the {what} nests deeper than {LEVELS} levels: flatten it");
         return Err(TurnFailure::TooLarge(why));

@@ -37,7 +37,8 @@ impl Recorder {
         request: &Request,
         effects: &mut TurnEffects,
     ) -> Option<Box<Recorder>> {
-        running.code().imports_effects().then(|| {
+        let is_for_tasks = running.contract.tasks.is_some() || effects.step.is_some();
+        (running.code().imports_effects() || is_for_tasks).then(|| {
             Box::new(Recorder {
                 running: running.clone(),
                 may_commit: request.may_commit(),
@@ -101,7 +102,7 @@ impl Recorder {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, TurnEffects> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, TurnEffects> {
         self.effects.lock().expect("no panic under this lock")
     }
 }
@@ -164,6 +165,7 @@ pub(crate) fn message_to(
         request,
         span,
         on_behalf_of: None,
+        reply_to: None,
     })
 }
 
@@ -174,7 +176,7 @@ pub(super) fn not_allowed(place: &str) -> CallFailure {
     CallFailure::before(Code::EffectNotAllowed, detail)
 }
 
-fn target_of(call: &GuestCall) -> Result<GrainName, CallFailure> {
+pub(super) fn target_of(call: &GuestCall) -> Result<GrainName, CallFailure> {
     let kind = GrainType::new(&call.kind).map_err(|error| CallFailure::before(Code::UnknownType, error.to_string()))?;
     let key = GrainKey::new(&call.key).map_err(|error| CallFailure::before(Code::BadKey, error.to_string()))?;
     Ok(GrainName::new(kind, key))

@@ -51,7 +51,14 @@ async fn run(grain: &Arc<Grain>, mut request: Request) -> Result<Reply, CallFail
         let _span = turn::begin_span(grain, &mut request);
         let calls = TurnCalls::new(grain, Seq(0), (&request, &deployment), None, false);
         parts.metrics.turns.inc();
-        let ended = turn::call(grain, &calls, (&mut instance, &deployment.contract), request).await;
+        let ended = turn::call(
+            grain,
+            &calls,
+            (&mut instance, &deployment.contract),
+            request,
+            (None, false),
+        )
+        .await;
         match ended {
             (_, Some(again)) => request = *again,
             (end, None) => break (end, deployment),

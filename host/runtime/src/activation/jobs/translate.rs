@@ -101,7 +101,7 @@ async fn rename_delivery(
 
 /// Whether a user who may call `method` by the rule of `meant` may also call it in `running`. Code that was not written
 /// for this user must not run for them.
-fn is_still_authorized(meant: &Contract, running: &Contract, method: &str) -> bool {
+pub(super) fn is_still_authorized(meant: &Contract, running: &Contract, method: &str) -> bool {
     let asked = meant.method(method);
     let found = asked.and_then(|(_, asked)| running.counterpart(method, asked));
     let rules = [asked, found].map(|method| method.and_then(|(_, method)| method.users.as_ref()));
@@ -151,7 +151,10 @@ fn why_here(grain: &Grain, running: &Deployment) -> String {
             "the grain is still on revision {revision} because its upgrade failed: {}",
             failure.reason
         ),
-        None => format!("the grain is on revision {revision}"),
+        None => match grain.revisions.held_back().find(grain.id) {
+            Some(held) => format!("the grain is held back on revision {revision}: {}", held.reason),
+            None => format!("the grain is on revision {revision}"),
+        },
     }
 }
 
@@ -188,6 +191,13 @@ fn convert(
             revision.0, running.revision.0
         );
         return Err((Code::UpgradeFailed, what));
+    }
+    if asked.task != found.task {
+        // The caller would take a task's ID for a result, or the reverse.
+        let (asked, found) = (revision.0, running.revision.0);
+        return Err(unknown(format!(
+            "`{method}` is a task in only one of the revisions {asked} and {found}"
+        )));
     }
     let args = reorder(args, asked, found).map_err(|what| (Code::BadArguments, what))?;
     Ok((name.clone(), args))
@@ -228,7 +238,7 @@ pub(super) fn by_name(args: &[u8], method: &Method) -> Result<Vec<u8>, String> {
     by_position(&named, method).map(|_| named)
 }
 
-fn by_position(args: &[u8], found: &Method) -> Result<Vec<u8>, String> {
+pub(super) fn by_position(args: &[u8], found: &Method) -> Result<Vec<u8>, String> {
     let given: BTreeMap<String, &RawValue> = serde_json::from_slice(args).map_err(|error| error.to_string())?;
     order(
         given.iter().map(|(name, value)| (&**name, value.get())).collect(),

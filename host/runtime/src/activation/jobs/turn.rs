@@ -11,6 +11,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::commit::Delta;
 use granary_core::id::{Lsn, Seq};
 use granary_core::message::{Caller, Request, Work};
+use granary_core::reply_table::Outcome;
 use granary_core::rerun::Interruption;
 use granary_core::system::TurnEffects;
 use granary_schema::description::Contract;
@@ -19,6 +20,7 @@ use granary_wasm::{Answer, FaultKind, Instance, LogLevel, TurnFailure};
 use super::admission::admit_soon;
 use super::answer::{cause, turn_end, turn_failure};
 use super::effects::Recorder;
+use super::tasks::{self, Admitted, Guest, Plan};
 use super::translate::translate;
 use super::turn_calls::TurnCalls;
 use super::unheard;
@@ -49,17 +51,34 @@ pub(in crate::activation) async fn run(
     resident.is_resting = false;
     grain.parts.metrics.turns.inc();
     let span = begin_span(grain, &mut request);
+    let has_listener = effects.is_awaited || effects.step.is_some();
     let recorder = Recorder::new(&resident.deployment, &request, &mut effects);
     let calls = TurnCalls::new(grain, seq, (&request, &resident.deployment), recorder, !exists);
     let (may_commit, memory_before) = (request.may_commit(), resident.memory_bytes());
     let admitted = match admit_soon(grain, &request).await {
-        Ok(()) => translate(grain, request, &resident.deployment).await,
+        Ok(()) if may_commit && calls.involves_tasks() => {
+            Box::pin(tasks::admit(grain, &calls, request, &resident.deployment)).await
+        }
+        Ok(()) => translate(grain, request, &resident.deployment)
+            .await
+            .map(|request| Admitted::Runs(request, None)),
         Err(failure) => Err(failure),
     };
+    let contract = &*resident.deployment.contract;
     let (mut end, rerun) = match admitted {
-        Ok(request) => {
-            let guest = (&mut resident.instance, &*resident.deployment.contract);
-            call(grain, &calls, guest, request).await
+        Ok(Admitted::Runs(request, plan)) => {
+            call(
+                grain,
+                &calls,
+                (&mut resident.instance, contract),
+                request,
+                (plan, has_listener),
+            )
+            .await
+        }
+        Ok(Admitted::Refers(task)) => {
+            let end = TurnEnd::Done(Outcome::Value(tasks::started(task)));
+            (calls.conclude(end, None, contract), None)
         }
         Err(failure) => (TurnEnd::Refused(failure), None),
     };
@@ -109,11 +128,14 @@ pub(super) fn begin_span(grain: &Grain, request: &mut Request) -> Option<OpenSpa
 }
 
 /// Calls the request's method. Also returns the request if the turn has to be undone and run again.
+///
+/// `plan` is set if the turn involves tasks, and `has_listener` if a task learns how this delivery ends.
 pub(super) async fn call(
     grain: &Grain,
     calls: &Arc<TurnCalls>,
     (instance, contract): (&mut Instance, &Contract),
     mut request: Request,
+    (plan, has_listener): (Option<Plan>, bool),
 ) -> (TurnEnd, Option<Box<Request>>) {
     let Work::Call { method, args, .. } = &request.work else {
         unreachable!("the machine deletes without a turn");
@@ -123,14 +145,27 @@ pub(super) async fn call(
     let (id, args) = (request.id.to_string(), exact.as_ref().unwrap_or(args));
     let key = grain.name.key.as_str();
     // Boxed, to keep the future of every turn small.
-    let failed = match calls.activates_apart {
+    let activates_apart = calls.activates_apart || calls.is_new && matches!(plan, Some(Plan::Step(..)));
+    let failed = match activates_apart {
         true => Box::pin(activate(calls, instance, key, &id)).await,
         false => None,
     };
-    let has_activated = calls.activates_apart && failed.is_none();
-    let answer = match failed {
-        Some(answer) => answer,
-        None => instance.call(calls.clone(), key, &id, method, args).await,
+    let has_activated = activates_apart && failed.is_none();
+    let answer = match (failed, plan) {
+        (Some(answer), _) => answer,
+        (None, None) => instance.call(calls.clone(), key, &id, method, args).await,
+        (None, Some(plan)) => {
+            Box::pin(
+                Guest {
+                    calls,
+                    instance,
+                    key,
+                    request_id: &id,
+                }
+                .run(plan, method, args),
+            )
+            .await
+        }
     };
     let (cause, interruption) = (cause(&answer), calls.interruption());
     let end = match (&interruption, turn_end(answer)) {
@@ -166,7 +201,7 @@ pub(super) async fn call(
     };
     let end = calls.conclude(end, cause, contract);
     if request.caller == Caller::Effect {
-        unheard::record(grain, method, &request, &end);
+        unheard::record(grain, method, (&request, has_listener), &end);
     }
     let Some(Interruption::Rerun(rerun)) = interruption else {
         return (end, None);

@@ -2,7 +2,7 @@
 //!
 //! **Not here:** the way to other grains ([`CallRouter`](crate::activation::CallRouter)).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -37,8 +37,8 @@ const RESERVE: Duration = Duration::from_millis(100);
 
 /// One turn's side of the host.
 pub(super) struct TurnCalls {
-    grain: Arc<Grain>,
-    running: Arc<Deployment>,
+    pub(super) grain: Arc<Grain>,
+    pub(super) running: Arc<Deployment>,
     overtaking: Mutex<Overtaking>,
     /// The grain's last commit.
     seq: Seq,
@@ -57,6 +57,11 @@ pub(super) struct TurnCalls {
     is_resumed: bool,
     /// Whether the guest has to run `activate` in a call of its own, so that the record can tell its calls apart.
     pub(super) activates_apart: bool,
+    /// Whether this turn would create the grain's state.
+    pub(super) is_new: bool,
+    is_activating: AtomicBool,
+    /// Set while the guest runs a task's step.
+    is_in_step: AtomicBool,
     call_id: Option<CallId>,
     pub(super) callee_statuses: CalleeStatuses,
     pub(super) callee_traps: CalleeTraps,
@@ -107,6 +112,9 @@ impl TurnCalls {
                 Mutex::new(ChildCalls::new(root, grain.name.id()))
             }),
             activates_apart: is_new && replay.is_some() && (contract.undoes_failures() || was_apart),
+            is_new,
+            is_activating: AtomicBool::new(false),
+            is_in_step: AtomicBool::new(false),
             replay: replay.map(|replay| Box::new(Mutex::new(replay))),
             is_resumed: request.caller == Caller::Effect && request.record.is_some(),
             call_id: request.once.map(|once| once.call),
@@ -120,6 +128,7 @@ impl TurnCalls {
     }
 
     pub(super) fn set_activating(&self, is_activating: bool) {
+        self.is_activating.store(is_activating, Ordering::Relaxed);
         if let Some(mut replay) = self.replay() {
             replay.is_activating = is_activating;
         }
@@ -127,10 +136,28 @@ impl TurnCalls {
 
     /// Gives `activate` IDs of its own, so that the method gets the same ones whether or not `activate` has run before it.
     fn in_phase(&self, seed: [u8; 16]) -> [u8; 16] {
-        match self.activates_apart && self.replay().is_some_and(|replay| replay.is_activating) {
+        match self.is_activating.load(Ordering::Relaxed) {
             true => seed.map(|byte| !byte),
             false => seed,
         }
+    }
+
+    pub(super) fn set_in_step(&self, is_in_step: bool) {
+        self.is_in_step.store(is_in_step, Ordering::Relaxed);
+    }
+
+    /// Whether the turn has to go through [`tasks`](super::tasks).
+    pub(super) fn involves_tasks(&self) -> bool {
+        let is_step = || self.effects.as_ref().is_some_and(|it| it.lock().step.is_some());
+        self.running.contract.tasks.is_some() || is_step()
+    }
+
+    /// The effects so far of a turn that involves tasks.
+    pub(super) fn effects(&self) -> MutexGuard<'_, TurnEffects> {
+        self.effects
+            .as_ref()
+            .expect("a turn that involves tasks has a recorder")
+            .lock()
     }
 
     /// The effects of the turn, once it has ended.
@@ -292,6 +319,14 @@ impl TurnCalls {
         );
         let revisions = self.grain.parts.modules.find_for(&self.running, &grain.kind).await?;
         let target = revisions.method_for(Principal::Grain, &call.method)?;
+        if !target.read && self.is_in_step.load(Ordering::Relaxed) {
+            // A step that is undone keeps no record of its calls, so its next attempt would repeat this one.
+            let detail = format!(
+                "a task must await its call of `{}` on `{grain}`, which may write",
+                call.method
+            );
+            return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+        }
         let chain = self.chain();
         if chain.len() >= CALL_DEPTH_LIMIT {
             let detail =
@@ -326,11 +361,11 @@ impl TurnCalls {
         Ok((envelope, revisions.current().contract.window))
     }
 
-    fn recorder(&self) -> Result<&Recorder, CallFailure> {
+    pub(super) fn recorder(&self) -> Result<&Recorder, CallFailure> {
         self.effects.as_deref().ok_or_else(|| not_allowed("a stateless type"))
     }
 
-    fn type_config(&self) -> &TypeConfig {
+    pub(super) fn type_config(&self) -> &TypeConfig {
         self.config
             .get_or_init(|| self.grain.parts.configs.of(&self.grain.name.kind))
     }

@@ -12,8 +12,9 @@ use granary_wasm::LogLevel;
 use crate::activation::grain::Grain;
 
 /// Logs the end of a delivery's turn, and counts it if it is an error.
-pub(super) fn record(grain: &Grain, method: &str, request: &Request, end: &TurnEnd) {
+pub(super) fn record(grain: &Grain, method: &str, (request, has_listener): (&Request, bool), end: &TurnEnd) {
     let by = match request.identity {
+        _ if has_listener => "a task",
         Identity::Schedule(_) => "a schedule",
         Identity::Callback => "a response",
         _ => "a message",
@@ -23,6 +24,7 @@ pub(super) fn record(grain: &Grain, method: &str, request: &Request, end: &TurnE
     let (metrics, request) = (&grain.parts.metrics, request.id);
     // The host's log gets the code but not the guest's text, like that of a dead letter.
     let message = match end {
+        TurnEnd::Done(_) if has_listener => return,
         TurnEnd::Done(Outcome::GuestError { message, .. }) => {
             metrics.delivery_errors.inc();
             tracing::warn!(grain = %grain.name, %method, %request, "a delivery returned an error; see `granary logs`");

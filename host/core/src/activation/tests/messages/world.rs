@@ -367,6 +367,7 @@ impl World {
                 request: RequestId([0; 16]),
                 span: None,
                 on_behalf_of: None,
+                reply_to: None,
             };
             let (event, result) = match kind {
                 0 => (

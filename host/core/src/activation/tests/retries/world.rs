@@ -386,6 +386,7 @@ fn payment(id: u64, padding: usize) -> Arc<Message> {
         request: RequestId([0; 16]),
         span: None,
         on_behalf_of: None,
+        reply_to: None,
     })
 }
 

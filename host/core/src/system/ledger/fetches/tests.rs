@@ -29,8 +29,8 @@ impl Grain {
         self.stored.agenda().unwrap_or_default()
     }
 
-    fn turn<T>(&mut self, task: Option<&Task>, guest: impl FnOnce(&mut TurnEffects) -> T) -> T {
-        let mut turn = self.ledger.begin_turn(task);
+    fn turn<T>(&mut self, delivery: Option<&Delivery>, guest: impl FnOnce(&mut TurnEffects) -> T) -> T {
+        let mut turn = self.ledger.begin_turn(delivery);
         let value = guest(&mut turn);
         self.ledger.accept(turn);
         self.commit();
@@ -49,7 +49,7 @@ impl Grain {
         Claimed::from_bytes(&claimed.to_bytes()).unwrap()
     }
 
-    fn task(&self, id: FetchId) -> Option<Task> {
+    fn delivery(&self, id: FetchId) -> Option<Delivery> {
         let callback = Arc::new(fetch().callback);
         self.ledger.callback(&CompleteFetch { id, callback })
     }
@@ -76,6 +76,7 @@ fn fetch() -> Fetch {
             request: RequestId([0; 16]),
             span: None,
             on_behalf_of: None,
+            reply_to: None,
         },
         result_param: "result".into(),
     }
@@ -121,9 +122,9 @@ fn one_host_sends_an_at_most_once_request_and_one_callback_runs() {
                     }
                 }
                 _ => {
-                    if let Some(task) = holders.pop().and_then(|_| grain.task(id)) {
+                    if let Some(delivery) = holders.pop().and_then(|_| grain.delivery(id)) {
                         callbacks += 1;
-                        assert!(!grain.turn(Some(&task), |turn| turn.cancel_fetch(id.number)));
+                        assert!(!grain.turn(Some(&delivery), |turn| turn.cancel_fetch(id.number)));
                     }
                 }
             }
@@ -153,7 +154,10 @@ fn cancellation_and_deletion_remove_a_request_and_numbers_are_not_reused() {
 
     grain.ledger.clear();
     while grain.fetch().number < deleted.number {}
-    assert!(grain.task(deleted).is_none(), "the same number in another generation");
+    assert!(
+        grain.delivery(deleted).is_none(),
+        "the same number in another generation"
+    );
 }
 
 #[test]
@@ -165,15 +169,17 @@ fn a_callback_that_keeps_trapping_becomes_a_dead_letter() {
         grain.claim(id, claim(traps.into()), replaces);
         let trap = CallFailure::before(Code::Trap, "");
         assert_eq!(
-            grain
-                .ledger
-                .fail(&grain.task(id).unwrap(), &trap, (crate::system::Verdict::Trap, None)),
+            grain.ledger.fail(
+                &grain.delivery(id).unwrap(),
+                &trap,
+                (crate::system::Verdict::Trap, None)
+            ),
             traps == TRAP_LIMIT
         );
         assert_eq!(grain.commit().has_dead_letters, traps == TRAP_LIMIT);
         grain.reactivate();
     }
-    assert!(grain.task(id).is_none());
+    assert!(grain.delivery(id).is_none());
 }
 
 #[test]
@@ -181,7 +187,7 @@ fn a_failed_callback_keeps_its_response_and_its_request_is_not_sent_again() {
     let mut grain = Grain::new();
     let id = grain.fetch();
     grain.claim(id, claim(1), None);
-    let (first, failure) = (grain.task(id).unwrap(), CallFailure::before(Code::Overloaded, ""));
+    let (first, failure) = (grain.delivery(id).unwrap(), CallFailure::before(Code::Overloaded, ""));
     let attempt = (crate::system::Verdict::Transient(1000), Some(Vec::new()));
     assert!(!grain.ledger.fail(&first, &failure, attempt));
     grain.commit();

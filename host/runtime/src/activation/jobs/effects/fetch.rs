@@ -2,6 +2,8 @@
 //!
 //! **Not here:** sending them (`granary_services::fetch`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Principal;
@@ -21,16 +23,7 @@ impl Recorder {
         config: &TypeConfig,
         fetch: GuestFetch<'_>,
     ) -> Result<u64, Refusal> {
-        self.check_commits()?;
-        let request = Request::parse(fetch.head, Bytes::copy_from_slice(fetch.body)).map_err(refusal)?;
-        request.stream_to().map_or(Ok(()), |topic| self.check_topic(topic))?;
-        // The sending host checks again, but only here can the guest's caller be told.
-        grain
-            .parts
-            .configs
-            .grant(&grain.name.kind, config, &request)
-            .map_err(refusal)?;
-
+        let origin = self.check_request(grain, config, fetch.head, fetch.body)?;
         let (_, method) = self.running.method_for(Principal::Grain, fetch.callback)?;
         let bad_arguments = |why| CallFailure::before(Code::BadArguments, format!("`{}`: {why}", fetch.callback));
         let mut args: Vec<&RawValue> = serde_json::from_slice(fetch.args)
@@ -41,12 +34,32 @@ impl Recorder {
         let args = serde_json::to_vec(&args).expect("raw JSON can be written");
         let (this, call) = (grain.name.clone(), (fetch.callback, &args[..]));
         Ok(self.lock().fetch(Fetch {
-            origin: request.origin().as_str().into(),
+            origin,
             head: fetch.head.into(),
             body: fetch.body.into(),
             callback: message_to(&self.running, this, Principal::Grain, call, self.trace)?,
             result_param: result_param.name.as_str().into(),
         })?)
+    }
+
+    /// Returns the origin of a request that the turn may make.
+    pub(in crate::activation::jobs) fn check_request(
+        &self,
+        grain: &Grain,
+        config: &TypeConfig,
+        head: &[u8],
+        body: &[u8],
+    ) -> Result<Arc<str>, Refusal> {
+        self.check_commits()?;
+        let request = Request::parse(head, Bytes::copy_from_slice(body)).map_err(refusal)?;
+        request.stream_to().map_or(Ok(()), |topic| self.check_topic(topic))?;
+        // The sending host checks again, but only here can the guest's caller be told.
+        grain
+            .parts
+            .configs
+            .grant(&grain.name.kind, config, &request)
+            .map_err(refusal)?;
+        Ok(request.origin().as_str().into())
     }
 
     pub(in crate::activation::jobs) fn cancel_fetch(&self, number: u64) -> Result<bool, Refusal> {

@@ -26,6 +26,8 @@ pub enum Trial {
     Upgraded(Option<(Vec<String>, Vec<String>)>),
     /// The grain would stay on this revision.
     Failed(Revision, CallFailure),
+    /// A task would hold the upgrade back. Holds what would happen to the state as it is now.
+    Held(Box<Trial>),
 }
 
 /// Tries upgrading this host's copy of a grain to `target`. An error means that the grain could not be tried.
@@ -33,6 +35,17 @@ pub async fn try_upgrade(
     catalog: &Catalog,
     revisions: &TypeRevisions,
     grain: &GrainName,
+    target: &Arc<Deployment>,
+) -> Result<Trial, CallFailure> {
+    let mut is_pinned = false;
+    let trial = try_state(catalog, revisions, (grain, &mut is_pinned), target).await?;
+    Ok(if is_pinned { Trial::Held(Box::new(trial)) } else { trial })
+}
+
+async fn try_state(
+    catalog: &Catalog,
+    revisions: &TypeRevisions,
+    (grain, is_pinned): (&GrainName, &mut bool),
     target: &Arc<Deployment>,
 ) -> Result<Trial, CallFailure> {
     let parts: &Parts = &catalog.parts;
@@ -51,6 +64,8 @@ pub async fn try_upgrade(
     if from.module == target.module {
         return Ok(Trial::Unneeded);
     }
+    let effects = stored.as_ref().and_then(|stored| stored.system.effects.as_ref());
+    *is_pinned = effects.and_then(|it| it.tasks()).is_some_and(|tasks| tasks.is_pinned());
     let has_run_before = || {
         parts
             .modules

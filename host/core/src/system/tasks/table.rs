@@ -1,0 +1,239 @@
+//! The sections of a grain's effects that hold its tasks, and the indexes that follow from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use super::{Progress, Signal, Task, TaskEvent, TaskId, TaskResult, Wait, WaitId, WaitKind};
+use crate::system::entries::Message;
+use crate::system::timing::TIME_LIMIT_MS;
+
+/// What an entry counts for in the limit on bytes, besides its values.
+const ENTRY_COST: usize = 64;
+
+/// Sets an entry, or removes it if the value is `None`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TaskEdit {
+    /// A task. It is set before the task's other entries, and removed after them.
+    Task(TaskId, Option<Arc<Task>>),
+    /// Its progress.
+    Progress(TaskId, Option<Arc<Progress>>),
+    /// A wait.
+    Wait(WaitId, Option<Arc<Wait>>),
+    /// A signal, by its task and in the order of arrival.
+    Signal(WaitId, Option<Arc<Signal>>),
+    /// An entry of a timeline, by its task and position.
+    Event(WaitId, Option<Arc<TaskEvent>>),
+}
+
+/// A grain's tasks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tasks {
+    pub(in crate::system) tasks: BTreeMap<TaskId, Arc<Task>>,
+    pub(in crate::system) progress: BTreeMap<TaskId, Arc<Progress>>,
+    pub(in crate::system) waits: BTreeMap<WaitId, Arc<Wait>>,
+    pub(in crate::system) signals: BTreeMap<WaitId, Arc<Signal>>,
+    pub(in crate::system) events: BTreeMap<WaitId, Arc<TaskEvent>>,
+    /// Oldest first.
+    pub(in crate::system) unfinished: BTreeSet<(u64, TaskId)>,
+    /// Unfinished tasks by due time, and then by age.
+    pub(in crate::system) by_due: BTreeSet<(u64, u64, TaskId)>,
+    pub(in crate::system) ready: BTreeSet<TaskId>,
+    pub(in crate::system) pinning: BTreeSet<TaskId>,
+    pub(in crate::system) awaiting_upgrade: BTreeSet<TaskId>,
+    /// Ended tasks by the time when they expire.
+    pub(in crate::system) ended: BTreeSet<(u64, TaskId)>,
+    pub(in crate::system) bytes: usize,
+}
+
+/// A wait that has ended, as its task's next step gets it.
+#[derive(Clone, Debug)]
+pub(in crate::system) struct Ended {
+    pub(in crate::system) at_ms: u64,
+    pub(in crate::system) wait: WaitId,
+    pub(in crate::system) signal: Option<WaitId>,
+}
+
+impl Tasks {
+    /// Whether a task keeps the grain on its revision.
+    pub fn is_pinned(&self) -> bool {
+        !self.pinning.is_empty()
+    }
+
+    /// The oldest task that does.
+    pub fn oldest_pin(&self) -> Option<(TaskId, &Task)> {
+        let (_, id) = self.unfinished.iter().find(|(_, id)| self.pinning.contains(id))?;
+        Some((*id, self.tasks.get(id)?))
+    }
+
+    /// The tasks that have not ended, oldest first.
+    pub fn unfinished(&self) -> impl Iterator<Item = (TaskId, &Task, &Progress)> {
+        let entry = |(_, id): &(u64, TaskId)| Some((*id, &**self.tasks.get(id)?, &**self.progress.get(id)?));
+        self.unfinished.iter().filter_map(entry)
+    }
+
+    /// The calls that will start, or start again, on the code that is current by then.
+    pub(in crate::system) fn pending_starts(&self) -> impl Iterator<Item = &Message> {
+        let queued = self.unfinished().filter(|(.., progress)| !progress.is_live);
+        let restarts = self.waits.values().filter_map(|wait| wait.restart.as_deref());
+        queued.map(|(_, task, _)| &*task.call).chain(restarts)
+    }
+
+    pub(in crate::system) fn waits_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Wait>)> + Clone {
+        self.waits.range(all_of(task)).map(|(id, wait)| (*id, wait))
+    }
+
+    pub(in crate::system) fn signals_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<Signal>)> {
+        self.signals.range(all_of(task)).map(|(id, signal)| (*id, signal))
+    }
+
+    pub(in crate::system) fn events_of(&self, task: TaskId) -> impl Iterator<Item = (WaitId, &Arc<TaskEvent>)> {
+        self.events.range(all_of(task)).map(|(id, event)| (*id, event))
+    }
+
+    /// A task's waits that have ended by `wall_ms`, in the order in which they did.
+    pub(in crate::system) fn ended_waits(&self, task: TaskId, wall_ms: u64) -> Vec<Ended> {
+        let mut unread: Vec<_> = self.signals_of(task).collect();
+        let mut end = |(id, wait): (WaitId, &Arc<Wait>)| {
+            let (at_ms, signal) = match (&wait.end, wait.kind) {
+                (Some((at_ms, _)), _) => (*at_ms, None),
+                (None, WaitKind::Sleep) if wait.number <= wall_ms => (wait.number, None),
+                (None, WaitKind::Signal) => {
+                    let (id, signal) = unread.remove(unread.iter().position(|(_, it)| it.name == wait.name)?);
+                    (signal.at_ms, Some(id))
+                }
+                _ => return None,
+            };
+            let wait = id;
+            Some(Ended { at_ms, wait, signal })
+        };
+        let mut ended: Vec<Ended> = self.waits_of(task).filter_map(&mut end).collect();
+        ended.sort_by_key(|ended| ended.at_ms);
+        ended
+    }
+
+    /// The wait at which an upgrade may drop a task's function. A sleep counts only if nothing else could end it early.
+    pub(in crate::system) fn restart_point(&self, task: TaskId) -> Option<&Arc<Wait>> {
+        let mut waits = self.waits_of(task).map(|(_, it)| it).filter(|it| !it.is_withdrawn);
+        let points = waits.clone().filter(|wait| wait.restart.is_some());
+        let point = points.min_by_key(|wait| (wait.kind == WaitKind::Sleep, wait.number))?;
+        let fits = |wait: &Arc<Wait>| match point.kind {
+            WaitKind::Sleep => wait.kind == WaitKind::Sleep && wait.number >= point.number,
+            _ => wait.is_passive(),
+        };
+        waits.all(|wait| fits(wait) && wait.end.is_none()).then_some(point)
+    }
+
+    /// When the grain has to be woken for a step or an expiry.
+    pub(in crate::system) fn next_due_ms(&self) -> Option<u64> {
+        let ready = self.ready.first().map(|_| 0);
+        let step = self.by_due.first().map(|(due_ms, ..)| *due_ms);
+        let expiry = self.ended.first().map(|(due_ms, _)| *due_ms);
+        // A deploy checks the calls that will start on its code, and finds their grains in the due index.
+        let start = (self.unfinished.len() > self.pinning.len()).then_some(TIME_LIMIT_MS);
+        [ready, step, expiry, start].into_iter().flatten().min()
+    }
+
+    pub(in crate::system) fn apply(&mut self, edit: TaskEdit) {
+        let bytes = &mut self.bytes;
+        match edit {
+            TaskEdit::Task(id, task) => drop(set(&mut self.tasks, id, task, bytes, task_cost)),
+            TaskEdit::Wait(id, wait) => drop(set(&mut self.waits, id, wait, bytes, Wait::cost)),
+            TaskEdit::Signal(id, signal) => drop(set(&mut self.signals, id, signal, bytes, |it| it.value.len())),
+            TaskEdit::Event(id, event) => drop(set(&mut self.events, id, event, bytes, event_cost)),
+            TaskEdit::Progress(id, new) => {
+                if let Some(old) = set(&mut self.progress, id, new.clone(), bytes, |it| end_cost(&it.end)) {
+                    self.index(id, &old, false);
+                }
+                new.into_iter().for_each(|new| self.index(id, &new, true));
+            }
+        }
+    }
+
+    /// The edits that build the table from nothing.
+    pub(in crate::system) fn edits(&self) -> impl Iterator<Item = TaskEdit> {
+        fn all<K: Copy, V: Clone>(
+            map: &BTreeMap<K, V>,
+            edit: fn(K, Option<V>) -> TaskEdit,
+        ) -> impl Iterator<Item = TaskEdit> {
+            map.iter().map(move |(key, value)| edit(*key, Some(value.clone())))
+        }
+        all(&self.tasks, TaskEdit::Task)
+            .chain(all(&self.progress, TaskEdit::Progress))
+            .chain(all(&self.waits, TaskEdit::Wait))
+            .chain(all(&self.signals, TaskEdit::Signal))
+            .chain(all(&self.events, TaskEdit::Event))
+    }
+
+    pub(in crate::system) fn is_empty(&self) -> bool {
+        self.tasks.is_empty() && self.progress.is_empty() && self.bytes == 0
+    }
+
+    fn index(&mut self, id: TaskId, progress: &Progress, is_added: bool) {
+        fn put<K: Ord>(set: &mut BTreeSet<K>, key: Option<K>, is_added: bool) {
+            key.into_iter().for_each(|key| match is_added {
+                true => drop(set.insert(key)),
+                false => drop(set.remove(&key)),
+            });
+        }
+        let (order, due_ms) = (progress.order, progress.due_ms);
+        if progress.end.is_some() {
+            return put(&mut self.ended, Some((due_ms.unwrap_or(0), id)), is_added);
+        }
+        put(&mut self.unfinished, Some((order, id)), is_added);
+        put(&mut self.by_due, due_ms.map(|due_ms| (due_ms, order, id)), is_added);
+        put(&mut self.ready, progress.is_ready.then_some(id), is_added);
+        put(&mut self.pinning, progress.pins.then_some(id), is_added);
+        put(
+            &mut self.awaiting_upgrade,
+            progress.awaits_upgrade.then_some(id),
+            is_added,
+        );
+    }
+}
+
+impl Wait {
+    pub(in crate::system) fn cost(&self) -> usize {
+        let callee = self.callee.as_ref().map_or(0, |callee| callee.key.as_str().len());
+        callee + self.name.len() + self.restart.as_ref().map_or(0, |call| call.cost()) + end_cost(&self.end)
+    }
+}
+
+fn all_of(task: TaskId) -> RangeInclusive<WaitId> {
+    let id = |number| WaitId { task, number };
+    id(0)..=id(u64::MAX)
+}
+
+fn task_cost(task: &Task) -> usize {
+    let first = task.first_call.as_ref().map_or(0, |call| call.cost());
+    first + task.call.cost() + task.call.on_behalf_of.as_ref().map_or(0, |caller| caller.cost())
+}
+
+fn event_cost(event: &TaskEvent) -> usize {
+    event.label.len() + event.error.as_deref().map_or(0, str::len)
+}
+
+fn end_cost(end: &Option<(u64, Arc<TaskResult>)>) -> usize {
+    end.as_ref().map_or(0, |(_, result)| match &**result {
+        Ok(value) => value.len(),
+        Err(error) => error.message.len() + error.error.as_deref().map_or(0, <[u8]>::len),
+    })
+}
+
+/// Sets or removes an entry and returns the old one. Keeps `bytes` equal to the cost of all entries.
+fn set<K: Ord, V>(
+    map: &mut BTreeMap<K, Arc<V>>,
+    key: K,
+    value: Option<Arc<V>>,
+    bytes: &mut usize,
+    cost: fn(&V) -> usize,
+) -> Option<Arc<V>> {
+    let cost = |value: &Option<Arc<V>>| value.as_deref().map_or(0, |value| ENTRY_COST + cost(value));
+    *bytes += cost(&value);
+    let old = match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+    *bytes -= cost(&old);
+    old
+}

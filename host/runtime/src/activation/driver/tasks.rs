@@ -1,0 +1,60 @@
+//! Reports what commits do to a grain's tasks, and which task holds its upgrade back.
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::Revision;
+use granary_core::system::{Edit, Effects, EffectsChange, EventKind, TaskEdit, TaskEvent, TaskId, Tasks};
+use granary_wasm::LogLevel;
+
+use crate::activation::grain::Grain;
+use crate::modules::UpgradeFailure;
+
+/// Lists the grain as held back from `target`, and returns why it is.
+pub(super) fn hold_back(grain: &Grain, tasks: &Tasks, (from, target): (Revision, Revision)) -> Option<CallFailure> {
+    let (id, task) = tasks.oldest_pin()?;
+    let held = UpgradeFailure {
+        key: grain.name.key.clone(),
+        revision: from,
+        code: Code::HeldBack,
+        reason: format!("task {id} (`{}`) has to finish on its code", task.call.method),
+    };
+    let failure = CallFailure::before(held.code, &held.reason);
+    grain.revisions.held_back().note(target, grain.id, held);
+    Some(failure)
+}
+
+/// Counts and logs a commit's events. `effects` is the state after it.
+pub(super) fn report(grain: &Grain, change: &EffectsChange, effects: Option<&Effects>) {
+    let mut has_changed = false;
+    for edit in &change.edits {
+        has_changed |= matches!(edit, Edit::Task(_));
+        if let Edit::Task(TaskEdit::Event(at, Some(event))) = edit {
+            report_event(grain, at.task, event);
+        }
+    }
+    if has_changed && !effects.and_then(Effects::tasks).is_some_and(Tasks::is_pinned) {
+        grain.revisions.held_back().forget(grain.id);
+    }
+}
+
+fn report_event(grain: &Grain, task: TaskId, event: &TaskEvent) {
+    let (metrics, label) = (&grain.parts.metrics, &event.label);
+    // The host's log gets no text of the guest's, as for a dead letter.
+    match (event.kind, &event.error) {
+        (EventKind::Created, _) => metrics.tasks_started.inc(),
+        (EventKind::Ended, None) => metrics.tasks_completed.inc(),
+        (EventKind::Ended, Some(error)) => {
+            metrics.tasks_failed.inc();
+            tracing::info!(grain = %grain.name, %task, method = %label, "a task has failed; see `granary tasks`");
+            grain.note(LogLevel::Warn, format!("task {task} (`{label}`) has failed: {error}"));
+        }
+        (EventKind::Unheard, Some(error)) => {
+            metrics.delivery_errors.inc();
+            tracing::warn!(grain = %grain.name, %task, "a task has missed an error or a signal; see `granary logs`");
+            grain.note(
+                LogLevel::Warn,
+                format!("task {task} no longer waits for {label}: {error}"),
+            );
+        }
+        _ => {}
+    }
+}

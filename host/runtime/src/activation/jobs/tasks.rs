@@ -1,0 +1,103 @@
+//! The turns of a type that has tasks: starting one, running a step, sending a signal, and polling after any other.
+//!
+//! **Not here:** the rules (`granary_core::system`), and which step runs next (the activation).
+
+mod admission;
+mod protocol;
+mod waits;
+
+use std::sync::Arc;
+
+use granary_base::clock::wall_millis;
+use granary_core::id::Revision;
+use granary_core::system::{Signal, TaskId};
+use granary_wasm::{Answer, FaultKind, Instance, TurnFailure};
+
+pub(super) use self::admission::{Admitted, Plan, admit};
+use self::protocol::{METHOD, Reply};
+use super::turn_calls::TurnCalls;
+
+/// The guest of one turn.
+pub(super) struct Guest<'a> {
+    pub(super) calls: &'a Arc<TurnCalls>,
+    pub(super) instance: &'a mut Instance,
+    pub(super) key: &'a str,
+    pub(super) request_id: &'a str,
+}
+
+/// The reply to a call that has started a task, or attached to one.
+pub(super) fn started(task: TaskId) -> Vec<u8> {
+    format!(r#"{{"task":"{task}"}}"#).into_bytes()
+}
+
+impl Guest<'_> {
+    /// Carries out the plan for a call of `method`.
+    pub(super) async fn run(mut self, plan: Plan, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {
+        let signal = match plan {
+            Plan::Step(task, revision) => return self.step(task, revision, (method, args)).await,
+            Plan::Signal(task, value) => Some((task, value)),
+            Plan::Ordinary => None,
+        };
+        let answer = self.call(method, args).await?;
+        match (&answer, signal) {
+            (Ok(result), Some((task, value))) => {
+                let signal = Signal {
+                    name: method.into(),
+                    value: value.unwrap_or_else(|| result[..].into()),
+                    at_ms: wall_millis(),
+                };
+                self.calls
+                    .effects()
+                    .signal(task, signal)
+                    .map_err(TurnFailure::TooLarge)?;
+            }
+            (Err(fault), _) if !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
+                return Ok(answer);
+            }
+            _ => {}
+        }
+        self.poll().await.map(|()| answer)
+    }
+
+    /// Asks which tasks the turn has made ready.
+    async fn poll(&mut self) -> Result<(), TurnFailure> {
+        let live = self.calls.effects().live_tasks();
+        if !live.is_empty() {
+            let reply = Reply::read(self.call(METHOD, &protocol::poll(&live)).await?)?;
+            self.calls.effects().wake_tasks(reply.ready()?);
+        }
+        Ok(())
+    }
+
+    async fn step(&mut self, task: TaskId, revision: Revision, call: (&str, &[u8])) -> Result<Answer, TurnFailure> {
+        let (input, live) = {
+            let mut effects = self.calls.effects();
+            (effects.begin_step(task, revision, wall_millis()), effects.live_tasks())
+        };
+        let input = input.ok_or_else(|| TurnFailure::Abi(format!("the table of tasks lacks {task}")))?;
+        self.calls.set_in_step(true);
+        let answer = self.call(METHOD, &protocol::step(&live, task, &input, call)).await;
+        self.calls.set_in_step(false);
+        let mut reply = match answer? {
+            Err(fault) if input.is_start && !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {
+                return Ok(Err(fault));
+            }
+            answer => Reply::read(answer)?,
+        };
+        let waits = waits::begin(self.calls, &input.call, std::mem::take(&mut reply.waits)).await?;
+        let mut effects = self.calls.effects();
+        let withdrawn = reply
+            .withdrawn
+            .iter()
+            .filter_map(|number| effects.wait_id(*number))
+            .collect();
+        effects.wake_tasks(reply.ready()?);
+        let ended = effects.end_step(waits, withdrawn, reply.outcome()?);
+        ended.map(|()| Ok(started(task))).map_err(TurnFailure::TooLarge)
+    }
+
+    async fn call(&mut self, method: &str, args: &[u8]) -> Result<Answer, TurnFailure> {
+        let calls = self.calls.clone();
+        self.instance.call(calls, self.key, self.request_id, method, args).await
+    }
+}

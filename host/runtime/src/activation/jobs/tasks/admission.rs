@@ -1,0 +1,224 @@
+//! Decides what a request means for its grain's tasks, before any guest code runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use granary_base::clock::wall_millis;
+use granary_core::api::{CallFailure, Code};
+use granary_core::id::Revision;
+use granary_core::identity::Identity;
+use granary_core::message::{Caller, Request, Work};
+use granary_core::system::{Message, Task, TaskId, Tasks};
+use granary_schema::description::{Method, TaskOptions};
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::activation::grain::Grain;
+use crate::activation::jobs::translate::{by_name, by_position, is_still_authorized, translate};
+use crate::activation::jobs::turn_calls::TurnCalls;
+use crate::modules::Deployment;
+
+/// What becomes of a request.
+#[expect(clippy::large_enum_variant, reason = "a box would cost every call an allocation")]
+pub(in crate::activation::jobs) enum Admitted {
+    /// The guest runs it, in the form of its revision.
+    Runs(Request, Option<Plan>),
+    /// It has queued this task, or attached to it. The turn commits without its guest.
+    Refers(TaskId),
+}
+
+/// What the guest has to do.
+pub(in crate::activation::jobs) enum Plan {
+    /// Run a method.
+    Ordinary,
+    /// Run a method, and send this value or else its result to the task.
+    Signal(TaskId, Option<Box<[u8]>>),
+    /// Run the task's next step on this revision.
+    Step(TaskId, Revision),
+}
+
+pub(in crate::activation::jobs) async fn admit(
+    grain: &Grain,
+    calls: &TurnCalls,
+    request: Request,
+    running: &Arc<Deployment>,
+) -> Result<Admitted, CallFailure> {
+    let step = calls.effects().step;
+    if let Some(task) = step.filter(|task| calls.effects().is_live(*task)) {
+        return Ok(Admitted::Runs(request, Some(Plan::Step(task, running.revision))));
+    }
+    if step.is_none()
+        && let Some(task) = queue(grain, calls, &request, running).await?
+    {
+        return Ok(Admitted::Refers(task));
+    }
+    if step.is_some_and(|task| !calls.effects().has_started(task)) {
+        check_user(grain, &request, running).await?;
+    }
+    let request = translate(grain, request, running).await?;
+    let (name, args, _) = call_of(&request);
+    let method = running.contract.method(name).map(|(_, method)| method);
+    let plan = match (step, method.zip(running.contract.tasks)) {
+        (Some(task), Some((method, _))) if method.task => Plan::Step(task, running.revision),
+        (Some(_), _) => {
+            let detail = format!("`{name}` is not a task in revision {}", running.revision.0);
+            return Err(CallFailure::before(Code::UnknownMethod, detail));
+        }
+        (None, Some((method, options))) if method.task => {
+            let args = by_name(args, method).map_err(bad_arguments)?;
+            let mut task = new_task(grain, &request, (method, args), (running.revision, options))?;
+            let mut effects = calls.effects();
+            let workflow = effects.workflow().filter(|_| is_own(grain, &request.identity));
+            if workflow == Some(&method.name) && !effects.is_awaited {
+                let detail = format!(
+                    "`{}` has already been started, and a workflow runs once per key",
+                    method.name
+                );
+                return Err(CallFailure::before(Code::TaskExists, detail));
+            }
+            let is_inner = workflow.is_some();
+            task.is_workflow = running.contract.description.workflow && !is_inner;
+            if task.is_workflow
+                && let Some(first) = effects.attach(|first| is_same(first, &task.call))?
+            {
+                return Ok(Admitted::Refers(first));
+            }
+            Plan::Step(effects.create_task(task)?, running.revision)
+        }
+        (None, Some((method, _))) if method.signal => signal(calls, method, args)?,
+        (None, _) => Plan::Ordinary,
+    };
+    Ok(Admitted::Runs(request, Some(plan)))
+}
+
+/// Queues a new task if it would keep a grain on old code that is about to be free of it, or if only the new code has it.
+async fn queue(
+    grain: &Grain,
+    calls: &TurnCalls,
+    request: &Request,
+    running: &Deployment,
+) -> Result<Option<TaskId>, CallFailure> {
+    let is_behind = grain.revisions.current().module != running.module && !running.contract.description.workflow;
+    if !is_behind || !calls.effects().tasks().is_some_and(Tasks::is_pinned) {
+        return Ok(None);
+    }
+    let (name, args, revision) = call_of(request);
+    let meant = grain.parts.modules.numbered(&grain.revisions, revision).await?;
+    let method = meant.contract.method(name).map(|(_, method)| method);
+    let Some((method, options)) = method.filter(|method| method.task).zip(meant.contract.tasks) else {
+        return Ok(None);
+    };
+    let args = by_name(args, method).map_err(bad_arguments)?;
+    let is_allowed = request.identity.user().is_none() || is_still_authorized(&meant.contract, &running.contract, name);
+    let here = running.contract.counterpart(name, method);
+    let fits = is_allowed && here.is_some_and(|(_, here)| here.task && by_position(&args, here).is_ok());
+    let (mut effects, now_ms) = (calls.effects(), wall_millis());
+    // The task that holds the upgrade back may be the one that waits for this one.
+    let is_child = effects.is_awaited && is_own(grain, &request.identity);
+    if fits && (is_child || !effects.is_draining(options.drain_ms, now_ms)) {
+        return Ok(None);
+    }
+    let task = effects.create_task(new_task(grain, request, (method, args), (revision, options))?)?;
+    effects.queue_task(fits.then_some(now_ms + options.drain_ms));
+    Ok(Some(task))
+}
+
+/// Refuses to start a queued task on code that is closed to its user, as after a rollback or a failed upgrade.
+async fn check_user(grain: &Grain, request: &Request, running: &Deployment) -> Result<(), CallFailure> {
+    let (name, _, revision) = call_of(request);
+    if request.identity.user().is_none() || revision == running.revision {
+        return Ok(());
+    }
+    let meant = grain.parts.modules.numbered(&grain.revisions, revision).await?;
+    if is_still_authorized(&meant.contract, &running.contract, name) {
+        return Ok(());
+    }
+    let detail = format!("revision {} has another rule for `{name}`", running.revision.0);
+    Err(CallFailure::before(Code::Forbidden, detail))
+}
+
+fn new_task(
+    grain: &Grain,
+    request: &Request,
+    (method, args): (&Method, Vec<u8>),
+    (revision, options): (Revision, TaskOptions),
+) -> Result<Task, CallFailure> {
+    if request.caller != Caller::Effect && !request.chain.is_empty() {
+        let detail = format!(
+            "`{}` is a task, which an ordinary method cannot wait for: send it as a message, or call it from a task",
+            method.name
+        );
+        return Err(CallFailure::before(Code::EffectNotAllowed, detail));
+    }
+    let call = Message {
+        target: grain.name.clone(),
+        method: method.name.as_str().into(),
+        args: args.into(),
+        revision,
+        request: request.id,
+        span: request.span,
+        on_behalf_of: Some(Arc::new(request.identity.clone())),
+        reply_to: None,
+    };
+    Ok(Task {
+        call: Arc::new(call),
+        first_call: None,
+        callers: Vec::new(),
+        created_ms: wall_millis(),
+        retention_ms: options.retention_ms,
+        is_workflow: false,
+    })
+}
+
+fn signal(calls: &TurnCalls, method: &Method, args: &[u8]) -> Result<Plan, CallFailure> {
+    let args: Vec<&RawValue> = serde_json::from_slice(args).map_err(|error| bad_arguments(error.to_string()))?;
+    let named = method.params.iter().position(|param| param.name == "task");
+    let named = named.and_then(|at| args.get(at)).filter(|json| json.get() != "null");
+    let id = |json: &&RawValue| {
+        let text: String = serde_json::from_str(json.get()).unwrap_or_default();
+        text.parse()
+            .map_err(|why| bad_arguments(format!("invalid argument `task`: {why}")))
+    };
+    let task = calls
+        .effects()
+        .signal_target(&method.name, named.map(id).transpose()?)?;
+    let first = args.first().map_or("null", |json| json.get()).as_bytes();
+    Ok(Plan::Signal(
+        task,
+        (method.result["type"] == "null").then(|| first.into()),
+    ))
+}
+
+/// Whether the grain itself has made a call, so that it belongs to its workflow.
+fn is_own(grain: &Grain, caller: &Identity) -> bool {
+    match caller {
+        Identity::Grain(sender) => *sender == grain.name,
+        caller => matches!(caller, Identity::Schedule(_) | Identity::Callback),
+    }
+}
+
+/// Whether a call repeats the one that has started a workflow. An end user must not get another's result.
+fn is_same(first: &Message, second: &Message) -> bool {
+    let given = |call: &Message| {
+        let mut args: BTreeMap<String, Value> = serde_json::from_slice(&call.args).ok()?;
+        args.retain(|_, value| !value.is_null());
+        Some(args)
+    };
+    let user = |call: &Message| Some(call.on_behalf_of.as_ref()?.user()?.subject.clone());
+    first.method == second.method
+        && (first.args == second.args || given(first).is_some_and(|args| Some(args) == given(second)))
+        && user(second).is_none_or(|subject| Some(subject) == user(first))
+}
+
+fn call_of(request: &Request) -> (&str, &[u8], Revision) {
+    match &request.work {
+        Work::Call {
+            method, args, revision, ..
+        } => (method, args, *revision),
+        _ => unreachable!("only a call has a turn"),
+    }
+}
+
+fn bad_arguments(why: String) -> CallFailure {
+    CallFailure::before(Code::BadArguments, why)
+}
