@@ -23,6 +23,7 @@ import { isScriptFile, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
+import { checkWaits } from './waits.ts';
 
 export interface Declarations {
   program: Program;
@@ -36,6 +37,7 @@ export interface Declarations {
 
 /** What the schemas of a project are derived from. */
 interface Types {
+  origins: Origins;
   checker: Checker;
   thrown: ThrownErrors;
   hidden?: HiddenFields;
@@ -62,8 +64,8 @@ export function readSignatures(api: API, script: string, sdk: string, edition: n
   reportAbsentGlobals(findAbsentGlobals(checker, files), program.getCompilerOptions().types);
   for (const file of files) checkStatements(checker, file);
   const hidden = edition > 1 ? readHiddenFields(program, checker) : undefined;
-  const types = { checker, thrown: new ThrownErrors(checker, files), hidden };
   const origins = new Origins(checker, sdk);
+  const types = { origins, checker, thrown: new ThrownErrors(checker, files), hidden };
   const found = findGrainClasses(origins, script);
   if (found.length === 0) {
     throw new Error(`${script} exports no grain type: export a class with \`@grain\`, or as the default export`);
@@ -126,6 +128,8 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
   if (!signature || overloads.length > 0) throw problem(method, 'a method cannot have overloads');
   if (signature.hasRestParameter) throw problem(method, 'a method cannot have a rest parameter: use an array');
   if (hasModifier(method, SyntaxKind.AbstractKeyword)) throw problem(method, 'a method cannot be abstract');
+  const node = declarationOf(method);
+  if (node) checkWaits(types.origins, method.name, node);
   const params = signature.getParameters().map((param, index, all) => {
     const declaration = declarationOf(param);
     const required = !checker.isOptionalParameter(declaration as Parameters<Checker['isOptionalParameter']>[0]);
@@ -136,7 +140,7 @@ function readMethod(types: Types, method: TsSymbol): Signatures['methods'][0] {
     return { name: name.replace(/^_+(?=.)/, ''), schema, required };
   });
   const result = checker.getAwaitedType(signature.getReturnType());
-  const errors = thrown.reachableFrom(declarationOf(method));
+  const errors = thrown.reachableFrom(node);
   return {
     name: method.name,
     doc: checker.getDocumentationCommentOfSymbol(method),

@@ -8,6 +8,7 @@
 #include "decoder.h"
 #include "hooks.h"
 #include "internals.h"
+#include "jobs.h"
 #include "json.h"
 #include "state.h"
 #include "types.h"
@@ -291,13 +292,19 @@ NATIVE(plan) { return JS_NewUint32(ctx, (uintptr_t)granary_plan(ctx, argv[0], ar
 
 NATIVE(decode) { return granary_decode(ctx, (Plan *)(uintptr_t)integer(ctx, argv[0]), argv[1], argv[2]); }
 
-NATIVE(run_jobs) {
-    JSContext *of_job;
-    for (int ran; (ran = JS_ExecutePendingJob(JS_GetRuntime(ctx), &of_job));) {
-        if (ran < 0) return JS_EXCEPTION;
-    }
-    return JS_UNDEFINED;
+NATIVE(run_jobs) { return granary_run_jobs(ctx) ? JS_UNDEFINED : JS_EXCEPTION; }
+
+NATIVE(owner) { return JS_NewInt64(ctx, granary_owner); }
+
+NATIVE(set_owner) {
+    int64_t previous = granary_owner;
+    granary_owner = integer(ctx, argv[0]);
+    return JS_NewInt64(ctx, previous);
 }
+
+NATIVE(job_owners) { return granary_job_owners(ctx); }
+
+NATIVE(drop_jobs) { return granary_drop_jobs(ctx, integer(ctx, argv[0]), argv[1]), JS_UNDEFINED; }
 
 NATIVE(kind_of) {
     if (JS_IsProxy(argv[0])) return JS_NewString(ctx, "Proxy");
@@ -357,6 +364,10 @@ static const struct {
     {"plan", 4, plan},
     {"decode", 3, decode},
     {"runJobs", 0, run_jobs},
+    {"owner", 0, owner},
+    {"setOwner", 1, set_owner},
+    {"jobOwners", 0, job_owners},
+    {"dropJobs", 2, drop_jobs},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
     {"saveState", 2, save_state},

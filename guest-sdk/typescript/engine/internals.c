@@ -1,4 +1,4 @@
-// QuickJS with the changes of patches.mjs, and the functions of internals.h and objects.h.
+// QuickJS with the changes of patches.mjs, and the functions of internals.h, jobs.h and objects.h.
 // Compiling this file takes about a minute.
 
 // Makes QuickJS pass every allocation to heap.c instead of pooling it. Its pools neither clear freed blocks nor keep a
@@ -7,6 +7,7 @@
 #include "heap.h"
 #include "hooks.h"
 #include "internals.h"
+#include "jobs.h"
 #include "padding.h"
 #include "utf8.h"
 #define __builtin_frame_address(level) GRANARY_PADDING()
@@ -171,4 +172,5 @@ static bool is_private_field(JSRuntime *rt, JSAtom atom) {
     return is_private && name->len > 0 && string_get(name, 0) == '#';
 }
 
+#include "jobs.c"
 #include "objects.c"

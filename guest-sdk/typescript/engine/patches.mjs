@@ -1,4 +1,4 @@
-// The changes that the build makes to its copy of quickjs.c. They call what hooks.h, heap.h and utf8.h declare.
+// The changes that the build makes to its copy of quickjs.c. They call what hooks.h, heap.h, jobs.h and utf8.h declare.
 
 /**
  * The allocations that may collect garbage. At each of them all objects can be marked, and the code holds no pointer
@@ -63,11 +63,26 @@ const ATOMS = [
   ],
 ];
 
+/** Promise reactions and jobs remember their owner. */
+const OWNERS = [
+  ['JSJobFunc *job_func;\n    int argc;', 'JSJobFunc *job_func;\n    int argc;\n    int64_t owner;'],
+  ['e->job_func = job_func;', 'e->job_func = job_func; e->owner = granary_owner;'],
+  ['} JSPromiseReactionData;', 'int64_t owner; } JSPromiseReactionData;'],
+  ['rd->handler = js_dup(handler);', 'rd->handler = js_dup(handler); rd->owner = granary_owner;'],
+  [
+    'args[4] = value;\n        JS_EnqueueJob(ctx, promise_reaction_job, 5, args);',
+    `args[4] = value;
+        if (!JS_EnqueueJob(ctx, promise_reaction_job, 5, args))
+            list_entry(ctx->rt->job_list.prev, JSJobEntry, link)->owner = rd->owner;`,
+  ],
+];
+
 /** Each text, which must occur exactly once, and its replacement. */
 export const PATCHES = [
   ...COLLECTING.map(([before, call]) => [`${before}${call};`, `${before}GRANARY_COLLECTING(${call});`]),
   ...DIRECT,
   ...ATOMS,
+  ...OWNERS,
   [
     'for (pos = 0; pos < len; pos++) {\n            count += src[pos] >> 7;',
     `if (len >= 64) count = granary_utf8_length(granary_units(val)) - len;

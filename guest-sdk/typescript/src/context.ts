@@ -8,6 +8,8 @@ import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
 import { host } from './runtime/host.ts';
+import { currentTask, requireTask, runAs } from './runtime/tasks.ts';
+import { awaitCall, awaitCondition, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
 
 /** An end user with a verified token. */
 export interface User {
@@ -35,6 +37,23 @@ export interface Schedule {
   every?: number;
   cron?: string;
   zone?: string;
+}
+
+/** The task whose code is running. */
+export interface RunningTask {
+  readonly id: string;
+  /** Whether it has ever been asked to cancel. */
+  readonly isCancelled: boolean;
+}
+
+export interface RestartOptions {
+  /** Makes the wait a restart point: an upgrade may end the task here and start its method with these arguments. */
+  restartWith?: readonly unknown[];
+}
+
+export interface WaitOptions extends RestartOptions {
+  /** After this time the wait fails with a `TimeoutError`. */
+  timeoutMs?: number;
 }
 
 type Method = (...args: never[]) => unknown;
@@ -99,6 +118,24 @@ function encodeTiming(timing: Timing): [number, number, string, string] {
   throw new TypeError('a schedule needs one of `after`, `at`, `every` and `cron`');
 }
 
+function timeAfter(duration: number, what: string): number {
+  return Math.min(Date.now() + milliseconds(duration, what), Number.MAX_SAFE_INTEGER);
+}
+
+function deadlineOf({ timeoutMs }: WaitOptions): number | undefined {
+  return timeoutMs === undefined ? undefined : timeAfter(timeoutMs, 'timeoutMs');
+}
+
+function restartOf({ restartWith }: RestartOptions): string | undefined {
+  if (restartWith === undefined) return undefined;
+  if (!Array.isArray(restartWith)) throw new TypeError("`restartWith` must be an array of the method's arguments");
+  const json = writeArguments(restartWith, 'restartWith', project.edition, () => undefined);
+  // Otherwise the mistake would show only at the next deploy.
+  const args = currentTask()?.decodeArguments(json);
+  if (typeof args === 'string') throw new TypeError(`\`restartWith\` does not fit the task's method: ${args}`);
+  return json;
+}
+
 /** The context of the current turn: the grain's key and caller, calls to other grains, and effects. */
 export const ctx = {
   /** The grain's key. */
@@ -132,10 +169,15 @@ export const ctx = {
     return formatUuid(host.nextId(), 8);
   },
 
-  /** Calls another grain. Calls that are pending together run in parallel. */
+  /**
+   * Calls another grain. Calls that are pending together run in parallel. A task's call is a message with a reply, which
+   * takes effect once, holds no turn, and may start and await another task.
+   */
   grain<T>(type: Class<T> | string, key: string): Client<T> {
     requireString(key, "a grain's key");
-    return methodsOf(type, (method, args) => call(typeName(type as Class), key, method, args));
+    return methodsOf(type, (method, args) =>
+      (currentTask() ? awaitCall : call)(typeName(type as Class), key, method, args),
+    );
   },
 
   /** Sends a message, which commits with this turn and takes effect exactly once. `after` delays it. */
@@ -182,6 +224,45 @@ export const ctx = {
   /** Deletes the grain when this turn commits. */
   deleteSelf(): void {
     accepted(host.deleteSelf());
+  },
+
+  /** The task that this code belongs to, if any. */
+  get task(): RunningTask | undefined {
+    const task = currentTask();
+    if (!task) return undefined;
+    return {
+      id: task.id,
+      get isCancelled() {
+        return task.cancels > 0;
+      },
+    };
+  },
+
+  /** In a task, waits for a number of milliseconds or until a date. Even zero ends the step, which commits it. */
+  sleep(time: number | Date, options: RestartOptions = {}): Promise<void> {
+    const untilMs = time instanceof Date ? milliseconds(time, 'time') : timeAfter(time, 'time');
+    return awaitTime(untilMs, restartOf(options));
+  },
+
+  /** In a task, waits for the next value of the `@signal` method with this name. Values that come early are queued. */
+  signal<T = unknown>(name: string, options: WaitOptions = {}): Promise<T> {
+    return awaitSignal(requireString(name, "a signal's name"), deadlineOf(options), restartOf(options)) as Promise<T>;
+  },
+
+  /** In a task, waits until a condition holds. It is evaluated after each writing turn, and may only read the state. */
+  until(condition: () => boolean, options: WaitOptions = {}): Promise<void> {
+    if (typeof condition !== 'function') throw new TypeError('`ctx.until` needs a function that returns the condition');
+    return awaitCondition(condition, deadlineOf(options), restartOf(options));
+  },
+
+  /** In a task, makes an HTTP request once this step is durable, and waits for its result. */
+  request(url: string | { href: string }, options: FetchOptions = {}): Promise<FetchResult> {
+    return awaitResponse(...encodeRequest(`${url}`, options));
+  },
+
+  /** In a task, runs a function whose waits cancellation leaves alone. It reaches the first wait after them instead. */
+  shield<T>(run: () => T | PromiseLike<T>): Promise<T> {
+    return runAs(requireTask('`ctx.shield`').owner + 1, async () => await run());
   },
 };
 

@@ -16,6 +16,12 @@ export interface GrainOptions<T = never> {
   idempotencyWindow?: string;
   /** How long a message, schedule or callback is retried after a transient failure; `1h` by default. Needs edition 2. */
   retryFor?: string;
+  /** Each grain runs one task, with those that it starts in itself, and is deleted when that task's result expires. */
+  workflow?: boolean;
+  /** How long a task's result is kept, from `1s` to `30d`; `24h` by default. */
+  taskRetention?: string;
+  /** How long new tasks wait for an upgrade that running ones hold back, from `1s` to `30d`; `90s` by default. */
+  taskDrain?: string;
   /** Runs each call on a new instance. */
   stateless?: boolean;
   /** The version of the state; 1 by default. */
@@ -48,6 +54,8 @@ export interface MethodOptions {
   presence?: 'join' | 'leave';
   formerly?: string[];
   isCallback?: boolean;
+  task?: true;
+  signal?: true;
 }
 
 /** Fits both standard and experimental decorators. */
@@ -104,6 +112,18 @@ export const users = optional<UserRule>((rule) => ({ users: rule }));
 export function formerly(name: string, ...others: string[]): Decorator {
   return setting({ formerly: [name, ...others] });
 }
+
+/**
+ * Calling the method starts a task, which can await `ctx.sleep`, `ctx.signal`, `ctx.until`, `ctx.request` and other
+ * grains, and survives restarts. Each stretch between two waits is one turn, and other calls run in between.
+ */
+export const task = setting({ task: true });
+
+/**
+ * The method runs as an ordinary turn and, unless it fails, queues a value for `ctx.signal`: its result, or its first
+ * argument if it returns nothing. A parameter named `task` selects a task by its ID.
+ */
+export const signal = setting({ signal: true });
 
 /** Only grains and schedules may call the method. */
 export const internal = setting({ visibility: 'internal' });

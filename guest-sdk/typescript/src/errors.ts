@@ -100,6 +100,38 @@ export class EffectError extends Error {
   }
 }
 
+/**
+ * A task's wait has failed because the task was cancelled. Uncaught, it becomes the task's outcome. If the wait was a
+ * call that has failed, `cause` is its `CallError`.
+ */
+export class CancelledError extends Error {
+  override name = 'CancelledError';
+  readonly code = 'cancelled';
+
+  constructor(message = 'the task was cancelled', options?: { cause?: unknown }) {
+    super(message, options);
+  }
+}
+
+/** The `timeoutMs` of `ctx.signal` or `ctx.until` has passed. Uncaught, it becomes the task's outcome. */
+export class TimeoutError extends Error {
+  override name = 'TimeoutError';
+  readonly code = 'deadline';
+}
+
+type Outcome = GrainError | CallError | EffectError | CancelledError | TimeoutError;
+
+/** The error with which a task ends if it throws this value. There is none for a bug, which traps the step. */
+export function outcomeOf(thrown: unknown): Outcome | undefined {
+  if (thrown instanceof AggregateError) {
+    const members = thrown.errors.map(outcomeOf);
+    if (members.includes(undefined)) return undefined;
+    return members.find((member) => member instanceof CancelledError) ?? members[0];
+  }
+  const types = [GrainError, CallError, EffectError, CancelledError, TimeoutError];
+  return types.some((type) => thrown instanceof type) ? (thrown as Outcome) : undefined;
+}
+
 /** The result of an effect, unless it is a refusal. */
 export function accepted<T>(outcome: T | [code: string, message: string, error?: string]): T {
   if (Array.isArray(outcome)) throw new EffectError(outcome[0], outcome[1]);

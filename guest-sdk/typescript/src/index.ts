@@ -1,7 +1,17 @@
 // The API of a grain. docs/guides/typescript.md describes it.
 
 export { type Codec, serializable, Uncarried } from './classes.ts';
-export { type Caller, type Client, ctx, type Schedule, type Timing, type User } from './context.ts';
+export {
+  type Caller,
+  type Client,
+  ctx,
+  type RestartOptions,
+  type RunningTask,
+  type Schedule,
+  type Timing,
+  type User,
+  type WaitOptions,
+} from './context.ts';
 export {
   type Action,
   callback,
@@ -12,10 +22,12 @@ export {
   onJoin,
   onLeave,
   read,
+  signal,
+  task,
   type UserRule,
   users,
 } from './decorators.ts';
-export { CallError, EffectError, GrainError } from './errors.ts';
+export { CallError, CancelledError, EffectError, GrainError, TimeoutError } from './errors.ts';
 export { type FetchOptions, FetchResult } from './fetch.ts';
 export { type Topic, topic } from './topic.ts';
 

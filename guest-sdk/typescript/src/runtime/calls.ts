@@ -50,7 +50,7 @@ export function drain(): void {
   }
 }
 
-function decodeResult(method: string, reply: string): unknown {
+export function decodeResult(method: string, reply: string): unknown {
   const json = host.parseExactly(reply);
   const decode = resultDecoders.get(method);
   try {

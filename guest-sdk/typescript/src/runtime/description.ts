@@ -4,7 +4,7 @@ import { type Class, className } from '../classes.ts';
 import { grainOptions, methodOptions, typeName } from '../decorators.ts';
 import { project } from '../edition.ts';
 import { FetchResult } from '../fetch.ts';
-import { type Decoder, hasBigint, isPlain, type Signatures } from '../schema.ts';
+import { type Decoder, hasBigint, isPlain, Mismatch, type Signatures } from '../schema.ts';
 import { Topic } from '../topic.ts';
 import { nativeDecoder } from './decoders.ts';
 import { host } from './host.ts';
@@ -38,6 +38,21 @@ export function prepareMethods(type: Class, { methods }: Signatures): Map<string
   return new Map(prepared);
 }
 
+/** The arguments, or what is wrong with them. */
+export function decodeArguments({ name, params, decoders, parse }: Method, json: string): unknown[] | string {
+  let index = 0;
+  try {
+    const args = parse(json) as unknown[];
+    if (args.length > decoders.length) return `\`${name}\` takes ${decoders.length} arguments, not ${args.length}`;
+    for (; index < decoders.length; index++) args[index] = decoders[index]?.(args[index]);
+    return args;
+  } catch (error) {
+    if (error instanceof Mismatch)
+      return `invalid argument \`${params[index]}${error.path}\`: expected ${error.expected}`;
+    return `invalid arguments: ${error}`;
+  }
+}
+
 /** The JSON of docs/reference/describe.md. Also gives the topics their names. */
 export function describe(type: Class, { doc, methods, topics }: Signatures): string {
   const options = grainOptions.get(type) ?? {};
@@ -51,6 +66,7 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
     return [{ name, event, users: topic.users }];
   });
   checkFormerNames(type, methods);
+  checkTasks(type, methods);
   const description = {
     name: typeName(type),
     doc,
@@ -66,8 +82,32 @@ export function describe(type: Class, { doc, methods, topics }: Signatures): str
     topics: declared.length > 0 ? declared : undefined,
     edition: project.edition > 1 ? project.edition : undefined,
     retry_for: options.retryFor,
+    workflow: options.workflow || undefined,
+    task_retention: options.taskRetention,
+    task_drain: options.taskDrain,
   };
   return JSON.stringify(description, (key, value) => (key === 'x-js' && typeof value === 'string' ? undefined : value));
+}
+
+function checkTasks(type: Class, methods: Signatures['methods']): void {
+  const options = grainOptions.get(type) ?? {};
+  const decorated = methods.map(({ name }) => ({ name, ...methodOptions.get(type.prototype[name]) }));
+  for (const { name, task, signal, kind, presence } of decorated) {
+    if (!task && !signal) continue;
+    const refuse = (why: string) => {
+      throw new TypeError(`\`${className(type)}.${name}\` cannot be a ${task ? 'task' : 'signal'}: ${why}`);
+    };
+    if (project.edition < 2) refuse('that needs `edition = 2` in grain.toml');
+    if (options.stateless) refuse('the type is stateless');
+    if (options.durability === 'volatile') refuse('the type is volatile');
+    if (task && signal) refuse('it is a signal');
+    if (kind === 'read') refuse('it is a read');
+    if (presence) refuse('it is a presence hook');
+  }
+  const option = (['workflow', 'taskRetention', 'taskDrain'] as const).find((name) => options[name]);
+  if (option && !decorated.some(({ task }) => task)) {
+    throw new TypeError(`\`${option}\` of \`${typeName(type)}\` needs a public method with \`@task\``);
+  }
 }
 
 function checkFormerNames(type: Class, methods: Signatures['methods']): void {

@@ -8,18 +8,21 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import { hideFields } from '../private.ts';
 import { declarePackageClasses } from '../private-packages.ts';
-import { Mismatch, type Schema, type Signatures } from '../schema.ts';
+import type { Schema, Signatures } from '../schema.ts';
 import type { StateTypes } from '../state-types.ts';
-import { inspect } from '../web/console.ts';
 import { resetLocaleWarning } from '../web/locales.ts';
+import { abort, describeThrown } from './abort.ts';
 import { drain, parameterNames, resultDecoders } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
-import { describe, type Method, prepareMethods } from './description.ts';
+import { decodeArguments, describe, type Method, prepareMethods } from './description.ts';
+import { ACTIVATION_FAILED, BAD_ARGUMENTS, CALL_FAILED, type Fault, GUEST_ERROR, UNKNOWN_METHOD } from './faults.ts';
 import { host } from './host.ts';
 import { loadState } from './load.ts';
 import { Refusal } from './reader.ts';
+import { abortIfRejected, trackRejection } from './rejections.ts';
 import { saveState } from './save.ts';
-import { describeError, translateStacks } from './stack.ts';
+import { translateStacks } from './stack.ts';
+import { type Grain, prepareTasks, stepOrPoll } from './steps.ts';
 import { defineTypes } from './types.ts';
 
 export interface Setup {
@@ -40,14 +43,6 @@ export type Callee = ({ exported: string } | { name: string }) & {
   methods: { name: string; params: string[]; result: Schema }[];
 };
 
-type Grain = Record<string, (...args: unknown[]) => unknown>;
-type Fault = [kind: number, message: string, error?: string, status?: number, code?: string];
-const BAD_ARGUMENTS = 0;
-const UNKNOWN_METHOD = 1;
-const GUEST_ERROR = 2;
-const CALL_FAILED = 3;
-const ACTIVATION_FAILED = 4;
-
 let type: new () => Grain;
 let options: GrainOptions<object>;
 let fields: string[];
@@ -55,8 +50,7 @@ let methods: Map<string, Method>;
 let instance: Grain | undefined;
 /** The declared paths at which the last `load` dropped data. */
 let dropped: string[] = [];
-/** The rejected promises that nothing handles so far. */
-let unhandled: Map<unknown, unknown> | undefined;
+let hasTasks = false;
 
 /** Runs before the script's top-level code. */
 export function prepare(): void {
@@ -86,12 +80,9 @@ export function start(exported: Record<string, Class>): void {
   fields = grain.fields;
   methods = prepareMethods(type, grain);
   const description = describe(type, grain);
+  hasTasks = prepareTasks(type.prototype, grain, methods);
   drain();
   host.handler = [() => description, call, save, load, check, trackRejection];
-}
-
-export function abort(error: unknown, prefix = 'Uncaught'): never {
-  return host.abort(`${prefix} ${error instanceof Error ? describeError(error) : inspect(error)}`);
 }
 
 function call(name: string, json: string): string | Fault {
@@ -101,6 +92,7 @@ function call(name: string, json: string): string | Fault {
   if (typeof args === 'string') return [BAD_ARGUMENTS, args];
   try {
     instance ??= activate();
+    if (!method && hasTasks && name === '#task') return stepOrPoll(instance, json);
     // Only now, because a host measures a new grain by calling a method that does not exist.
     if (!method) return [UNKNOWN_METHOD, `no method \`${name}\``];
     return writeOutput(settle(instance[name]?.(...args)), method.hasPlainResult, 'the result', name);
@@ -108,21 +100,6 @@ function call(name: string, json: string): string | Fault {
     const ended = fault(error, name);
     if (!instance && project.edition > 1) ended[0] = ACTIVATION_FAILED;
     return ended;
-  }
-}
-
-/** The arguments, or what is wrong with them. */
-function decodeArguments({ name, params, decoders, parse }: Method, json: string): unknown[] | string {
-  let index = 0;
-  try {
-    const args = parse(json) as unknown[];
-    if (args.length > decoders.length) return `\`${name}\` takes ${decoders.length} arguments, not ${args.length}`;
-    for (; index < decoders.length; index++) args[index] = decoders[index]?.(args[index]);
-    return args;
-  } catch (error) {
-    if (error instanceof Mismatch)
-      return `invalid argument \`${params[index]}${error.path}\`: expected ${error.expected}`;
-    return `invalid arguments: ${error}`;
   }
 }
 
@@ -167,14 +144,7 @@ function settlePromise(promise: Promise<unknown>): unknown {
 
 function finish(): void {
   drain();
-  if (unhandled) abort(unhandled.values().next().value, 'Uncaught (in a promise that nothing awaits)');
-}
-
-function trackRejection(promise: unknown, reason: unknown, isHandled: boolean): void {
-  unhandled ??= new Map();
-  if (isHandled) unhandled.delete(promise);
-  else unhandled.set(promise, reason);
-  if (unhandled.size === 0) unhandled = undefined;
+  abortIfRejected();
 }
 
 function isExpected(error: unknown): error is GrainError | CallError | EffectError {
@@ -202,8 +172,7 @@ function transfer(step: () => string | undefined): string | undefined | Fault {
   try {
     return step();
   } catch (error) {
-    const message =
-      error instanceof Refusal ? error.message : error instanceof Error ? describeError(error) : inspect(error);
+    const message = error instanceof Refusal ? error.message : describeThrown(error);
     return [GUEST_ERROR, message, JSON.stringify(message)];
   }
 }

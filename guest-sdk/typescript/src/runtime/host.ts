@@ -10,6 +10,13 @@ import type { Step } from './paths.ts';
 import type { Reader } from './reader.ts';
 import type { saveHooks } from './save.ts';
 
+// The levels of the interface `log`.
+export const LOG_TRACE = 0;
+export const LOG_DEBUG = 1;
+export const LOG_INFO = 2;
+export const LOG_WARN = 3;
+export const LOG_ERROR = 4;
+
 export type Failure = [code: string, message: string, error?: string];
 
 /** The address of a plan in engine/decoder.c. */
@@ -83,8 +90,16 @@ interface Host {
   /** A step of decoding, which leaves the values that it does not recognize to `fallback`. */
   plan(kind: PlanKind, fallback: Decoder, parts: Plan[], values: unknown[]): Plan;
   decode(plan: Plan, json: unknown, within: (error: unknown, key: string | number) => unknown): unknown;
-  /** Runs promise reactions until there are none. */
+  /** Runs the promise jobs of the current owner, and those without one, until there are none. */
   runJobs(): void;
+  /** The owner of the running code, which the reactions that it registers inherit: see engine/jobs.h. */
+  owner(): number;
+  /** Returns the previous owner. */
+  setOwner(owner: number): number;
+  /** The task of each queued job that has one. */
+  jobOwners(): number[];
+  /** Removes the jobs that `jobOwners` has listed for a task, and rejects the promises that depend on them. */
+  dropJobs(task: number, reason: unknown): void;
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;

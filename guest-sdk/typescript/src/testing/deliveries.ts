@@ -6,7 +6,7 @@ import type { Link } from './loops.ts';
 import type { Call, Failure, World } from './world.ts';
 
 // As on a host, which also waits between the attempts after a trap.
-const TRAPS = 5;
+export const TRAPS = 5;
 const FIRST_BACKOFF_MS = 200;
 const LONGEST_BACKOFF_MS = 10_000;
 const UNIT_MS: Record<string, number> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -15,9 +15,10 @@ const OUTCOMES = {
   retried: 'was rolled back for a retry',
   dead_letter: 'became a dead letter',
   own_error: 'committed with an error',
+  paused: 'was paused',
 };
 
-/** A message, schedule or callback that has failed at least once. */
+/** A message, schedule, callback or task that has failed at least once. */
 export interface FailedDelivery {
   type: string;
   key: string;
@@ -36,6 +37,8 @@ export interface Delivery {
   caller: Caller;
   /** The delivery that sent or scheduled it. */
   cause?: Link | undefined;
+  /** For a task's call. Takes its value or its final error. */
+  reply?(result: string | Failure): void;
   /** For a schedule or a callback, which its grain can cancel between attempts. */
   source?: {
     /** Consumes it before an attempt. False if it has been cancelled. */
@@ -54,10 +57,16 @@ interface Retry extends Delivery {
   traps: number;
 }
 
+export function durationMs(text: string, option: string): number {
+  const ms = Number(text.slice(0, -1)) * (UNIT_MS[text.slice(-1)] ?? Number.NaN);
+  if (Number.isNaN(ms)) throw new Error(`invalid \`${option}\` "${text}": write it like "90s" or "24h"`);
+  return ms;
+}
+
 export class Deliveries {
   areFailuresExpected = false;
   #retries = new Set<Retry>();
-  #failures = new Map<Retry, FailedDelivery>();
+  #failures = new Map<object, FailedDelivery>();
 
   constructor(readonly world: World) {}
 
@@ -88,7 +97,8 @@ export class Deliveries {
     }
     source?.take();
     const result = this.#run(delivery, world.hasFault(call) ? new CallRecord(false) : undefined);
-    if (typeof result === 'string') return;
+    delivery.reply?.(result);
+    if (typeof result === 'string' || (delivery.reply && result.code !== 'trap')) return;
     // A host would retry these and then keep a dead letter.
     if (['trap', 'bad_arguments', 'unknown_method'].includes(result.code) && !result.message.startsWith(PROPAGATED)) {
       throw new Error(`${call.type}/${call.key} ${call.method}: ${result.message}`);
@@ -115,18 +125,25 @@ export class Deliveries {
     this.#retries.delete(retry);
     if (source && !source.take()) {
       const message = 'it was cancelled after its calls had taken effect';
-      if (record.effects().length > 0) this.#report(retry, { code: 'partly_applied', message }, 'dead_letter');
+      if (record.effects().length > 0) this.report(retry, { code: 'partly_applied', message }, 'dead_letter');
       return;
     }
     const result = this.#run(retry, record);
-    if (typeof result === 'string') return;
+    if (typeof result === 'string') {
+      retry.reply?.(result);
+      return;
+    }
     retry.attempts++;
     const isRetried = this.#planRetry(retry, result);
     if (isRetried) {
       source?.restore();
       this.#retries.add(retry);
+    } else if (retry.reply) {
+      retry.reply(result);
+      // The error is the task's to handle.
+      if (result.verdict !== 'trap') return;
     }
-    this.#report(retry, result, isRetried ? 'retried' : result.isCommitted ? 'own_error' : 'dead_letter');
+    this.report(retry, result, isRetried ? 'retried' : result.isCommitted ? 'own_error' : 'dead_letter');
   }
 
   /** Sets the time of the next attempt, and returns whether there is one. */
@@ -137,12 +154,15 @@ export class Deliveries {
     retry.dueMs = now + retry.backoffMs;
     retry.backoffMs = Math.min(2 * retry.backoffMs, LONGEST_BACKOFF_MS);
     const retryFor = revisions.get(retry.call.type)?.description.retry_for ?? '1h';
-    const limitMs = Number(retryFor.slice(0, -1)) * (UNIT_MS[retryFor.slice(-1)] ?? Number.NaN);
-    if (Number.isNaN(limitMs)) throw new Error(`invalid \`retryFor\` "${retryFor}": write it like "90s" or "24h"`);
-    return now - retry.firstMs < limitMs;
+    return now - retry.firstMs < durationMs(retryFor, 'retryFor');
   }
 
-  #report(retry: Retry, { code, cause = code, message }: Failure, outcome: FailedDelivery['outcome']): void {
+  /** Throws unless the test expects failures. A later report of the same object replaces this one. */
+  report(
+    retry: Pick<Retry, 'call' | 'attempts'>,
+    { code, cause = code, message }: Failure,
+    outcome: FailedDelivery['outcome'],
+  ): void {
     const { type, key, method } = retry.call;
     this.#failures.set(retry, { type, key, method, code: cause, message, attempts: retry.attempts, outcome });
     if (this.areFailuresExpected) return;

@@ -6,17 +6,18 @@ import type { Class } from '../classes.ts';
 import { type Caller, type Client, forwarding, requireString, type User } from '../context.ts';
 import { typeName } from '../decorators.ts';
 import { CallError } from '../errors.ts';
-import { stringify, toBase64 } from '../json.ts';
+import { stringify } from '../json.ts';
 import { writeArguments } from '../output.ts';
 import { decoder, type Schema } from '../schema.ts';
-import { CallRecord } from './attempt.ts';
+import { CallRecord, nameOf } from './attempt.ts';
 import type { Delivery, FailedDelivery } from './deliveries.ts';
 import type { InjectedFault } from './faults.ts';
-import type { Fault } from './instance.ts';
 import { parseExactly } from './json.ts';
-import { type Call, type Failure, type Grain, type Revision, World } from './world.ts';
+import { type PendingRequest, pendingRequest } from './requests.ts';
+import type { Task, TaskStatus } from './task.ts';
+import { type Call, type Failure, type Grain, World } from './world.ts';
 
-export type { FailedDelivery, InjectedFault };
+export type { FailedDelivery, InjectedFault, PendingRequest, TaskStatus };
 
 type GrainType<T = object> = Class<T> | string;
 
@@ -27,17 +28,25 @@ export interface ClientOptions {
   idempotencyKey?: string;
 }
 
-/** An HTTP request that a grain has made. Answering it runs the callback. */
-export interface PendingRequest {
-  method: string;
-  url: string;
-  /** A secret appears as `<secret NAME>`. */
-  headers: Record<string, string>;
-  body: string;
-  respond(response: { status?: number; headers?: Record<string, string>; body?: string; json?: unknown }): void;
-  /** Ends the request without a response, with a code such as `timeout`. */
-  fail(code: string): void;
+/** A task that a test has started or found. */
+export interface TestTask<Result = unknown> {
+  readonly id: string;
+  status(): TaskStatus;
+  /** Moves the clock until the task has ended. Rejects with its error, or if only the test could make it continue. */
+  result(): Promise<Result>;
+  cancel(): void;
+  /** Ends the task without running any of its code. */
+  kill(): void;
+  /** Resumes a task that traps have paused. */
+  retry(): void;
 }
+
+/** Like a client, but a method starts its task without waiting for it. */
+export type Starter<T> = {
+  [K in keyof Client<T>]: Client<T>[K] extends (...args: infer A) => Promise<infer R>
+    ? (...args: A) => Promise<TestTask<R>>
+    : never;
+};
 
 export class TestHost {
   #world = new World();
@@ -61,28 +70,39 @@ export class TestHost {
 
   /**
    * A client with service rights, or that of an end user. A call delivers the messages that it causes before it
-   * resolves. A failed one rejects with a `CallError`, which also has the `status` of an application error.
+   * resolves. A failed one rejects with a `CallError`, which also has the `status` of an application error. The call of
+   * a task method moves the clock until the task has ended.
    */
-  grain<T>(type: GrainType<T>, key: string, { user, idempotencyKey }: ClientOptions = {}): Client<T> {
+  grain<T>(type: GrainType<T>, key: string, options: ClientOptions = {}): Client<T> {
     requireString(key, "a grain's key");
-    const identity = typeof user === 'string' ? { subject: user, claims: {} } : user;
-    const caller: Caller = identity
-      ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
-      : { kind: 'service', name: null };
-    return forwarding(async (given, values) => {
-      const { revision, type: name } = this.#find(type, key);
-      const method = this.#world.method({ type: name, method: given })?.name ?? given;
-      const signature = revision.signatures.methods.find((other) => other.name === method);
-      const names = () => signature?.params.map((param) => param.name);
-      const args = writeArguments(values, method, revision.description.edition ?? 1, names);
-      const call = { type: name, key, method, args };
-      const result =
-        this.#authorize(call, caller) ?? this.#world.forCaller(call, this.#call(call, caller, idempotencyKey));
-      this.advance(0);
-      if (typeof result === 'string') return decode(signature?.result, result);
-      const error = new CallError(result.code, result.message, result.error && parseExactly(result.error));
-      throw Object.assign(error, { status: result.status });
+    return forwarding(async (method, values) => {
+      const outcome = this.#request(type, key, method, values, options);
+      return 'task' in outcome ? outcome.task.result() : outcome.value;
     });
+  }
+
+  /** Starts a task, and runs it until it has to wait for time or for the test. */
+  start<T>(type: GrainType<T>, key: string, options: ClientOptions = {}): Starter<T> {
+    requireString(key, "a grain's key");
+    return forwarding(async (method, values) => {
+      if (!this.#world.method({ type: this.#find(type, key).type, key, method })?.task) {
+        throw new TypeError(`\`${method}\` is not a task method: call it through \`host.grain\``);
+      }
+      return (this.#request(type, key, method, values, options) as { task: TestTask }).task;
+    });
+  }
+
+  /** A grain's tasks in the order of their start, including those that have ended. */
+  tasks(type: GrainType, key: string): TestTask[] {
+    return this.#world.tasks.of(this.#find(type, key)).map((task) => this.#handle(task));
+  }
+
+  /**
+   * From now on, each step of a task first runs in a host that crashes before the commit, and then again in a new
+   * instance. `requests` lists a task's requests twice, with the same idempotency key, and the first answer counts.
+   */
+  crashAtEveryAwait(): void {
+    this.#world.tasks.crashesAtEveryAwait = true;
   }
 
   /** Moves the clock, and runs the schedules and messages that become due. Cron schedules need `runSchedule`. */
@@ -91,14 +111,14 @@ export class TestHost {
   }
 
   /**
-   * Lets messages, schedules and callbacks of edition 2 fail from now on. Without this, the call or the `advance` that
+   * Lets tasks, and messages, schedules and callbacks of edition 2, fail from now on. Without this, the call or the `advance` that
    * runs a failing one throws.
    */
   expectFailures(): void {
     this.#world.deliveries.areFailuresExpected = true;
   }
 
-  /** Takes the messages, schedules and callbacks of edition 2 that have failed since the last call. */
+  /** Takes the tasks, and the messages, schedules and callbacks of edition 2, that have failed since the last call. */
   takeFailures(): FailedDelivery[] {
     return this.#world.deliveries.takeFailures();
   }
@@ -140,36 +160,13 @@ export class TestHost {
 
   /** The unanswered HTTP requests of all grains. */
   requests(): PendingRequest[] {
-    return [...this.#world.grains.values()].flatMap((grain) =>
-      [...grain.effects.fetches].flatMap(([id, fetch]): PendingRequest | [] => {
-        const { head, body, callback, args, isAnswered } = fetch;
-        if (isAnswered) return [];
-        const source = {
-          take: () => grain.effects.fetches.delete(id),
-          restore: () => void grain.effects.fetches.set(id, { ...fetch, isAnswered: true }),
-        };
-        const end = (outcome: unknown) => {
-          const pending = grain.effects.fetches.get(id);
-          if (!pending || pending.isAnswered) return;
-          const all = stringify([...(parseExactly(args) as unknown[]), outcome]);
-          const call = { type: grain.type, key: grain.key, method: callback, args: all };
-          this.#deliver(call, { kind: 'callback' }, source);
-        };
-        const headers = head.headers.map(({ name, value, secret }) => [
-          name,
-          value + (secret ? `<secret ${secret}>` : ''),
-        ]);
-        return {
-          method: head.method,
-          url: head.url,
-          headers: Object.fromEntries(headers),
-          body: Buffer.from(body).toString(),
-          respond: ({ status = 200, headers = {}, json, body = json === undefined ? '' : stringify(json) }) =>
-            end({ Ok: { status, headers: Object.entries(headers), body: toBase64(Buffer.from(body)) } }),
-          fail: (code) => end({ Err: { code, message: code } }),
-        };
+    const ofTasks = this.#world.tasks.requests().map(({ request, key, end }) =>
+      pendingRequest(request, key, (outcome) => {
+        end(stringify(outcome));
+        this.advance(0);
       }),
     );
+    return [...[...this.#world.grains.values()].flatMap((grain) => this.#requestsOf(grain)), ...ofTasks];
   }
 
   /** Runs the `@onJoin` method. */
@@ -184,8 +181,7 @@ export class TestHost {
 
   /** A grain's state as JSON, as an upgrade and `granary inspect --state` get it. */
   save(type: GrainType, key: string): string {
-    const { revision, memory } = this.#find(type, key);
-    return succeeded(this.#world.instantiate(revision.module, memory).handle('save'));
+    return this.#world.save(this.#find(type, key));
   }
 
   /** Replaces a grain's state by one that a revision with this state version saved. Throws if the upgrade fails. */
@@ -198,7 +194,7 @@ export class TestHost {
     this.#load(this.#find(type, key), 'import', state, version);
   }
 
-  /** Deploys the modules of a directory and upgrades their grains. Throws if one fails. */
+  /** Deploys the modules of a directory, and upgrades the grains that no task pins. Throws if one fails. */
   deploy(modules: string): void {
     if (!fs.existsSync(modules)) throw new Error(`${modules} does not exist: run \`granary build\` first`);
     for (const file of fs.readdirSync(modules).filter((name) => name.endsWith('.wasm'))) {
@@ -208,10 +204,10 @@ export class TestHost {
       const revision = { module, description, signatures };
       this.#world.revisions.set(description.name, revision);
       for (const grain of [...this.#world.grains.values()].filter(({ type }) => type === description.name)) {
-        if (!grain.memory) grain.revision = revision;
-        else this.load(grain.type, grain.key, this.save(grain.type, grain.key), grain.revision.description.version);
+        this.#world.tasks.upgradeOrPin(grain);
       }
     }
+    if (this.#world.tasks.hasUnstarted()) this.advance(0);
   }
 
   #find(type: GrainType<unknown>, key: string): Grain {
@@ -219,12 +215,76 @@ export class TestHost {
   }
 
   #load(grain: Grain, requestId: string, state: string | object, version: number | undefined): void {
-    const revision = this.#world.revisions.get(grain.type) as Revision;
-    const instance = this.#world.instantiate(revision.module);
-    const json = typeof state === 'string' ? state : stringify(state);
-    succeeded(instance.handle('load', grain.key, requestId, version ?? revision.description.version, json));
-    succeeded(instance.handle('check', grain.key, requestId));
-    Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
+    this.#world.load(grain, requestId, typeof state === 'string' ? state : stringify(state), version);
+    this.#world.tasks.killAll(grain, "the grain's state was replaced");
+  }
+
+  #request(
+    type: GrainType<unknown>,
+    key: string,
+    given: string,
+    values: unknown[],
+    { user, idempotencyKey }: ClientOptions,
+  ): { value: unknown } | { task: TestTask } {
+    const identity = typeof user === 'string' ? { subject: user, claims: {} } : user;
+    const caller: Caller = identity
+      ? { kind: 'user', subject: identity.subject, claims: { sub: identity.subject, ...identity.claims } }
+      : { kind: 'service', name: null };
+    const { revision, type: name } = this.#find(type, key);
+    const { name: method = given, task: isTask } = this.#world.method({ type: name, key, method: given }) ?? {};
+    const signature = revision.signatures.methods.find((other) => other.name === method);
+    const names = () => signature?.params.map((param) => param.name);
+    const args = writeArguments(values, method, revision.description.edition ?? 1, names);
+    const call = { type: name, key, method, args };
+    const result =
+      this.#authorize(call, caller) ?? this.#world.forCaller(call, this.#call(call, caller, idempotencyKey));
+    const task = isTask && typeof result === 'string' ? this.#world.tasks.started(result) : undefined;
+    if (task) task.hasHandle = true;
+    this.advance(0);
+    return task ? { task: this.#handle(task) } : { value: decodeReply(signature?.result, result) };
+  }
+
+  #handle(task: Task): TestTask {
+    const { tasks } = this.#world;
+    const act = (action: () => void) => () => {
+      action();
+      this.advance(0);
+    };
+    return {
+      id: task.id,
+      status: () => task.inspect(),
+      result: async () => {
+        this.#world.runWhile(() => task.outcome === undefined && !task.isPaused);
+        const status = task.inspect();
+        if (task.outcome !== undefined) return decodeReply(task.resultSchema, task.outcome);
+        const waits = status.waits.map(({ kind, label }) => `${kind} ${label}`.trim()).join(', ');
+        const why = task.isPaused ? 'is paused' : `waits for ${waits || 'a promise that nothing settles'}`;
+        throw new Error(
+          `the task ${nameOf(task.call)} cannot end by itself: it ${why}\n` +
+            'Start it with `host.start`, and send its signals or answer its requests before you await the result.',
+        );
+      },
+      cancel: act(() => tasks.cancel(task)),
+      kill: act(() => tasks.kill(task, 'the test killed the task')),
+      retry: act(() => task.resume()),
+    };
+  }
+
+  #requestsOf(grain: Grain): PendingRequest[] {
+    return [...grain.effects.fetches].flatMap(([id, fetch]) => {
+      if (fetch.isAnswered) return [];
+      const source = {
+        take: () => grain.effects.fetches.delete(id),
+        restore: () => void grain.effects.fetches.set(id, { ...fetch, isAnswered: true }),
+      };
+      return pendingRequest(fetch, `${id}`, (outcome) => {
+        const pending = grain.effects.fetches.get(id);
+        if (!pending || pending.isAnswered) return;
+        const args = stringify([...(parseExactly(fetch.args) as unknown[]), outcome]);
+        const call = { type: grain.type, key: grain.key, method: fetch.callback, args };
+        this.#deliver(call, { kind: 'callback' }, source);
+      });
+    });
   }
 
   #call(call: Call, caller: Caller, idempotencyKey: string | undefined): string | Failure {
@@ -271,6 +331,12 @@ export class TestHost {
   }
 }
 
+function decodeReply(schema: Schema | undefined, reply: string | Failure): unknown {
+  if (typeof reply === 'string') return decode(schema, reply);
+  const error = new CallError(reply.code, reply.message, reply.error && parseExactly(reply.error));
+  throw Object.assign(error, { status: reply.status });
+}
+
 function decode(schema: Schema | undefined, json: string): unknown {
   try {
     return decoder(schema ?? {})(parseExactly(json));
@@ -282,9 +348,4 @@ function decode(schema: Schema | undefined, json: string): unknown {
 function requireCount(value: number, what: string): number {
   if (Number.isSafeInteger(value) && value >= 0) return value;
   throw new RangeError(`${what} must be an integer that is not negative, not ${value}`);
-}
-
-function succeeded(result: string | Fault): string {
-  if (typeof result !== 'string') throw new Error(result.message);
-  return result;
 }

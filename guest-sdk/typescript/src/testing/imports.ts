@@ -1,7 +1,7 @@
 // The test host's side of the imports in `wit/`.
 
 import { randomBytes } from 'node:crypto';
-import type { CallRecord } from './attempt.ts';
+import { type CallRecord, nameOf } from './attempt.ts';
 import { Crash } from './faults.ts';
 import type { Instance } from './instance.ts';
 import type { Call, Failure, Turn, World } from './world.ts';
@@ -90,6 +90,11 @@ function invoke(calls: Call[], world: World, turn?: Turn): (string | Failure)[] 
   const { type, key } = turn.grain;
   const run = (call: Call, record?: CallRecord) => {
     if (turn.callsBeforeCrash-- <= 0) throw new Crash();
+    const { task, kind } = world.method(call) ?? {};
+    if (task || (turn.isStep && kind === 'write')) {
+      const message = `only a task can wait for ${nameOf(call)} here: use \`@task\`, or \`ctx.send\``;
+      return { code: 'effect_not_allowed', message };
+    }
     return world.forCaller(call, world.run(call, { kind: 'grain', type, key }, record));
   };
   const isWrite = (call: Call) => world.method(call)?.kind === 'write';

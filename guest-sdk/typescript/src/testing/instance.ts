@@ -19,6 +19,9 @@ export interface Description {
   edition?: number;
   retry_for?: string;
   stateless?: boolean;
+  workflow?: boolean;
+  task_retention?: string;
+  task_drain?: string;
   durability: string;
   methods: {
     name: string;
@@ -27,7 +30,10 @@ export interface Description {
     visibility?: string;
     presence?: string;
     users?: { key?: string; hook?: string };
-    params: unknown[];
+    params: { name: string }[];
+    result: { type?: string };
+    task?: boolean;
+    signal?: boolean;
   }[];
   topics?: { name: string }[];
 }

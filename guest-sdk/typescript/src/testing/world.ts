@@ -11,6 +11,7 @@ import { answerImport } from './imports.ts';
 import { type Description, type Fault, Instance, Trap } from './instance.ts';
 import { withAbsoluteLines } from './lines.ts';
 import { type Link, Loops } from './loops.ts';
+import { Tasks } from './tasks.ts';
 
 /** The kinds of fault after which the method has run: `guest-error` and `call-failed`. */
 const AFTER_METHOD = [2, 3];
@@ -27,6 +28,8 @@ export interface Call {
   key: string;
   method: string;
   args: string;
+  /** The grain whose task waits for the call. */
+  awaitedBy?: Grain;
 }
 
 export interface Failure {
@@ -94,6 +97,7 @@ export interface Turn {
   deletes: boolean;
   attempt?: Attempt;
   callsBeforeCrash: number;
+  isStep?: boolean;
 }
 
 export class World {
@@ -105,6 +109,7 @@ export class World {
   nextFetchId = 1n;
   deliveries = new Deliveries(this);
   loops = new Loops();
+  tasks = new Tasks(this);
   /** In the order in which they are due. */
   #messages: Turn['messages'] = [];
   /** By length, the buffers that turns no longer need for a rollback. Allocating one takes longer than most turns. */
@@ -121,9 +126,10 @@ export class World {
     return grain;
   }
 
-  /** The method with this current or former name. */
-  method({ type, method }: Pick<Call, 'type' | 'method'>): Description['methods'][0] | undefined {
-    const methods = this.revisions.get(type)?.description.methods;
+  /** The method with this current or former name. A task finds its own grain's methods in the revision that it pins. */
+  method({ type, key, method, awaitedBy }: Omit<Call, 'args'>): Description['methods'][0] | undefined {
+    const isOwn = awaitedBy?.type === type && awaitedBy.key === key;
+    const methods = (isOwn ? awaitedBy.revision : this.revisions.get(type))?.description.methods;
     return methods?.find(({ name, formerly }) => name === method || formerly?.includes(method));
   }
 
@@ -180,6 +186,9 @@ export class World {
     const misaddressed = this.misaddressed(call);
     if (misaddressed) return misaddressed;
     const grain = this.grain(call.type, call.key);
+    if (this.method(call)?.task) return this.tasks.start(grain, call, caller, fault);
+    const recipient = this.method(call)?.signal ? this.tasks.recipientOf(grain, call) : undefined;
+    if (recipient && 'code' in recipient) return recipient;
     if (grain.turn) return { code: 'deadlock', message: `deadlock: ${call.type}/${call.key} waits for its caller` };
     const { module, description } = grain.revision;
     const { name = call.method, kind } = this.method(call) ?? {};
@@ -207,8 +216,10 @@ export class World {
       const reply = typeof result === 'string' ? result : failureOf(result);
       const undone = attempt?.afterReturn(typeof reply === 'string' ? undefined : reply, hasRun);
       if (undone || !hasRun) return undone ?? reply;
+      if (isWrite) this.tasks.poll(turn, instance);
       // A host also keeps what a read has changed, until it loses the memory.
       if (isWrite || grain.memory) this.#keepInstance(grain, instance);
+      if (typeof reply === 'string') recipient?.signal(call, reply);
       this.#commit(turn);
       return typeof reply === 'string' ? reply : { ...reply, isCommitted: mayCommit };
     } catch (error) {
@@ -222,6 +233,67 @@ export class World {
     } finally {
       grain.turn = undefined;
     }
+  }
+
+  /** Runs a step of a task. A `fault` rolls it back once it has run. */
+  runStep(grain: Grain, caller: Caller, request: object, record: CallRecord, fault?: InjectedFault): string | Failure {
+    const attempt = new Attempt(record, false);
+    const turn: Turn = {
+      grain,
+      caller,
+      mayHaveEffects: true,
+      effects: copyOf(grain.effects),
+      messages: [],
+      deletes: false,
+      attempt,
+      callsBeforeCrash: Number.POSITIVE_INFINITY,
+    };
+    const instance = this.#takeInstance(grain) ?? this.instantiate(grain.revision.module, grain.memory, grain);
+    grain.turn = turn;
+    try {
+      const failed = grain.memory ? undefined : activate(instance, grain.key, attempt);
+      turn.isStep = true;
+      const result = failed ?? instance.handle('call', grain.key, 'test', '#task', JSON.stringify([request]));
+      if (fault === 'trap') throw new Trap(TRAPPED);
+      if (fault) return CRASHED;
+      if (typeof result !== 'string') return failureOf(result);
+      this.#keepInstance(grain, instance);
+      this.#commit(turn);
+      return result;
+    } catch (error) {
+      if (!(error instanceof Trap)) throw error;
+      return { code: 'trap', message: withAbsoluteLines(error.message, grain.revision.signatures.firstLines) };
+    } finally {
+      grain.turn = undefined;
+    }
+  }
+
+  save({ revision, memory }: Grain): string {
+    return succeeded(this.instantiate(revision.module, memory).handle('save'));
+  }
+
+  /** Gives a grain the current revision and this state. Throws if that is refused. */
+  load(grain: Grain, requestId: string, state: string, version: number | undefined): void {
+    const revision = this.revisions.get(grain.type) as Revision;
+    const instance = this.instantiate(revision.module);
+    succeeded(instance.handle('load', grain.key, requestId, version ?? revision.description.version, state));
+    succeeded(instance.handle('check', grain.key, requestId));
+    Object.assign(grain, { revision, memory: instance.bytes, instance: undefined });
+  }
+
+  upgrade(grain: Grain): void {
+    if (grain.memory) this.load(grain, 'test', this.save(grain), grain.revision.description.version);
+    else grain.revision = this.revisions.get(grain.type) as Revision;
+  }
+
+  delete(grain: Grain): void {
+    Object.assign(grain, { instance: undefined, memory: undefined, revision: this.revisions.get(grain.type) });
+    grain.effects.schedules.clear();
+    grain.effects.fetches.clear();
+  }
+
+  enqueue(message: Turn['messages'][0]): void {
+    this.#messages.splice(this.#messages.findLastIndex(({ due }) => due <= message.due) + 1, 0, message);
   }
 
   /** Leaves the grain with a copy of its memory, so that dropping the instance rolls the turn back. */
@@ -243,13 +315,10 @@ export class World {
 
   #commit({ grain, effects, messages, deletes }: Turn): void {
     grain.effects = effects;
-    for (const message of messages) {
-      this.#messages.splice(this.#messages.findLastIndex(({ due }) => due <= message.due) + 1, 0, message);
-    }
+    for (const message of messages) this.enqueue(message);
     if (!deletes) return;
-    Object.assign(grain, { instance: undefined, memory: undefined });
-    effects.schedules.clear();
-    effects.fetches.clear();
+    this.delete(grain);
+    this.tasks.afterDeletion(grain);
   }
 
   /** Runs the messages and schedules that are due until a time, in order. */
@@ -265,7 +334,19 @@ export class World {
     }
   }
 
-  /** What is due first. At the same time, retries come before messages, and those before schedules. */
+  /** Moves the clock from one event to the next while `isWaiting`, or until there are no more. */
+  runWhile(isWaiting: () => boolean): void {
+    try {
+      for (let next = this.#next(); next && (isWaiting() || next.at <= this.now); next = this.#next()) {
+        this.now = Math.max(this.now, next.at);
+        next.run();
+      }
+    } finally {
+      this.loops.reset();
+    }
+  }
+
+  /** What is due first. At the same time, the order is retries, messages, tasks and schedules. */
   #next(): { at: number; run(): void } | undefined {
     const due = this.deliveries.due();
     const index = this.#messages.findIndex((message) => !this.deliveries.isBlocked(message));
@@ -277,6 +358,7 @@ export class World {
       };
       due.push({ at: message.due, run });
     }
+    due.push(...this.tasks.due());
     for (const grain of this.grains.values()) {
       for (const [name, { cron, retriedRun, next_ms }] of grain.effects.schedules) {
         if (!cron && !retriedRun) due.push({ at: next_ms, run: () => this.runSchedule(grain, name) });
@@ -318,6 +400,11 @@ function activate(instance: Instance, key: string, attempt: Attempt): Fault | un
   const result = instance.handle('call', key, 'test', '', '[]');
   attempt.isActivating = false;
   return typeof result !== 'string' && result.kind === ACTIVATION_FAILED ? result : undefined;
+}
+
+function succeeded(result: string | Fault): string {
+  if (typeof result !== 'string') throw new Error(result.message);
+  return result;
 }
 
 function copyOf({ schedules, fetches, events, cursors }: Effects): Effects {

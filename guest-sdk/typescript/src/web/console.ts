@@ -1,6 +1,6 @@
 // `console`, whose calls become the grain's log records.
 
-import { host } from '../runtime/host.ts';
+import { host, LOG_DEBUG, LOG_ERROR, LOG_INFO, LOG_TRACE, LOG_WARN } from '../runtime/host.ts';
 import { describeError } from '../runtime/stack.ts';
 
 const DEPTH = 4;
@@ -49,12 +49,15 @@ function format([first, ...rest]: unknown[]): string {
   return [text, ...rest.map((value) => inspect(value))].join(' ');
 }
 
-/** The levels are those of the interface `log`. */
 function writer(level: number): (...values: unknown[]) => void {
   return (...values) => host.log(level, values.length > 0 ? format(values) : '');
 }
 
-const [trace, debug, info, warn, error] = [writer(0), writer(1), writer(2), writer(3), writer(4)];
+const trace = writer(LOG_TRACE);
+const debug = writer(LOG_DEBUG);
+const info = writer(LOG_INFO);
+const warn = writer(LOG_WARN);
+const error = writer(LOG_ERROR);
 const ignore = () => {};
 const counts = new Map<string, number>();
 const timers = new Map<string, number>();

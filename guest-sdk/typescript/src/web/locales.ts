@@ -2,9 +2,8 @@
 // that would change the result, and edition 1 warns of them.
 
 import { project } from '../edition.ts';
-import { host } from '../runtime/host.ts';
+import { host, LOG_WARN } from '../runtime/host.ts';
 
-const WARN = 3;
 /** The languages whose case mappings differ from Unicode's default. */
 const SPECIAL_CASING = ['az', 'aze', 'el', 'ell', 'hy', 'hye', 'lt', 'lit', 'tr', 'tur'];
 
@@ -42,7 +41,7 @@ const defaultCasing: Honours = (locales) => {
 function refuse(name: string): void {
   const advice = 'a grain has no locale data, so format and sort in the client, or use a package that brings its own';
   if (project.edition > 1) throw new RangeError(`\`${name}\` cannot honour this locale or these options: ${advice}`);
-  if (!hasWarned) host.log(WARN, `\`${name}\` ignores its locale and options, and throws in edition 2: ${advice}`);
+  if (!hasWarned) host.log(LOG_WARN, `\`${name}\` ignores its locale and options, and throws in edition 2: ${advice}`);
   hasWarned = true;
 }
 

@@ -1,0 +1,82 @@
+// The functions of jobs.h. Part of internals.c, because they need QuickJS's job queue.
+
+int64_t granary_owner;
+
+// The jobs that wait for a step of their task, oldest first.
+static struct list_head deferred = LIST_HEAD_INIT(deferred);
+
+static JSJobEntry *job_at(struct list_head *link) { return list_entry(link, JSJobEntry, link); }
+
+static int64_t task_of(struct list_head *link) { return job_at(link)->owner & ~1; }
+
+static void defer(struct list_head *link) {
+    list_del(link);
+    list_add_tail(link, &deferred);
+}
+
+bool granary_run_jobs(JSContext *ctx) {
+    struct list_head *queue = &ctx->rt->job_list, *link, *previous;
+    int64_t owner = granary_owner, task = owner & ~1;
+    if (task) {
+        list_for_each_prev_safe(link, previous, &deferred) {
+            if (task_of(link) != task) continue;
+            list_del(link);
+            list_add(link, queue);
+        }
+    }
+    while ((link = queue->next) != queue) {
+        if (task_of(link) && task_of(link) != task) {
+            defer(link);
+            continue;
+        }
+        JSContext *of_job;
+        granary_owner = job_at(link)->owner;
+        int ran = JS_ExecutePendingJob(ctx->rt, &of_job);
+        granary_owner = owner;
+        if (ran < 0) return false;
+    }
+    return true;
+}
+
+JSValue granary_job_owners(JSContext *ctx) {
+    struct list_head *link, *next;
+    list_for_each_safe(link, next, &ctx->rt->job_list) {
+        if (task_of(link)) defer(link);
+    }
+    JSValue owners = JS_NewArray(ctx);
+    uint32_t count = 0;
+    list_for_each(link, &deferred) JS_SetPropertyUint32(ctx, owners, count++, JS_NewInt64(ctx, task_of(link)));
+    return owners;
+}
+
+// Another task may await what this job would have settled, and must not wait forever.
+static JSValue abandon(JSContext *ctx, JSJobEntry *job, JSValueConst reason) {
+    if (job->job_func == js_promise_resolve_thenable_job) fulfill_or_reject_promise(ctx, job->argv[0], reason, true);
+    if (job->job_func != promise_reaction_job) return JS_UNDEFINED;
+    JSValueConst reject = job->argv[1], handler = job->argv[2];
+    JSClassID kind = JS_GetClassID(handler);
+    // These only pass a result on.
+    if (JS_IsUndefined(handler) || kind == JS_CLASS_PROMISE_RESOLVE_FUNCTION || kind == JS_CLASS_PROMISE_REJECT_FUNCTION) {
+        return promise_reaction_job(ctx, job->argc, vc(job->argv));
+    }
+    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE || kind == JS_CLASS_ASYNC_FUNCTION_REJECT) {
+        reject = JS_VALUE_GET_OBJ(handler)->u.async_function_data->resolving_funcs[1];
+    }
+    return JS_IsUndefined(reject) ? JS_UNDEFINED : JS_Call(ctx, reject, JS_UNDEFINED, 1, &reason);
+}
+
+void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason) {
+    int64_t owner = granary_owner;
+    granary_owner = task;
+    struct list_head *link, *next;
+    list_for_each_safe(link, next, &deferred) {
+        if (task_of(link) != task) continue;
+        JSJobEntry *job = job_at(link);
+        list_del(link);
+        JSValue returned = abandon(ctx, job, reason);
+        JS_FreeValue(ctx, JS_IsException(returned) ? JS_GetException(ctx) : returned);
+        for (int i = 0; i < job->argc; i++) JS_FreeValue(ctx, job->argv[i]);
+        js_free(ctx, job);
+    }
+    granary_owner = owner;
+}

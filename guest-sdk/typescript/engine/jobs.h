@@ -1,0 +1,16 @@
+// The owners of promise jobs. A reaction belongs to whoever registered it, and any other job to whoever queued it.
+#pragma once
+
+#include "quickjs.h"
+
+// The owner of the code that is running: zero, or a task's even number. The lowest bit is a flag that jobs inherit.
+extern int64_t granary_owner;
+
+// Runs the jobs of the current owner and those without one, and sets the others aside. False after an exception.
+bool granary_run_jobs(JSContext *ctx);
+
+// An array with the task of each queued job that has one.
+JSValue granary_job_owners(JSContext *ctx);
+
+// Removes a task's jobs without running its code, and rejects the promises that they would have settled.
+void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);

@@ -1,0 +1,266 @@
+// The method `#task`: the steps and polls of docs/reference/task-protocol.md.
+
+import { methodOptions } from '../decorators.ts';
+import { CallError, CancelledError, EffectError, errorValue, GrainError, outcomeOf } from '../errors.ts';
+import { stringify } from '../json.ts';
+import { writeOutput } from '../output.ts';
+import type { Signatures } from '../schema.ts';
+import { abort } from './abort.ts';
+import { drain } from './calls.ts';
+import { nativeDecoder } from './decoders.ts';
+import { decodeArguments, type Method } from './description.ts';
+import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
+import { host, LOG_WARN } from './host.ts';
+import { replaceRaces } from './races.ts';
+import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
+import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
+import { signalDecoders } from './waits.ts';
+
+export type Grain = Record<string, (...args: unknown[]) => unknown>;
+
+interface Request {
+  live?: string[];
+  task?: string;
+  method?: string;
+  args?: string;
+  results?: Result[];
+  cancels?: number;
+}
+
+interface Result {
+  wait: number;
+  value?: string;
+  error?: { code: string; message: string; error?: string | null };
+}
+
+const taskMethods = new Map<string, Method>();
+
+/** Returns whether the type has tasks. */
+export function prepareTasks(prototype: Grain, { methods }: Signatures, prepared: Map<string, Method>): boolean {
+  for (const { name, params, result } of methods) {
+    const options = methodOptions.get(prototype[name]);
+    const method = prepared.get(name) as Method;
+    if (options?.task) for (const known of [name, ...(options.formerly ?? [])]) taskMethods.set(known, method);
+    if (options?.signal) {
+      signalDecoders.set(name, nativeDecoder(result.type === 'null' ? (params[0]?.schema ?? result) : result));
+    }
+  }
+  if (taskMethods.size > 0) replaceRaces();
+  return taskMethods.size > 0;
+}
+
+export function stepOrPoll(grain: Grain, json: string): string | Fault {
+  const [request]: [Request] = JSON.parse(json);
+  let task = forgetOthers(request);
+  if (!request.task) return JSON.stringify({ ready: findReady() });
+  let run: (() => void) | undefined;
+  if (typeof request.method === 'string') {
+    const method = taskMethods.get(request.method);
+    if (!method) return [UNKNOWN_METHOD, `no task method \`${request.method}\``];
+    const args = decodeArguments(method, request.args ?? '[]');
+    if (typeof args === 'string') return [BAD_ARGUMENTS, args];
+    const started = new Task(request.task, decodeArguments.bind(undefined, method));
+    run = () => start(started, grain, method, args);
+    task = started;
+  }
+  if (!task) return host.abort(`Uncaught Error: the task ${request.task} is not in this grain's memory`);
+  step.task = task;
+  host.setOwner(task.owner);
+  advance(task, request, run);
+  // Already here, so that a step which traps logs nothing about the task's end.
+  abortIfRejected();
+  const waits = takeNewWaits(task);
+  if (task.outcome) end(task);
+  else warnOfRejections(task);
+  host.setOwner(0);
+  step.task = undefined;
+  abortIfRejected();
+  const { withdrawn, outcome } = task;
+  task.withdrawn = [];
+  task.isReady = false;
+  return JSON.stringify({ ready: findReady(task), waits, withdrawn, outcome });
+}
+
+/** Forgets the tasks that are not live, and returns the one to run. */
+function forgetOthers({ live, task: id }: Request): Task | undefined {
+  if (tasks.size === 0) return undefined;
+  const kept = new Set(live);
+  let found: Task | undefined;
+  for (const task of tasks.values()) {
+    if (!kept.has(task.id)) {
+      tasks.delete(task.owner);
+      runAs(task.owner, () => failAll(task));
+    } else if (task.id === id) found = task;
+  }
+  return found;
+}
+
+function start(task: Task, grain: Grain, { name, hasPlainResult }: Method, args: unknown[]): void {
+  const finish = (outcome: () => object) => {
+    try {
+      task.outcome = outcome();
+    } catch (error) {
+      abort(error);
+    }
+  };
+  new Promise((resolve) => resolve(grain[name]?.(...args))).then(
+    (value) => finish(() => ({ value: writeOutput(value, hasPlainResult, 'the result', name) })),
+    (error) => finish(() => ({ error: describeFailure(error, name) })),
+  );
+}
+
+/** Throws an error that is not a task's outcome. */
+function describeFailure(thrown: unknown, method: string): object {
+  const error = outcomeOf(thrown);
+  if (!error) throw thrown;
+  const message = `${error.message}`.toWellFormed();
+  if (error instanceof GrainError) {
+    const value = writeOutput(errorValue(error), false, 'the error', method);
+    return { code: 'guest_error', message, error: value, status: error.status >>> 0 || undefined };
+  }
+  const value = error instanceof CallError && error.error !== undefined ? stringify(error.error) : undefined;
+  return { code: error.code, message, error: value };
+}
+
+function advance(task: Task, { results, cancels }: Request, run: (() => void) | undefined): void {
+  const isCancelled = (cancels ?? 0) > task.cancels;
+  if (isCancelled) {
+    task.cancels = cancels ?? 0;
+    task.isCancelPending = true;
+  }
+  run?.();
+  runUntilIdle(task);
+  for (const result of results ?? []) {
+    if (task.outcome) return;
+    if (handOver(task, result)) runUntilIdle(task);
+  }
+  if (!isCancelled || task.outcome) return;
+  for (const [number, wait] of [...task.waits]) {
+    // A newer wait is one of the compensation, since the cancellation has been delivered if there is any.
+    if (number > task.lastReported || wait.request.kind === 'call' || wait.isShielded) continue;
+    task.withdraw(number);
+    task.interrupt(wait, new CancelledError());
+  }
+  runUntilIdle(task);
+}
+
+/** False if the task has given up the wait. */
+function handOver(task: Task, { wait: number, value, error }: Result): boolean {
+  const wait = task.waits.get(number);
+  if (!wait) return false;
+  task.remove(number);
+  if (!error) wait.succeed(value ?? 'null');
+  else if (wait.request.kind !== 'call') wait.fail(new EffectError(error.code, error.message));
+  else {
+    const detail = typeof error.error === 'string' ? host.parseExactly(error.error) : undefined;
+    failCall(task, wait, new CallError(error.code, error.message, detail));
+  }
+  return true;
+}
+
+/** A pending cancellation replaces the call's error, or a loop that retries the call would lose it. */
+function failCall(task: Task, wait: Wait, cause: CallError): void {
+  if (task.isCancelPending && !wait.isShielded) {
+    const message = `the task was cancelled, and its call failed with ${cause.code}: ${cause.message}`;
+    task.interrupt(wait, new CancelledError(message, { cause }));
+  } else wait.fail(cause);
+}
+
+function runUntilIdle(task: Task): void {
+  do drain();
+  while (!task.outcome && (dropOrphanedJobs() || endCondition(task)));
+}
+
+/** Returns whether there were any jobs of tasks that have ended or been forgotten. */
+function dropOrphanedJobs(): boolean {
+  const owners = host.jobOwners();
+  if (owners.length === 0) return false;
+  const orphaned = owners.filter((owner) => !tasks.has(owner));
+  if (orphaned.length === 0) return false;
+  for (const owner of new Set(orphaned)) host.dropJobs(owner, endedError());
+  return true;
+}
+
+/** Ends one condition at most, since the code that it wakes may make the next one false. */
+function endCondition(task: Task): boolean {
+  if (task.conditions.size === 0) return false;
+  for (const [number, condition] of task.conditions) {
+    const wait = task.waits.get(number) as Wait;
+    const verdict = evaluate(task, condition);
+    if (!verdict) continue;
+    task.withdraw(number);
+    if (verdict === true) wait.succeed('null');
+    else wait.fail(verdict.error);
+    return true;
+  }
+  return false;
+}
+
+function evaluate(task: Task, condition: () => unknown): boolean | { error: unknown } {
+  const stepping = step.task;
+  step.task = undefined;
+  try {
+    const value = runAs(task.owner, condition);
+    if (value instanceof Promise) throw new TypeError('the condition of `ctx.until` cannot be asynchronous');
+    return Boolean(value);
+  } catch (error) {
+    return { error };
+  } finally {
+    step.task = stepping;
+  }
+}
+
+function takeNewWaits(task: Task): object[] {
+  const waits: object[] = [];
+  for (let number = task.lastReported + 1; number <= task.lastWait; number++) {
+    const wait = task.waits.get(number);
+    if (!wait || (task.outcome && !outlivesTask(wait.request))) continue;
+    // An upgrade may now end this run of the task without another step.
+    if (wait.request.restart !== undefined) logRejections(task);
+    waits.push({ wait: number, ...wait.request, shielded: wait.isShielded || undefined });
+  }
+  if (!task.outcome) task.lastReported = task.lastWait;
+  return waits;
+}
+
+function outlivesTask({ kind }: { kind: string }): boolean {
+  return kind === 'call' || kind === 'fetch';
+}
+
+/** Lets the code that a task leaves behind fail, so that other tasks which share its promises do not hang. */
+function end(task: Task): void {
+  const isWaiting = task.waits.size > 0;
+  if (isWaiting && task.outcome && 'value' in task.outcome) {
+    const kinds = [...new Set([...task.waits.values()].map(({ request }) => request.kind))].join(', ');
+    host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
+  }
+  failAll(task);
+  if (isWaiting) drain();
+  tasks.delete(task.owner);
+}
+
+function failAll(task: Task): void {
+  logRejections(task);
+  task.hasEnded = true;
+  for (const [number, wait] of task.waits) {
+    // A signal that this step has brought stays in the queue only if its wait is withdrawn.
+    if (!outlivesTask(wait.request)) task.withdraw(number);
+    wait.fail(endedError());
+  }
+  task.waits.clear();
+}
+
+/** `stepped` has just run, and is idle. */
+function findReady(stepped?: Task): string[] {
+  while (dropOrphanedJobs());
+  if (tasks.size === (stepped && !stepped.hasEnded ? 1 : 0)) return [];
+  const woken = new Set(host.jobOwners());
+  const ready: string[] = [];
+  for (const task of tasks.values()) {
+    if (task === stepped) continue;
+    task.isReady ||= woken.has(task.owner);
+    for (const condition of task.conditions.values()) task.isReady ||= Boolean(evaluate(task, condition));
+    if (task.isReady) ready.push(task.id);
+  }
+  return ready;
+}

@@ -1,0 +1,147 @@
+// The tasks that are suspended in this memory, and what each waits for. steps.ts runs them.
+
+import { CancelledError } from '../errors.ts';
+import { host } from './host.ts';
+
+/**
+ * Code that outlives its task gets this many errors, which a library's retries need in order to give up. Later waits
+ * never end, or a loop that catches every error would spin forever.
+ */
+const REFUSALS_AFTER_END = 32;
+
+/** A wait as docs/reference/task-protocol.md describes it, without its number. */
+export type WaitRequest = { restart?: string | undefined } & (
+  | { kind: 'sleep'; until_ms: number }
+  | { kind: 'signal'; name: string }
+  | { kind: 'condition' }
+  | { kind: 'call'; type: string; key: string; method: string; args: string }
+  | { kind: 'fetch'; head: string; body: string }
+);
+
+export interface Wait {
+  request: WaitRequest;
+  isShielded: boolean;
+  condition?: (() => unknown) | undefined;
+  /** For a promise that can tell an `await` from a `then` that would only pass its error on. */
+  progress?: { isAwaited: boolean };
+  /** Takes the JSON of the result. */
+  succeed(value: string): void;
+  fail(error: unknown): void;
+}
+
+/** By their owners. */
+export const tasks = new Map<number, Task>();
+/** The task whose step this turn is. Unset while a condition runs. */
+export const step: { task?: Task | undefined } = {};
+
+/** By the errors that `interrupt` has given to waits. */
+const interruptions = new WeakMap<CancelledError, { task: Task; isAwaited: boolean }>();
+
+let lastOwner = 0;
+
+export class Task {
+  /** Never reused, since a reaction can outlive its task. The next odd number owns the task's shielded code. */
+  readonly owner: number;
+  readonly waits = new Map<number, Wait>();
+  /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
+  readonly conditions = new Map<number, () => unknown>();
+  /** The waits that the host knows and has to forget. */
+  withdrawn: number[] = [];
+  lastWait = 0;
+  /** The host knows the waits up to this number. */
+  lastReported = 0;
+  cancels = 0;
+  isCancelPending = false;
+  /** Whether it needs a step even if it has no jobs. */
+  isReady = false;
+  hasEnded = false;
+  outcome: object | undefined;
+  #refusals = 0;
+
+  constructor(
+    readonly id: string,
+    /** Returns the arguments for the task's method, or what is wrong with them. */
+    readonly decodeArguments: (json: string) => unknown[] | string,
+  ) {
+    lastOwner += 2;
+    this.owner = lastOwner;
+    tasks.set(this.owner, this);
+  }
+
+  /** Returns the wait's number, unless it has failed at once. */
+  begin(wait: Wait): number | undefined {
+    if (this.hasEnded) {
+      if (this.#refusals++ < REFUSALS_AFTER_END) wait.fail(endedError());
+    } else if (this.isCancelPending && !wait.isShielded) {
+      this.interrupt(wait, new CancelledError());
+    } else {
+      this.waits.set(++this.lastWait, wait);
+      if (wait.condition) this.conditions.set(this.lastWait, wait.condition);
+      return this.lastWait;
+    }
+    return undefined;
+  }
+
+  /** Fails a wait because of the cancellation, which stays pending until somebody awaits such a wait. */
+  interrupt(wait: Wait, error: CancelledError): void {
+    const interruption = { task: this, isAwaited: wait.progress?.isAwaited ?? true };
+    interruptions.set(error, interruption);
+    // This calls `trackCancellation` if the promise has no handler.
+    wait.fail(error);
+    if (interruption.isAwaited) this.isCancelPending = false;
+  }
+
+  /** Returns whether the wait was pending. */
+  remove(number: number): boolean {
+    this.conditions.delete(number);
+    return this.waits.delete(number);
+  }
+
+  withdraw(number: number): void {
+    if (!this.remove(number) || number > this.lastReported) return;
+    this.withdrawn.push(number);
+    // Another turn has decided a race, and only a step can tell the host.
+    if (step.task !== this) this.isReady = true;
+  }
+}
+
+/** Notes that a promise was rejected with this error and has no handler, or that it has now got its first. */
+export function trackCancellation(error: CancelledError, isHandled: boolean): void {
+  const interruption = interruptions.get(error);
+  if (!interruption) return;
+  interruption.isAwaited = isHandled;
+  if (isHandled) interruption.task.isCancelPending = false;
+}
+
+export function endedError(): CancelledError {
+  return new CancelledError('the task that began this wait has ended');
+}
+
+/** The task that owns the running code. */
+export function currentTask(): Task | undefined {
+  if (tasks.size === 0) return undefined;
+  const owner = host.owner();
+  return tasks.get(owner - (owner % 2));
+}
+
+export function isShielded(): boolean {
+  return host.owner() % 2 === 1;
+}
+
+/** The task that may begin a wait now. */
+export function requireTask(what: string): Task {
+  const task = currentTask();
+  if (task && task === step.task) return task;
+  if (task) throw new Error(`a condition of \`ctx.until\` cannot use ${what}: it may only read the state`);
+  throw new Error(`${what} works only in a task: mark the method with \`@task\``);
+}
+
+/** The promise reactions that `run` registers belong to `owner`. */
+export function runAs<T>(owner: number, run: () => T): T {
+  const previous = host.setOwner(owner);
+  try {
+    return run();
+  } finally {
+    host.setOwner(previous);
+  }
+}

@@ -1,0 +1,342 @@
+// The guest's side of the protocol of tasks, request by request: job ownership, races, cancellation and memory.
+
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import fs from 'node:fs';
+import { test } from 'node:test';
+import { LOG_INFO, LOG_WARN } from '../src/runtime/host.ts';
+import { Instance } from '../src/testing/instance.ts';
+import { World } from '../src/testing/world.ts';
+import { build, source } from './project.ts';
+
+const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2');
+const module = new WebAssembly.Module(fs.readFileSync(`${modules}/scripted.wasm`));
+
+interface Reply {
+  ready: string[];
+  waits: { wait: number; kind: string; until_ms?: number; shielded?: boolean; method?: string }[];
+  withdrawn: number[];
+  outcome?: { value?: string; error?: { code: string; message: string } };
+}
+
+class Guest {
+  world = new World();
+  instance = this.world.instantiate(module);
+  live = new Set<string>();
+
+  call(method: string, ...args: unknown[]) {
+    const result = this.instance.handle('call', 'a', 'test', method, JSON.stringify(args));
+    assert.equal(typeof result, 'string', JSON.stringify(result));
+    return JSON.parse(result as string);
+  }
+
+  start(task: string, code: string, cancels = 0): Reply {
+    return this.#step({ task, method: 'run', args: JSON.stringify([code]), cancels });
+  }
+
+  step(task: string, results: object[] = [], cancels = 0): Reply {
+    return this.#step({ task, results, cancels });
+  }
+
+  poll(): string[] {
+    return this.call('#task', { live: [...this.live] }).ready;
+  }
+
+  get notes(): unknown[] {
+    return this.call('look', 'return this.notes');
+  }
+
+  #step(request: { task: string; [field: string]: unknown }): Reply {
+    const reply: Reply = this.call('#task', { live: [...this.live], ...request });
+    if (reply.outcome) this.live.delete(request.task);
+    else this.live.add(request.task);
+    return reply;
+  }
+}
+
+const value = (wait: number, json: unknown = null) => ({ wait, value: JSON.stringify(json) });
+const failure = (wait: number, code: string) => ({ wait, error: { code, message: code } });
+const kinds = ({ waits }: Reply) => waits.map(({ wait, kind }) => `${wait} ${kind}`);
+const leftBehind = (kinds: string) =>
+  `Task a has returned with pending waits (${kinds}). The code after them does not run.`;
+const CALL = 'ctx.grain("other", "b").add(1)';
+const TOKEN = 'await (shared.token ??= (async () => (await ctx.request("https://a.test/")).text())())';
+const RESPONSE = { Ok: { status: 200, headers: [], body: btoa('secret') } };
+
+test('a method or a read that resolves a promise makes its task ready, and no other turn runs it', () => {
+  for (const method of ['write', 'look']) {
+    const guest = new Guest();
+    guest.start('a', 'note(await new Promise((resolve) => { shared.wake = resolve })); return ctx.task.id');
+    assert.deepEqual(guest.poll(), []);
+    assert.equal(guest.call(method, 'shared.wake(7); await null; return ctx.task === undefined'), true);
+    assert.match(`${guest.instance.handle('save')}`, /"notes":\[\]/);
+    guest.instance.handle('check', 'a', 'test');
+    assert.deepEqual([guest.poll(), guest.start('b', '').ready, guest.poll()], [['a'], ['a'], ['a']]);
+    assert.deepEqual(guest.notes, []);
+    assert.deepEqual(guest.step('a').outcome, { value: '"a"' });
+    assert.deepEqual(guest.notes, [7]);
+  }
+});
+
+test('a reaction without an owner runs in the step that triggers it, outside the task', () => {
+  const guest = new Guest();
+  guest.call('write', 'new Promise((resolve) => { shared.wake = resolve }).then(() => note(ctx.task?.id ?? "none"))');
+  guest.start('a', 'shared.wake(); await ctx.sleep(1)');
+  assert.deepEqual(guest.notes, ['none']);
+});
+
+test('tasks that share a cached request each continue in their own step', () => {
+  const guest = new Guest();
+  const replies = ['a', 'b', 'c'].map((id) => guest.start(id, `note([${TOKEN}, ctx.task.id])`));
+  assert.deepEqual(replies.map(kinds), [['1 fetch'], [], []]);
+  assert.deepEqual(guest.step('a', [value(1, RESPONSE)]).ready, ['b', 'c']);
+  assert.deepEqual(guest.step('c').ready, ['b']);
+  assert.deepEqual(guest.notes.map(String), ['secret,a', 'secret,c']);
+});
+
+test('a task fails instead of hanging when the task whose request it shares ends or is forgotten', () => {
+  for (const isForgotten of [false, true]) {
+    const guest = new Guest();
+    const library = `shared.get = async () => { try { return ${TOKEN} } finally { note('finally') } };`;
+    guest.start('a', `${library} await Promise.race([shared.pending = shared.get(), ctx.sleep(5)])`);
+    guest.start('b', 'await shared.pending');
+    if (isForgotten) guest.live.delete('a');
+    assert.deepEqual(isForgotten ? guest.poll() : guest.step('a', [value(2)]).ready, ['b']);
+    assert.equal(guest.step('b').outcome?.error?.code, 'cancelled');
+    assert.deepEqual([guest.notes, guest.world.logs], isForgotten ? [[], []] : [['finally'], [leftBehind('fetch')]]);
+  }
+});
+
+test('jobs that appear after their task is gone never run', () => {
+  const guest = new Guest();
+  guest.start('a', 'await new Promise((resolve) => { shared.wake = resolve }); note("ran")');
+  guest.live.clear();
+  guest.poll();
+  guest.call('write', 'shared.wake()');
+  assert.deepEqual(guest.start('a', 'await ctx.sleep(1)').ready, []);
+  assert.deepEqual([guest.poll(), guest.notes], [[], []]);
+  assert.throws(() => guest.step('unknown'), /the task unknown is not in this grain's memory/);
+});
+
+test('an ending task still makes its calls, and its leftover code can neither wait nor spin', () => {
+  const guest = new Guest();
+  const leftover = `(async () => { for (;;) try { await ctx.sleep(1); await ${CALL} } catch {} })();`;
+  const reply = guest.start('a', `${leftover} ${CALL}; return 1`);
+  assert.deepEqual([kinds(reply), reply.withdrawn, reply.outcome], [['2 call'], [], { value: '1' }]);
+  assert.deepEqual(guest.world.logs, [leftBehind('sleep, call')]);
+});
+
+test('a rejection may be awaited later, and is logged if its task ends without that', () => {
+  const guest = new Guest();
+  guest.start('a', `const [a, b, c] = [${CALL}, ${CALL}, ${CALL}]; await a; await b`);
+  assert.equal(guest.step('a', [failure(2, 'overloaded'), failure(3, 'ignored')]).outcome, undefined);
+  assert.equal(guest.world.logs.splice(0).length, 2);
+  assert.equal(guest.step('a', [value(1)]).outcome?.error?.code, 'overloaded');
+  assert.deepEqual(guest.world.logs, ['Unhandled rejection in task a: CallError: ignored']);
+});
+
+test('a waiting task logs an unhandled rejection at once, and warns once no call is pending', () => {
+  const guest = new Guest();
+  const levels: number[] = [];
+  const log = (level: number) => void levels.push(level);
+  guest.instance = new Instance(module, { now: () => 0, random: randomBytes, log, imported() {} });
+  guest.start('a', `const [a, b] = [${CALL}, ${CALL}]; await a; for (;;) await ctx.signal("word")`);
+  const results = [failure(2, 'overloaded'), value(1), value(3, 'x')];
+  const logged = results.map((result) => guest.step('a', [result]) && levels.splice(0));
+  assert.deepEqual(logged, [[LOG_INFO], [LOG_WARN], []]);
+});
+
+test('a bug in a helper that nothing awaits traps its step', () => {
+  const trap = /Uncaught \(in a promise that nothing awaits\) SyntaxError/;
+  assert.throws(() => new Guest().start('a', '[1].forEach(async () => JSON.parse("{")); return 1'), trap);
+  const guest = new Guest();
+  guest.start('a', 'try { await (async () => JSON.parse("{"))() } catch {}');
+  guest.start('b', '(async () => { await ctx.sleep(1); JSON.parse("{") })(); await ctx.until(() => false)');
+  assert.throws(() => guest.step('b', [value(1)]), trap);
+});
+
+test('an `AggregateError` of outcomes is an outcome', () => {
+  const guest = new Guest();
+  guest.start('a', `await Promise.any([${CALL}, Promise.any([${CALL}])])`);
+  assert.equal(guest.step('a', [failure(2, 'second'), failure(1, 'first')]).outcome?.error?.code, 'first');
+  const thrown = (errors: string) => new Guest().start('a', `throw new AggregateError([${errors}])`);
+  assert.equal(thrown('new GrainError("no"), new CancelledError()').outcome?.error?.code, 'cancelled');
+  for (const errors of ['', 'new CancelledError(), new TypeError()']) {
+    assert.throws(() => thrown(errors), /Uncaught AggregateError/);
+  }
+});
+
+test('the results of a fan-out do not visit the other waits', () => {
+  const guest = new Guest();
+  const count = `shared.visits = 0;
+    for (const name of [Symbol.iterator, 'values']) {
+      const original = Map.prototype[name];
+      Map.prototype[name] = function () { shared.visits += this.size; return original.call(this) };
+    }`;
+  const { waits } = guest.start('a', `${count} await Promise.all(Array.from({ length: 300 }, () => ${CALL}))`);
+  assert.deepEqual(waits.map(({ wait }) => guest.step('a', [value(wait)])).at(-1)?.outcome, { value: 'null' });
+  const visits = guest.call('look', 'return shared.visits');
+  assert.ok(visits > 0 && visits < 5 * waits.length, `${visits} visits`);
+});
+
+test('`restartWith` must fit the method', () => {
+  assert.deepEqual(kinds(new Guest().start('a', 'await ctx.sleep(1, { restartWith: ["code"] })')), ['1 sleep']);
+  assert.throws(
+    () => new Guest().start('a', 'await ctx.sleep(1, { restartWith: [1] })'),
+    /`restartWith` does not fit the task's method: invalid argument `code`/,
+  );
+});
+
+test('a condition that throws fails its task and not the turn that polls', () => {
+  const guest = new Guest();
+  guest.start('a', 'await ctx.until(() => { if (this.notes.length) throw new GrainError("odd") })');
+  guest.call('write', 'note(1)');
+  assert.deepEqual(guest.poll(), ['a']);
+  assert.deepEqual(guest.step('a').outcome, {
+    error: { code: 'guest_error', message: 'odd', error: '"odd"', status: 422 },
+  });
+  assert.throws(() => guest.start('b', 'await ctx.until(async () => false)'), /cannot be asynchronous/);
+});
+
+test('a condition holds when its task continues', () => {
+  const guest = new Guest();
+  for (const id of ['a', 'b']) guest.start(id, 'await ctx.until(() => this.notes.length > 0); return this.notes.pop()');
+  guest.call('write', 'note(1)');
+  assert.deepEqual(guest.poll(), ['a', 'b']);
+  assert.deepEqual(guest.step('a'), { ready: ['b'], waits: [], withdrawn: [1], outcome: { value: '1' } });
+  assert.deepEqual(guest.step('b'), { ready: [], waits: [], withdrawn: [] });
+});
+
+test('the loser of a race is withdrawn with its result, also behind `then` or in another race', () => {
+  const signal = 'ctx.signal("word")';
+  for (const loser of [signal, `${signal}.then((word) => word).finally(() => {})`, `Promise.any([${signal}])`]) {
+    for (const race of ['race', 'any']) {
+      const guest = new Guest();
+      guest.start(
+        'a',
+        `const loser = ${loser}; await Promise.${race}([loser, ctx.sleep(1)]); await ${CALL}; return loser`,
+      );
+      assert.deepEqual(guest.step('a', [value(2), value(1, 'stale')]).withdrawn, [1]);
+      assert.deepEqual(kinds(guest.step('a', [value(3)])), ['4 signal']);
+      assert.deepEqual(guest.step('a', [value(4, 'fresh')]).outcome, { value: '"fresh"' });
+    }
+  }
+});
+
+test('a sleep that lost keeps its deadline, and one that something else awaits is not withdrawn', () => {
+  const guest = new Guest();
+  const loop = 'for (;;) await Promise.race([deadline, ctx.signal("word")])';
+  const { waits } = guest.start('a', `const deadline = ctx.sleep(1000); ${loop}`);
+  guest.world.now += 400;
+  const again = guest.step('a', [value(2, 'x')]);
+  assert.deepEqual(
+    [again.withdrawn, again.waits.find(({ kind }) => kind === 'sleep')?.until_ms],
+    [[1], waits[0]?.until_ms],
+  );
+  guest.start('b', `const deadline = ctx.sleep(1000); deadline.then(note); ${loop}`);
+  assert.deepEqual(guest.step('b', [value(2, 'x')]).withdrawn, []);
+});
+
+test('`Promise.any` collects errors in order, but passes a cancellation on', () => {
+  const guest = new Guest();
+  const any = `Promise.any([ctx.until(() => false, { timeoutMs: 1 }), ${CALL}])`;
+  guest.start('a', `return ${any}.catch(({ errors }) => errors.map(({ code }) => code))`);
+  assert.deepEqual(guest.step('a', [failure(3, 'trap'), value(2)]).outcome, { value: '["deadline","trap"]' });
+  guest.start('b', `await ${any}`);
+  assert.equal(guest.step('b', [], 1).outcome?.error?.code, 'cancelled');
+});
+
+test('a signal that arrives with the end of its task is not consumed', () => {
+  const guest = new Guest();
+  guest.start('a', 'ctx.signal("word"); await ctx.sleep(1)');
+  assert.deepEqual(guest.step('a', [value(2), value(1, 'x')]).withdrawn, [1]);
+});
+
+test('a cancellation waits for a call, reaches the next wait, and is delivered once', () => {
+  const guest = new Guest();
+  const compensating = (code: string) => `try { ${code} } catch (error) { note(error.code); await ctx.sleep(9) }`;
+  guest.start('a', compensating(`await ${CALL}; note(ctx.task.isCancelled); await ctx.sleep(1)`));
+  assert.deepEqual(guest.step('a', [], 1), { ready: [], waits: [], withdrawn: [] });
+  assert.deepEqual(guest.step('a', [value(1)], 1).waits, [{ wait: 2, kind: 'sleep', until_ms: guest.world.now + 9 }]);
+  guest.start('b', compensating(`await ${CALL}`));
+  assert.deepEqual(kinds(guest.step('b', [failure(1, 'trap')], 1)), ['2 sleep']);
+  assert.deepEqual(guest.notes, [true, 'cancelled', 'cancelled']);
+  assert.equal(guest.step('b', [], 2).outcome?.error?.code, 'cancelled');
+});
+
+test('a call that fails while a cancellation is pending rejects with the cancellation', () => {
+  const guest = new Guest();
+  const retry = `for (;;) try { await ${CALL} } catch (error) {
+    if (!(error instanceof CallError)) { note(error.cause.code); throw error }
+  }`;
+  guest.start('a', retry);
+  const { outcome } = guest.step('a', [{ wait: 1, error: { code: 'overloaded', message: 'busy' } }], 1);
+  const message = 'the task was cancelled, and its call failed with overloaded: busy';
+  assert.deepEqual([outcome, guest.notes], [{ error: { code: 'cancelled', message } }, ['overloaded']]);
+  guest.start('b', `await ctx.shield(() => ${CALL})`);
+  assert.equal(guest.step('b', [failure(1, 'overloaded')], 1).outcome?.error?.code, 'overloaded');
+  guest.start('c', `await Promise.any([${CALL}, ${CALL}])`);
+  assert.equal(guest.step('c', [failure(1, 'overloaded'), value(2)], 1).outcome?.error?.code, 'cancelled');
+});
+
+test('a wait that nothing awaits does not absorb a cancellation, which is still delivered once', () => {
+  const waits = ['ctx.sleep(99)', 'ctx.signal("word").then(note)', 'ctx.request("https://a.test/")', CALL];
+  for (const wait of waits) {
+    for (const next of [CALL, 'held']) {
+      const guest = new Guest();
+      const rest = `try { await ${next} } catch (error) { note(error.code); await ctx.sleep(9) }`;
+      guest.start('a', `const held = ${wait}; await ctx.shield(() => ctx.sleep(1)); ${rest}`);
+      guest.step('a', wait === CALL ? [failure(1, 'trap')] : [], 1);
+      assert.deepEqual([kinds(guest.step('a', [value(2)], 1)), guest.notes], [['3 sleep'], ['cancelled']], wait);
+    }
+  }
+  const late = new Guest().start('a', `const held = ctx.sleep(99); await ${CALL}`, 1);
+  assert.deepEqual([late.waits, late.outcome?.error?.code], [[], 'cancelled']);
+});
+
+test('a cancellation that one awaiter gets is not delivered again', () => {
+  for (const awaited of ['held', 'held.then(note)', 'Promise.race([held])', 'Promise.all([held, ctx.sleep(1)])']) {
+    const guest = new Guest();
+    const code = `const held = ctx.sleep(99); held.then(note); try { await ${awaited} } catch { await ${CALL} }`;
+    guest.start('a', `ctx.sleep(5); ${code}`);
+    const replies = [guest.step('a', [], 1), guest.start('b', code.replace('held.then(note);', ''), 1)];
+    assert.deepEqual(
+      replies.map(({ waits }) => waits[0]?.kind),
+      ['call', 'call'],
+      awaited,
+    );
+  }
+});
+
+test('a shield covers its own branch across awaits, and no other', () => {
+  const guest = new Guest();
+  const shielded = 'ctx.shield(async () => { await ctx.sleep(1); await ctx.sleep(2) })';
+  guest.start('a', `await Promise.all([${shielded}, ctx.request("https://a.test/").catch(({ code }) => note(code))])`);
+  const { waits, withdrawn } = guest.step('a', [value(1)], 1);
+  assert.deepEqual([waits.map(({ shielded }) => shielded), withdrawn, guest.notes], [[true], [2], ['cancelled']]);
+  assert.deepEqual(guest.step('a', [value(3)], 1).outcome, { value: 'null' });
+});
+
+test('waits outside a task say so', () => {
+  for (const wait of ['sleep(1)', 'signal("word")', 'until(() => true)', 'request("https://a.test")', 'shield(note)']) {
+    assert.throws(() => new Guest().call('write', `await ctx.${wait}`), /`ctx.\w+` works only in a task/);
+  }
+});
+
+test('memory stays flat over a long loop of races', () => {
+  const guest = new Guest();
+  const race = 'Promise.race([never, deadline, ctx.until(() => false), ctx.signal("word", { timeoutMs: 5 })])';
+  let reply = guest.start(
+    'a',
+    `const never = new Promise(() => {}), deadline = ctx.sleep(1e9); for (;;) await ${race}`,
+  );
+  const usedAfter = (steps: number) => {
+    for (let step = 0; step < steps; step++) {
+      reply = guest.step('a', [value(reply.waits.find(({ kind }) => kind === 'signal')?.wait ?? 0, 'x')]);
+    }
+    return guest.instance.bytes.findLastIndex((byte) => byte !== 0);
+  };
+  const growth = -usedAfter(1000) + usedAfter(process.env.GRANARY_SOAK ? 100_000 : 4000);
+  assert.deepEqual([reply.waits.length, reply.withdrawn.length], [4, 3]);
+  assert.ok(growth < 8192, `the heap grew by ${growth} bytes`);
+});
