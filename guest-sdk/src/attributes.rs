@@ -287,3 +287,80 @@ pub use granary_sdk_macros::formerly;
 ///
 #[doc(inline)]
 pub use granary_sdk_macros::check;
+
+/// Makes an `async fn` a [durable task](crate::tasks).
+///
+/// The method takes `task: Task<Self>` instead of `self` and the context. Its other arguments, its result and its
+/// error are those of any method, and it can be [`#[users]`](macro@crate::users) or
+/// [`#[internal]`](macro@crate::internal). The type must be of edition 2, and neither volatile nor stateless.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use granary_sdk::prelude::*;
+/// use granary_sdk::tasks::{Task, WaitError};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Trial {
+///     is_active: bool,
+/// }
+///
+/// #[grain(edition = 2)]
+/// impl Trial {
+///     #[task]
+///     pub async fn run(task: Task<Self>, days: u64) -> Result<(), WaitError> {
+///         task.with(|trial| trial.is_active = true);
+///         let slept = task.sleep(Duration::from_secs(days * 86_400)).await;
+///         task.with(|trial| trial.is_active = false);
+///         slept
+///     }
+/// }
+/// # let host = granary_sdk::testing::Host::new().with::<Trial>();
+/// # let task = host.start(host.prepare::<Trial>("alice").run(14)).unwrap();
+/// # host.advance(Duration::from_secs(14 * 86_400));
+/// # assert_eq!(task.result(), Some(Ok(())));
+/// ```
+///
+/// An ordinary turn cannot wait for a task, so the client of [`Context::grain`](crate::Context::grain) lacks the
+/// method. Start it with [`Context::send`](crate::Context::send) or a schedule, or await it in another task.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::task;
+
+/// Marks a method that passes a value to a task, which awaits it with [`Task::signal`](crate::tasks::Task::signal).
+///
+/// The method runs as an ordinary turn. Unless it returns an error, the host queues its result, or its first argument
+/// if it returns `()`.
+///
+/// ```
+/// use granary_sdk::prelude::*;
+/// use granary_sdk::tasks::{Task, WaitError};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// pub struct Review;
+///
+/// #[grain(edition = 2)]
+/// impl Review {
+///     #[task]
+///     pub async fn request(task: Task<Self>) -> Result<u8, WaitError> {
+///         task.signal("rate").await
+///     }
+///
+///     #[signal]
+///     pub fn rate(&mut self, stars: u8) -> Result<u8, &'static str> {
+///         (1..=5).contains(&stars).then_some(stars).ok_or("expected 1 to 5 stars")
+///     }
+/// }
+/// # let host = granary_sdk::testing::Host::new().with::<Review>();
+/// # let task = host.start(host.prepare::<Review>("r1").request()).unwrap();
+/// # assert!(host.grain::<Review>("r1").rate(9).is_err());
+/// # host.grain::<Review>("r1").rate(4).unwrap();
+/// # assert_eq!(task.result(), Some(Ok(4)));
+/// ```
+///
+/// If the method has a parameter `task: Option<String>`, a caller can pass the ID of the task that gets the signal.
+/// Otherwise it goes to the oldest task that waits for it, or else to the grain's only unfinished task. If there is no
+/// such task, the call fails and the method does not run.
+///
+#[doc(inline)]
+pub use granary_sdk_macros::signal;

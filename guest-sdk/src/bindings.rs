@@ -48,6 +48,10 @@ pub use init_hook::init;
 pub(crate) struct Link;
 
 impl Link {
+    pub(crate) const fn for_task() -> Self {
+        Self
+    }
+
     pub(crate) fn id(&self, number: u32) -> u128 {
         let (high, low) = granary::grain::ids::get(number);
         u128::from(high) << 64 | u128::from(low)

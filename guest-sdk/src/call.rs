@@ -31,6 +31,14 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    pub(crate) fn committed(&self) -> Committed {
+        match &*self.code {
+            "guest_error" if self.message.starts_with(ROLLED_BACK) => Committed::No,
+            "guest_error" => Committed::Yes,
+            code => Committed::of_failure(code, &self.message),
+        }
+    }
+
     pub(crate) fn read<E: CalleeError>(self) -> CallError<E> {
         let Self { code, message, error } = self;
         if code != CallError::<E>::GUEST_ERROR {
@@ -128,7 +136,7 @@ impl<T: DeserializeOwned, E: CalleeError> Call<T, E> {
         Self::read(ctx.invoke(call))
     }
 
-    fn read(reply: Result<Vec<u8>, Failure>) -> Result<T, CallError<E>> {
+    pub(crate) fn read(reply: Result<Vec<u8>, Failure>) -> Result<T, CallError<E>> {
         let json = reply.map_err(Failure::read)?;
         serde_json::from_slice(&json).map_err(|error| {
             CallError::bad_reply(format!(

@@ -69,6 +69,16 @@ impl Context {
         }
     }
 
+    /// The context of a task that this turn starts.
+    pub(crate) fn for_task(&self) -> Self {
+        let ctx = Self {
+            grain_type: self.grain_type.clone(),
+            ..Self::new(self.key.clone(), self.request_id.clone(), outside::Link::for_task())
+        };
+        ctx.ids.begin_method();
+        ctx
+    }
+
     /// Returns this grain's key.
     pub fn key(&self) -> &str {
         &self.key

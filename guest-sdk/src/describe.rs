@@ -28,10 +28,11 @@ use schemars::{JsonSchema, Schema};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::tasks::executor::TaskOptions;
 use crate::{CalleeError, Durability, Grain, Placement};
 
 /// Returns the UTF-8 JSON that the module of `G` reports to the host: its [`Description`], with
-/// [`Grain::FORMER_NAMES`], and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`] from edition 2 on.
+/// [`Grain::FORMER_NAMES`] and its tasks, and with [`Grain::EDITION`] and [`Grain::RETRY_FOR`] from edition 2 on.
 ///
 /// ```
 /// # use granary_sdk::prelude::*;
@@ -71,14 +72,14 @@ pub fn json<G: Grain>() -> Vec<u8> {
         };
         serde_json::to_vec(&described).expect("a description is made of texts and schemas only")
     };
-    if G::FORMER_NAMES.is_empty() {
+    if const { G::FORMER_NAMES.is_empty() && G::TASKS.is_none() } {
         return json;
     }
-    with_former_names(&json, G::FORMER_NAMES).expect("a description is a JSON object with methods")
+    extended(&json, G::FORMER_NAMES, G::TASKS).expect("a description is a JSON object with methods")
 }
 
-/// Adds `formerly` to the methods of a description, because [`Method`] cannot get more fields either.
-fn with_former_names(json: &[u8], names: &[(&str, &str)]) -> serde_json::Result<Vec<u8>> {
+/// Adds former names and tasks to a description, because [`Method`] cannot get more fields either.
+fn extended(json: &[u8], names: &[(&str, &str)], tasks: Option<TaskOptions>) -> serde_json::Result<Vec<u8>> {
     // Raw values keep the schemas exactly as they are.
     type Object = BTreeMap<String, Box<RawValue>>;
     let mut description: Object = serde_json::from_slice(json)?;
@@ -90,8 +91,27 @@ fn with_former_names(json: &[u8], names: &[(&str, &str)]) -> serde_json::Result<
         if !former.is_empty() {
             method.insert("formerly".to_owned(), to_raw_value(&former)?);
         }
+        for (field, names) in tasks
+            .iter()
+            .flat_map(|it| [("task", it.methods), ("signal", it.signals)])
+        {
+            if names.contains(&name.as_str()) {
+                method.insert(field.to_owned(), to_raw_value(&true)?);
+            }
+        }
     }
     description.insert("methods".to_owned(), to_raw_value(&methods)?);
+    // Tasks that are all under a false `#[cfg]` leave a type without any, for which the host refuses these fields.
+    if let Some(tasks) = tasks.filter(|tasks| !tasks.methods.is_empty()) {
+        if tasks.workflow {
+            description.insert("workflow".to_owned(), to_raw_value(&true)?);
+        }
+        for (field, time) in [("task_retention", tasks.retention), ("task_drain", tasks.drain)] {
+            if let Some(time) = time {
+                description.insert(field.to_owned(), to_raw_value(time)?);
+            }
+        }
+    }
     serde_json::to_vec(&description)
 }
 

@@ -286,9 +286,9 @@ pub enum Committed {
 impl Committed {
     /// The outcome of a call that failed with anything but an application error.
     pub(crate) fn of_failure(code: &str, message: &str) -> Self {
-        if code == "reply_not_kept" || message.starts_with(PROPAGATED) {
+        if code == "reply_not_kept" || message.starts_with(PROPAGATED) || message.starts_with(CANCELLED_COMMITTED) {
             Self::Yes
-        } else if WITHOUT_EFFECT.contains(&code) {
+        } else if WITHOUT_EFFECT.contains(&code) || message == NOT_SENT || message.starts_with(CANCELLED_NO_EFFECT) {
             Self::No
         } else {
             Self::Unknown
@@ -376,6 +376,16 @@ impl<E> CallError<E> {
         matches!(self, Self::Failed { .. }) && self.committed() != Committed::No
     }
 
+    /// Returns whether a task's call failed because that task or the called one was
+    /// [cancelled](crate::tasks#cancellation).
+    ///
+    /// If a call fails while its task's cancellation is pending, this error replaces the call's own, even an
+    /// application error. The message then includes the original code and message, and
+    /// [`committed`](Self::committed) is that of the original error.
+    pub fn is_cancelled(&self) -> bool {
+        self.code() == CANCELLED
+    }
+
     pub(crate) fn bad_arguments(message: String) -> Self {
         Self::failed("bad_arguments", message)
     }
@@ -397,9 +407,19 @@ pub(crate) const PROPAGATED: &str = "a call made by the method failed: ";
 /// Starts the message of an application error whose turn was rolled back.
 pub(crate) const ROLLED_BACK: &str = "the callee was rolled back: ";
 
+/// The code of a wait that the cancellation of its task has ended.
+pub(crate) const CANCELLED: &str = "cancelled";
+/// The message of such a wait if it is a call, which then has not been made.
+pub(crate) const NOT_SENT: &str = "the task was cancelled before it made the call";
+/// Start the message of a call's error that a cancellation has replaced. The code no longer tells whether the callee
+/// has committed, so these do.
+pub(crate) const CANCELLED_COMMITTED: &str = "the task was cancelled, and its call committed and failed: ";
+pub(crate) const CANCELLED_NO_EFFECT: &str = "the task was cancelled, and its call failed without effect: ";
+pub(crate) const CANCELLED_IN_DOUBT: &str = "the task was cancelled, and its call failed: ";
+
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 20] = [
+const WITHOUT_EFFECT: [&str; 23] = [
     "bad_arguments",
     "chain_too_deep",
     "deadlock",
@@ -415,10 +435,13 @@ const WITHOUT_EFFECT: [&str; 20] = [
     "overloaded",
     "quota",
     "read_only_verb",
+    "task_exists",
+    "too_many_tasks",
     "trap",
     "turn_timeout",
     "unauthenticated",
     "unknown_method",
+    "unknown_task",
     "unknown_type",
 ];
 

@@ -6,6 +6,8 @@ use serde::Serialize;
 
 use crate::saved::{self, SavedState};
 use crate::saving::Passage;
+use crate::tasks::Task;
+use crate::tasks::executor::{TaskBody, TaskOptions};
 use crate::{Context, Fault, MethodError, describe::Description};
 
 /// When a turn's changes become durable, relative to its reply.
@@ -133,6 +135,9 @@ pub trait Grain: Sized + 'static {
     const FORMER_NAMES: &'static [(&'static str, &'static str)] = &[];
     /// The function that fills the statics shared by all grains of a revision: `#[grain(init = path)]`.
     const INIT_HOOK: Option<fn()> = None;
+    /// `None` unless the type has a task.
+    #[doc(hidden)]
+    const TASKS: Option<TaskOptions> = None;
 
     /// The typed client that [`Context::grain`] returns. Its methods call the grain and wait for the reply.
     type Client<'c>;
@@ -144,6 +149,8 @@ pub trait Grain: Sized + 'static {
     /// The `#[callback]` methods for [`Context::fetch`], without their last parameter. Each returns
     /// `Result<RequestId, EffectError>`.
     type CallbackMethods<S>: From<S>;
+    /// The typed client that [`Task::grain`] returns. Its methods return a [`PendingCall`](crate::tasks::PendingCall).
+    type TaskClient: From<crate::__private::TaskTarget>;
 
     /// Creates the typed client. Use [`Context::grain`] instead.
     fn client(ctx: &Context, key: String) -> Self::Client<'_>;
@@ -166,6 +173,12 @@ pub trait Grain: Sized + 'static {
     /// If the method is unknown, the arguments are invalid, or the method returns an error. The method's changes are
     /// not rolled back.
     fn dispatch(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
+
+    /// Decodes the arguments of a task method and creates its future, without polling it.
+    #[doc(hidden)]
+    fn start_task(_task: Task<Self>, method: &str, _args: &[u8]) -> Result<TaskBody, Fault> {
+        Err(Fault::unknown_method(Self::NAME, method, &[]))
+    }
 
     /// Converts a state that another version saved, with the type's migration if one applies and otherwise by field
     /// name.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use crate::drops::Drops;
 use crate::saved::{Encoded, SavedState, read_as_it_is};
+use crate::tasks::executor::{self, Suspended};
+use crate::tasks::protocol;
 use crate::{Context, Fault, Grain};
 
 /// A module's one grain, with its state or without one yet.
@@ -14,6 +16,7 @@ pub struct Instance<G> {
     state: Option<G>,
     /// What the last load left behind.
     drops: Drops,
+    pub(crate) tasks: Suspended,
 }
 
 impl<G> Instance<G> {
@@ -22,6 +25,7 @@ impl<G> Instance<G> {
         Self {
             state: None,
             drops: Drops::NONE,
+            tasks: None,
         }
     }
 
@@ -61,6 +65,9 @@ impl<G: Grain> Instance<G> {
             Some(state) => state,
             none => none.insert(with_cause::<G, _>(ctx, || G::activate_first(ctx))?),
         };
+        if const { G::TASKS.is_some() } && method == protocol::METHOD {
+            return executor::serve(&mut self.tasks, &mut self.state, ctx, args);
+        }
         ctx.ids.begin_method();
         with_cause::<G, _>(ctx, || state.dispatch(ctx, method, args))
     }

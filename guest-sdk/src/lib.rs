@@ -131,6 +131,11 @@
 //! - [`Context::fetch`] makes an HTTP request and passes the response to a [`#[callback]`](macro@callback) method.
 //! - [`Context::publish`] sends an event to the subscribers of a [`#[topic]`](macro@topic).
 //!
+//! # Waiting for days
+//!
+//! A [`#[task]`](macro@task) method is an `async fn` that can await a sleep, a signal, a condition, a call or an HTTP
+//! request. It survives crashes, and other calls run while it waits. See [`tasks`].
+//!
 //! # Controlling access
 //!
 //! By default, a method can be called by other grains and by clients with service rights, such as your backend.
@@ -225,6 +230,7 @@ mod saved;
 mod saving;
 #[allow(missing_docs, reason = "exported only through `__private`")]
 mod selection;
+pub mod tasks;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
 #[allow(missing_docs, reason = "exported only through `__private`")]
@@ -239,7 +245,7 @@ pub use grain::{Durability, Grain, Placement};
 pub use saved::{SavedState, StateError};
 
 #[cfg(doc)]
-pub use attributes::{callback, check, formerly, internal, on_join, on_leave, topic, users};
+pub use attributes::{callback, check, formerly, internal, on_join, on_leave, signal, task, topic, users};
 /// Defines a grain type from an `impl` block of a non-generic struct or enum.
 ///
 /// ```
@@ -288,6 +294,8 @@ pub use attributes::{callback, check, formerly, internal, on_join, on_leave, top
 /// | [`#[users]`](macro@users) | End users may call the method |
 /// | [`#[internal]`](macro@internal) | Clients may not call the method |
 /// | [`#[callback]`](macro@callback) | The method receives the result of an HTTP request |
+/// | [`#[task]`](macro@task) | The `async` method is a durable task |
+/// | [`#[signal]`](macro@signal) | The method passes a value to a task |
 /// | [`#[on_join]`](macro@on_join), [`#[on_leave]`](macro@on_leave) | A user connected or disconnected |
 /// | [`#[formerly]`](macro@formerly) | Calls and pending work under an earlier name reach the method |
 /// | [`#[check]`](macro@check) | The function validates the state after an upgrade |
@@ -389,8 +397,8 @@ pub use serde_json;
 /// `Serialize`, `Deserialize` and `JsonSchema` are the traits of serde and schemars. Their derives accept the usual
 /// `#[serde(...)]` and `#[schemars(...)]` attributes, but need no dependency other than this crate.
 ///
-/// Import the types of [`effects`] and [`access`] by name, as in `use granary_sdk::effects::EffectError;`. They are not
-/// in the prelude, because a new name here would be ambiguous in existing code that glob-imports a type of that name.
+/// Import the types of [`effects`], [`tasks`] and [`access`] by name, as in `use granary_sdk::tasks::Task;`. They are
+/// not in the prelude, because a new name here would be ambiguous in code that glob-imports a type of that name.
 pub mod prelude {
     #[doc(no_inline)]
     pub use crate::{AnyError, Bytes, Call, CallError, Context, Grain, GrainError, SavedState, StateError};
@@ -424,6 +432,8 @@ pub mod __private {
     pub use crate::saved::{FromSaved, Migrated, migrate_older, migrate_one, migrate_other};
     pub use crate::saving::Passage;
     pub use crate::selection::{If, Select, check_exports, is_selected, name_line};
+    pub use crate::tasks::executor::{TaskBody, TaskOptions};
+    pub use crate::tasks::handle::TaskTarget;
     pub use crate::typed::{
         FirstState, Mistaken, MistakenCall, NoFirstState, NotSaved, NotSent, Required, Saved, Sent, SpelledOut, Typed,
         Underived, Value,

@@ -26,6 +26,7 @@
 //! | Inject failures and test retries | [`Host::fail_next`], [`Host::idempotent`] |
 //! | Deliver messages and run schedules | [`Host::settle`], [`Host::advance`] |
 //! | Expect a message, schedule or callback to fail | [`Host::take_failures`], [`Host::dead_letters`] |
+//! | Run tasks | [`Host::start`], [`Host::tasks`], [`Host::crash_at_every_await`] |
 //! | Respond to HTTP requests | [`Host::respond`] |
 //! | Check events and logs | [`Host::take_events`], [`take_logs`] |
 //! | Act as an end user | [`Host::user`], [`Host::join`] |
@@ -52,6 +53,7 @@ mod revision;
 mod schedule;
 mod seeds;
 mod stuck;
+mod tasks;
 mod turn;
 mod undo;
 mod users;
@@ -63,6 +65,7 @@ pub use link::{Transport, connect};
 pub use records::take_logs;
 pub use revision::{load, save, upgrade};
 pub use seeds::seeds;
+pub use tasks::{TaskHandle, Waiting};
 
 pub(crate) use link::Link;
 pub(crate) use records::write_log;

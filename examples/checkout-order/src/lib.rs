@@ -1,16 +1,14 @@
 //! An order: reserves stock, charges a card, and releases the stock if the card is declined or nobody pays.
 //!
-//! Each step commits its new status together with the message, schedule or request that leads to the next one, so a
-//! crash cannot leave an order stuck. Steps that no client waits for use `expect`: a panic undoes the step, and the
-//! host retries it or keeps it as a dead letter. `?` on a failed call or effect does the same, but an error of the
-//! method's own, such as `NotConfigured`, would commit and leave the order stuck.
+//! The whole process is the task `fulfil`. Its progress commits at every await, so a crash cannot leave an order stuck.
 
 use std::time::Duration;
 
 use checkout_stock::Stock;
-use granary_sdk::effects::{FetchResult, Request};
+use granary_sdk::effects::Request;
 use granary_sdk::prelude::*;
 use granary_sdk::serde_json::json;
+use granary_sdk::tasks::{Task, WaitError};
 
 /// How long stock is held for an unpaid order, unless the configuration sets `hold-seconds`.
 const HOLD_SECONDS: u64 = 15 * 60;
@@ -23,6 +21,9 @@ pub struct Order {
     product: String,
     quantity: u32,
     total_cents: u64,
+    /// From `pay` until the task takes it.
+    #[serde(default)]
+    card: Option<String>,
 }
 
 /// The status of an order. `Paid`, `OutOfStock`, `Declined` and `Expired` are final.
@@ -50,7 +51,7 @@ pub enum OrderError {
     /// The configuration has no `payment-url`.
     #[status(503)]
     NotConfigured,
-    /// The host refused a message or a request.
+    /// The host refused a message, or a call or a wait has failed.
     #[from]
     Refused(CallError),
 }
@@ -63,7 +64,7 @@ impl Order {
         if quantity == 0 {
             return Err(OrderError::InvalidQuantity);
         }
-        ctx.send::<Stock>(&product).reserve(ctx.key().into(), quantity)?;
+        ctx.send::<Self>(ctx.key()).fulfil()?;
         (self.product, self.quantity, self.status) = (product, quantity, Status::Reserving);
         Ok(self.status)
     }
@@ -71,9 +72,8 @@ impl Order {
     /// Starts to charge the card. The status becomes `Paid` or `Declined`.
     pub fn pay(&mut self, ctx: &Context, card: String) -> Result<Status, OrderError> {
         self.require(Status::AwaitingPayment)?;
-        self.charge(ctx, card)?;
-        self.status = Status::Charging;
-        ctx.cancel_schedule("expiry")?;
+        ctx.config("payment-url").ok_or(OrderError::NotConfigured)?;
+        (self.card, self.status) = (Some(card), Status::Charging);
         Ok(self.status)
     }
 
@@ -83,60 +83,36 @@ impl Order {
         self.status
     }
 
-    /// Receives the result of the reservation: the total price, or `null` if too few items are in stock.
+    /// Takes a placed order to its final status. If it is cancelled before `pay`, the order expires.
+    #[task]
     #[internal]
-    pub fn reserved(&mut self, ctx: &Context, total_cents: Option<u64>) {
-        let Some(total_cents) = total_cents else {
-            self.status = Status::OutOfStock;
-            return;
+    pub async fn fulfil(task: Task<Self>) -> Result<Status, OrderError> {
+        let (stock, quantity) = task.with(|order| (task.grain::<Stock>(&order.product), order.quantity));
+        let set_status = |status| task.with(|order| order.status = status);
+
+        let reserved = stock.reserve(quantity).await;
+        let Some(total_cents) = reserved.inspect_err(|_| set_status(Status::Expired))? else {
+            set_status(Status::OutOfStock);
+            return Ok(Status::OutOfStock);
         };
-        (self.total_cents, self.status) = (total_cents, Status::AwaitingPayment);
-        let seconds = ctx.config("hold-seconds").and_then(|text| text.parse().ok());
-        let hold = Duration::from_secs(seconds.unwrap_or(HOLD_SECONDS));
-        let scheduled = ctx.schedule::<Self>("expiry").after(hold).abandon(Status::Expired);
-        scheduled.expect("the expiry can be scheduled");
-    }
+        task.with(|order| (order.total_cents, order.status) = (total_cents, Status::AwaitingPayment));
 
-    /// Receives the payment server's response.
-    #[callback]
-    pub fn charged(&mut self, ctx: &Context, card: String, result: FetchResult) {
-        match result.map(|response| response.status) {
-            Ok(200..300) => self.status = Status::Paid,
-            Ok(402) => self.abandon(ctx, Status::Declined),
-            // The card may have been charged, so keep the stock and retry.
-            other => {
-                log::warn!("the outcome of the charge is unknown: {other:?}");
-                let scheduled = ctx.schedule::<Self>("retry").after(RETRY_DELAY).retry(card);
-                scheduled.expect("the retry can be scheduled");
-            }
+        // A timeout and a cancellation both leave the order without a card.
+        let _ = task
+            .timeout(hold_time(&task), task.until(|order| order.card.is_some()))
+            .await;
+        let status = match task.with(|order| order.card.take()) {
+            // Shielded, because only the server's answer tells whether the stock may be released.
+            Some(card) => task.shield(charge(&task, &card, total_cents)).await?,
+            None => Status::Expired,
+        };
+
+        // The status comes first, so that `pay` is refused while the stock is being released.
+        set_status(status);
+        if status != Status::Paid {
+            task.shield(stock.release(quantity)).await?;
         }
-    }
-
-    /// Retries a charge whose outcome is unknown.
-    #[internal]
-    pub fn retry(&mut self, ctx: &Context, card: String) {
-        self.charge(ctx, card).expect("the payment server is configured");
-    }
-
-    /// Ends the order and releases its items.
-    #[internal]
-    pub fn abandon(&mut self, ctx: &Context, status: Status) {
-        let sent = ctx.send::<Stock>(&self.product).release(self.quantity);
-        sent.expect("the stock can be released");
-        self.status = status;
-    }
-
-    fn charge(&self, ctx: &Context, card: String) -> Result<(), OrderError> {
-        let url = ctx.config("payment-url").ok_or(OrderError::NotConfigured)?;
-        // The host's idempotency key covers only its own retries of one request, whereas this one also covers `retry`.
-        // It is hex-encoded because a grain's key can contain characters that a header cannot.
-        let key: String = ctx.key().bytes().map(|byte| format!("{byte:02x}")).collect();
-        let request = Request::post(url)
-            .header("idempotency-key", key)
-            .bearer_secret("payment-token")
-            .json(&json!({"order": ctx.key(), "card": card, "cents": self.total_cents}));
-        ctx.fetch::<Self>(request).charged(card)?;
-        Ok(())
+        Ok(status)
     }
 
     fn require(&self, status: Status) -> Result<(), OrderError> {
@@ -144,6 +120,31 @@ impl Order {
             return Err(OrderError::WrongStatus(self.status));
         }
         Ok(())
+    }
+}
+
+fn hold_time(ctx: &Context) -> Duration {
+    let seconds = ctx.config("hold-seconds").and_then(|text| text.parse().ok());
+    Duration::from_secs(seconds.unwrap_or(HOLD_SECONDS))
+}
+
+/// Charges the card until the server gives a definite answer, and returns `Paid` or `Declined`.
+async fn charge(task: &Task<Order>, card: &str, cents: u64) -> Result<Status, WaitError> {
+    // The host's idempotency key covers only its own retries of one request, whereas this one also covers the loop. It
+    // is hex-encoded because a grain's key can contain characters that a header cannot.
+    let key: String = task.key().bytes().map(|byte| format!("{byte:02x}")).collect();
+    loop {
+        let request = Request::post(task.config("payment-url").unwrap_or_default())
+            .header("idempotency-key", &key)
+            .bearer_secret("payment-token")
+            .json(&json!({"order": task.key(), "card": card, "cents": cents}));
+        match task.fetch(request).await.map(|response| response.status) {
+            Ok(200..300) => return Ok(Status::Paid),
+            Ok(402) => return Ok(Status::Declined),
+            // The card may have been charged, so keep the stock and retry.
+            other => log::warn!("the charge has no definite outcome: {other:?}"),
+        }
+        task.sleep(RETRY_DELAY).await?;
     }
 }
 

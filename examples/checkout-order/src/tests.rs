@@ -97,6 +97,77 @@ fn a_charge_with_an_unknown_outcome_is_repeated_under_its_key() {
 }
 
 #[test]
+fn cancelling_an_unpaid_order_releases_the_items() {
+    let host = shop_with_order();
+    host.tasks::<Order>("o1")[0].cancel();
+    assert_eq!(outcome(&host), (Status::Expired, 5));
+}
+
+/// Answers late, so that a test can cancel an order during `reserve`.
+#[derive(Default, Serialize, Deserialize)]
+struct SlowStock {
+    reserved: u32,
+}
+
+#[grain(name = "checkout-stock", edition = 2)]
+#[allow(unreachable_pub, reason = "a grain's methods are `pub`")]
+impl SlowStock {
+    #[task]
+    pub async fn reserve(task: Task<Self>, quantity: u32) -> Result<Option<u64>, String> {
+        task.shield(task.sleep(RETRY_DELAY)).await?;
+        if quantity > 5 {
+            return Err("too many".to_owned());
+        }
+        task.with(|stock| stock.reserved += quantity);
+        Ok(Some(0))
+    }
+
+    pub fn release(&mut self, quantity: u32) {
+        self.reserved = self.reserved.checked_sub(quantity).unwrap();
+    }
+}
+
+#[test]
+fn cancelling_during_the_reservation_releases_only_what_was_reserved() {
+    for (quantity, is_refused) in [(2, false), (6, true)] {
+        let host = Host::new().with::<Order>().with::<SlowStock>();
+        host.grain::<Order>("o1").place("book".into(), quantity).unwrap();
+        let task = host.tasks::<Order>("o1").remove(0);
+        task.cancel();
+        host.advance(RETRY_DELAY);
+        assert_eq!(
+            task.result().unwrap().is_err_and(|error| error.is_cancelled()),
+            is_refused
+        );
+        assert_eq!(host.state("o1", Order::status), Some(Status::Expired));
+        assert_eq!(host.state("book", |stock: &SlowStock| stock.reserved), Some(0));
+    }
+}
+
+#[test]
+fn a_charge_survives_a_cancellation_and_crashes() {
+    let host = shop_with_order().crash_at_every_await();
+    host.grain::<Order>("o1").pay("visa".into()).unwrap();
+    host.tasks::<Order>("o1")[0].cancel();
+    let mut keys = Vec::new();
+    host.respond(|request| {
+        keys.push(idempotency_key(request));
+        Ok(Response::new(201, ""))
+    });
+    assert_eq!(keys, ["6f31"; 2]);
+    assert_eq!(outcome(&host), (Status::Paid, 3));
+}
+
+#[test]
+fn a_state_without_a_card_loads() {
+    let saved = r#"{"status": "Paid", "product": "book", "quantity": 2, "total_cents": 2400}"#;
+    assert_eq!(
+        granary_sdk::testing::load::<Order>(1, saved).unwrap().status(),
+        Status::Paid
+    );
+}
+
+#[test]
 fn competing_orders_never_oversell_whatever_fails() {
     const ORDERS: [&str; 4] = ["o1", "o2", "o3", "o4"];
     seeds(0..100, |host| {

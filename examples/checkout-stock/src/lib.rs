@@ -1,7 +1,5 @@
-//! The stock of a product, from which orders reserve items. Messages take effect exactly once, so a plain count needs
-//! no deduplication.
-
-use std::time::Duration;
+//! The stock of a product, from which orders reserve items. A task's calls take effect exactly once, so a plain count
+//! needs no deduplication.
 
 use granary_sdk::prelude::*;
 
@@ -27,19 +25,11 @@ impl Stock {
         self.available
     }
 
-    /// Reserves items and sends the order their total price, or `null` if too few are available.
+    /// Reserves items and returns their total price, or `null` if too few are available.
     #[internal]
-    pub fn reserve(&mut self, ctx: &Context, order: String, quantity: u32) {
-        let mut total_cents = None;
-        if quantity <= self.available {
-            self.available -= quantity;
-            total_cents = Some(u64::from(quantity) * u64::from(self.price_cents));
-        }
-        // An untyped message, because the order's crate depends on this one and Cargo allows no cycles.
-        let answer: Call<()> = Call::new("checkout-order", &order, "reserved", &[total_cents]);
-        // If the outbox is full, the panic undoes the reservation and the host retries. So would `?`.
-        ctx.send_call(answer, Duration::ZERO)
-            .expect("the order can be answered");
+    pub fn reserve(&mut self, quantity: u32) -> Option<u64> {
+        self.available = self.available.checked_sub(quantity)?;
+        Some(u64::from(quantity) * u64::from(self.price_cents))
     }
 
     /// Returns the items of an unpaid order to the stock.

@@ -28,6 +28,8 @@ pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
     let call_methods = grain
         .methods
         .iter()
+        // An ordinary turn cannot wait for a task.
+        .filter(|method| !method.is_task())
         .map(|method| call_method(method, &quote!(#home::#calls)));
     let prepare_methods = grain.methods.iter().map(prepare_method);
     quote! {
@@ -125,11 +127,25 @@ fn prepare_method(method: &Method) -> TokenStream {
     let Method {
         ident, attrs, value, ..
     } = method;
-    let name = method.name();
     let (error, place) = error(method);
     let call = quote_spanned!(place=> ::granary_sdk::Call<#value, #error>);
     let params = params(method);
     let receiver = receiver(method);
+    let prepared = prepared(method, &quote!(&self.to));
+    quote! {
+        #(#attrs)*
+        #[allow(dead_code, reason = "a crate need not call every method of its own grain")]
+        pub fn #ident(#receiver, #(#params),*) -> #call {
+            #[allow(unused_imports, reason = "only a mistake takes these")]
+            use ::granary_sdk::__private::Mistaken as _;
+            #prepared
+        }
+    }
+}
+
+/// The expression that prepares a call from the method's parameters. `to` is a `&CallTo`.
+pub(crate) fn prepared(method: &Method, to: &TokenStream) -> TokenStream {
+    let name = method.name();
     let args = method.params.iter().map(|param| &param.ident);
     let types = method.params.iter().map(|param| &param.ty);
     let (typed, args) = if method.params.is_empty() {
@@ -138,18 +154,10 @@ fn prepare_method(method: &Method) -> TokenStream {
     } else {
         (typed(&parse_quote!((#(#types,)*))), quote!(&(#(#args,)*)))
     };
-    quote! {
-        #(#attrs)*
-        #[allow(dead_code, reason = "a crate need not call every method of its own grain")]
-        pub fn #ident(#receiver, #(#params),*) -> #call {
-            #[allow(unused_imports, reason = "only a mistake takes these")]
-            use ::granary_sdk::__private::Mistaken as _;
-            #typed.call(&self.to, #name, #args)
-        }
-    }
+    quote!(#typed.call(#to, #name, #args))
 }
 
-fn params(method: &Method) -> Vec<TokenStream> {
+pub(crate) fn params(method: &Method) -> Vec<TokenStream> {
     let typed = method.params.iter().map(|param| {
         let (ident, ty) = (&param.ident, &param.ty);
         quote!(#ident: #ty)
@@ -159,7 +167,7 @@ fn params(method: &Method) -> Vec<TokenStream> {
 
 /// The error's type in `CallError::Guest`, and where the method names it. A mistake there is reported once, however
 /// many types contain it.
-fn error(method: &Method) -> (TokenStream, Span) {
+pub(crate) fn error(method: &Method) -> (TokenStream, Span) {
     match &method.error {
         None => (quote!(::granary_sdk::AnyError), Span::call_site()),
         Some(error) => {

@@ -102,24 +102,30 @@ pub(crate) fn expand(grain: &GrainBlock) -> TokenStream {
     }
 }
 
-/// Lets `?` put an `EffectError` into the `#[from]` variant for failed calls, unless it has a variant of its own.
-pub(crate) fn from_effect_error(input: &DeriveInput, data: &DataEnum, variant: &Ident) -> Option<TokenStream> {
-    let mut fields = data.variants.iter().flat_map(|variant| &variant.fields);
-    if fields.any(|field| is_named(&field.ty, "EffectError")) {
-        return None;
-    }
+/// Lets `?` put an `EffectError` or a `WaitError` into the `#[from]` variant for failed calls, unless it has a variant
+/// of its own.
+pub(crate) fn from_sdk_errors(input: &DeriveInput, data: &DataEnum, variant: &Ident) -> TokenStream {
     let ident = &input.ident;
     let (impl_generics, ty_generics, where_clause) = input.generics.split_for_impl();
-    Some(quote! {
-        #[automatically_derived]
-        impl #impl_generics ::core::convert::From<::granary_sdk::effects::EffectError> for #ident #ty_generics
-        #where_clause
-        {
-            fn from(refusal: ::granary_sdk::effects::EffectError) -> Self {
-                Self::#variant(::core::convert::From::from(refusal))
+    let errors = [
+        ("EffectError", quote!(::granary_sdk::effects::EffectError)),
+        ("WaitError", quote!(::granary_sdk::tasks::WaitError)),
+    ];
+    let fields = || data.variants.iter().flat_map(|variant| &variant.fields);
+    let without_variant = errors
+        .iter()
+        .filter(|(name, _)| !fields().any(|field| is_named(&field.ty, name)));
+    let froms = without_variant.map(|(_, error)| {
+        quote! {
+            #[automatically_derived]
+            impl #impl_generics ::core::convert::From<#error> for #ident #ty_generics #where_clause {
+                fn from(refusal: #error) -> Self {
+                    Self::#variant(::core::convert::From::from(refusal))
+                }
             }
         }
-    })
+    });
+    froms.collect()
 }
 
 fn names(grain: &GrainBlock) -> (Ident, Ident, Ident) {

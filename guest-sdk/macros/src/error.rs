@@ -65,7 +65,7 @@ fn expand_enum(input: &DeriveInput, data: &DataEnum, default: Option<u16>) -> Re
             froms.push(from(input, variant, inner));
             if is_untyped_call_error(inner) {
                 froms.push(from_own(input, variant));
-                froms.extend(crate::effects::from_effect_error(input, data, ident));
+                froms.push(crate::effects::from_sdk_errors(input, data, ident));
             }
         } else {
             let message = sentence(&variant.attrs, &ident.to_string());

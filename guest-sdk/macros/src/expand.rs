@@ -10,6 +10,7 @@ use crate::effects::{self, Access};
 use crate::options::{Migrate, Options, Step};
 use crate::parse::{GrainBlock, Marks, Mistakes};
 use crate::signature::{Method, Param};
+use crate::tasks;
 
 /// `#[grain(options)] block`.
 pub(crate) fn grain(options: TokenStream, block: TokenStream) -> TokenStream {
@@ -44,11 +45,13 @@ fn expand(options: TokenStream, block: TokenStream) -> Result<TokenStream> {
     crate::propagate::rewrite(&mut block);
     let client = client::expand(&grain);
     let effects = effects::expand(&grain);
+    let task_client = tasks::client(&grain);
     Ok(quote! {
         #block
         #implementation
         #client
         #effects
+        #task_client
         #mistakes
     })
 }
@@ -103,6 +106,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
     let home = client::home(grain);
     let (client, calls) = (quote!(#home::#client), quote!(#home::#calls));
     let effect_types = effects::associated_types(grain);
+    let (task_home, task_client) = tasks::client_name(grain);
     let acts = if is_mistaken { nothing() } else { acts(grain) };
     let passage = quote_spanned!(ident.span()=> ::granary_sdk::__private::Typed::<Self>::new().passage());
     quote! {
@@ -120,6 +124,7 @@ fn implementation(grain: &GrainBlock, is_mistaken: bool) -> TokenStream {
             type Client<'c> = #client<'c>;
             type Calls = #calls;
             #effect_types
+            type TaskClient = #task_home::#task_client;
 
             fn client(ctx: &::granary_sdk::Context, key: ::std::string::String) -> #client<'_> {
                 #client { ctx, calls: <Self as ::granary_sdk::Grain>::calls(key) }
@@ -164,12 +169,14 @@ fn acts(grain: &GrainBlock) -> TokenStream {
     let migrate = grain.options.migrate.as_ref().map(migrate);
     let upgrade = &grain.options.upgrade;
     let former_names = crate::formerly::constant(&grain.methods);
+    let tasks = tasks::implementation(grain);
     quote! {
         #upgrade
         #former_names
         #describe
         #activate
         #dispatch
+        #tasks
         #migrate
         #check
     }
@@ -304,8 +311,9 @@ fn migrate(migrate: &Migrate) -> TokenStream {
 }
 
 fn dispatch(grain: &GrainBlock) -> TokenStream {
-    let arms = grain.methods.iter().map(|method| arm(method, grain.options.edition));
-    let names = grain.methods.iter().map(|method| {
+    let ordinary = || grain.methods.iter().filter(|method| !method.is_task());
+    let arms = ordinary().map(|method| arm(method, grain.options.edition));
+    let names = ordinary().map(|method| {
         let name = method.name();
         let cfgs = &method.cfgs;
         quote!(#(#cfgs)* #name)
@@ -339,24 +347,44 @@ fn dispatch(grain: &GrainBlock) -> TokenStream {
 fn arm(method: &Method, edition: u32) -> TokenStream {
     let name = method.name();
     let Method { ident, cfgs, .. } = method;
+    let ctx = method.takes_context.then(|| quote!(ctx,));
+    let (read, args) = arguments(method);
+    let reply = reply(method, edition, &quote!(Self::#ident(self, #ctx #(#args),*)));
+    quote! {
+        #(#cfgs)*
+        #name => {
+            #read
+            #reply
+        }
+    }
+}
+
+/// The statement that splits `args`, and an expression for each argument.
+pub(crate) fn arguments(method: &Method) -> (TokenStream, Vec<TokenStream>) {
+    let name = method.name();
     let params = method.params.iter().map(|param| {
         let name = param.name();
         let typed = typed(&param.ty);
         quote_spanned!(param.ty.span()=> ::granary_sdk::__private::Param::new(#name, #typed.is_required()))
     });
-    let ctx = method.takes_context.then(|| quote!(ctx,));
     let args = method.params.iter().map(|Param { ty, .. }| {
         let typed = typed(ty);
         quote_spanned!(ty.span()=> #typed.take(&mut args)?)
     });
     let mutable = (!method.params.is_empty()).then(|| quote!(mut));
-    let call = quote!(Self::#ident(self, #ctx #(#args),*));
+    let read = quote!(let #mutable args = ::granary_sdk::__private::Args::read(#name, [#(#params),*], args)?;);
+    (read, args.collect())
+}
+
+/// The code that encodes what `call` returns.
+pub(crate) fn reply(method: &Method, edition: u32, call: &TokenStream) -> TokenStream {
+    let name = method.name();
     let value = &method.value;
     let (reply, reply_result) = match edition {
         1 => (quote!(reply), quote!(reply_result)),
         _ => (quote!(finite_reply), quote!(finite_reply_result)),
     };
-    let reply = if let Some(error) = &method.error {
+    if let Some(error) = &method.error {
         let typed = typed(&parse_quote!(::core::result::Result<#value, #error>));
         quote!(#typed.#reply_result(#name, #call))
     } else {
@@ -365,13 +393,6 @@ fn arm(method: &Method, edition: u32) -> TokenStream {
         quote! {
             #is_value
             #typed.#reply(#name, &#call)
-        }
-    };
-    quote! {
-        #(#cfgs)*
-        #name => {
-            let #mutable args = ::granary_sdk::__private::Args::read(#name, [#(#params),*], args)?;
-            #reply
         }
     }
 }

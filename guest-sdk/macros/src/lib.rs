@@ -21,6 +21,7 @@ mod presence;
 mod propagate;
 mod signature;
 mod stored_results;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -39,6 +40,9 @@ use proc_macro::TokenStream;
 /// | `idempotency_window = "24h"` | `"10m"` | How long a retry gets the cached reply, from `"1s"` to `"30d"` |
 /// | `edition = 2` | 2 with the feature `edition-2`, otherwise 1 | The type's edition, 1 or 2 |
 /// | `retry_for = "24h"` | `"1h"` | Edition 2: how long a failed delivery is retried, from `"1s"` to `"30d"` |
+/// | `workflow` | Off | Each grain runs one task, and is deleted when that task's result expires |
+/// | `task_retention = "7d"` | `"24h"` | How long a task's result is kept, from `"1s"` to `"30d"` |
+/// | `task_drain = "2m"` | `"90s"` | How long new tasks wait for a pending upgrade, from `"1s"` to `"30d"` |
 /// | `stateless` | Off | Run each call in a fresh instance, concurrently, on the host that receives it |
 /// | `init = prepare` | None | Run `fn prepare()` once, to fill statics that all grains share |
 /// | `version = 2` | 1 | The state version |
@@ -121,4 +125,6 @@ macro_rules! inert_attributes {
     )+};
 }
 
-inert_attributes!(callback, check, formerly, internal, on_join, on_leave, topic, users);
+inert_attributes!(
+    callback, check, formerly, internal, on_join, on_leave, signal, task, topic, users
+);

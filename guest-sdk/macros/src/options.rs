@@ -7,6 +7,7 @@ use syn::{
     Attribute, ExprPath, Ident, LitInt, LitStr, Meta, Result, Token, meta::ParseNestedMeta, parenthesized, token,
 };
 
+use crate::tasks::TaskOptions;
 use crate::upgrade::UpgradeOptions;
 
 /// The options as written, with their defaults.
@@ -26,6 +27,7 @@ pub(crate) struct Options {
     pub(crate) version: u32,
     pub(crate) migrate: Option<Migrate>,
     pub(crate) upgrade: UpgradeOptions,
+    pub(crate) tasks: TaskOptions,
 }
 
 /// How states of other versions become ones of this version.
@@ -95,6 +97,7 @@ impl Default for Options {
             version: 1,
             migrate: None,
             upgrade: UpgradeOptions::default(),
+            tasks: TaskOptions::default(),
         }
     }
 }
@@ -117,6 +120,8 @@ impl Options {
             options.set(&option.to_string(), &meta)
         });
         parser.parse2(tokens)?;
+        let is_of_tasks = |option: &&Ident| TaskOptions::NAMES.iter().any(|name| *option == name);
+        options.tasks.first = seen.iter().find(is_of_tasks).cloned();
         let is_of_state = |option: &&Ident| {
             ["durability", "placement", "idempotency_window", "version", "migrate"]
                 .iter()
@@ -183,6 +188,10 @@ impl Options {
             "retry_for" => self.retry_for = Some(duration(meta, RETRY_FOR)?),
             "stateless" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.stateless = true,
             "stateless" => return Err(meta.error("`stateless` takes no value: write `#[grain(stateless)]`")),
+            "workflow" if meta.input.is_empty() || meta.input.peek(Token![,]) => self.tasks.workflow = true,
+            "workflow" => return Err(meta.error("`workflow` takes no value: write `#[grain(workflow)]`")),
+            "task_retention" => self.tasks.retention = Some(duration(meta, TASK_RETENTION)?),
+            "task_drain" => self.tasks.drain = Some(duration(meta, TASK_DRAIN)?),
             "init" => self.init = Some(value(meta, INIT)?),
             "version" => self.version = version(&value(meta, VERSION)?)?,
             "migrate" => self.migrate = Some(migrate(meta)?),
@@ -200,7 +209,9 @@ fn value<T: Parse>(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<T> {
 }
 
 const UNKNOWN: &str = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \
- \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+ \"...\"`, `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, \
+ `task_retention = \"...\"`, `task_drain = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, \
+ `skip_save_check`, `version = N` or `migrate = path`";
 
 const INIT: &str = "`init` must name a function without parameters: `init = prepare`";
 
@@ -253,6 +264,10 @@ const WINDOW: &str =
     "the idempotency window must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
 
 const RETRY_FOR: &str = "`retry_for` must be from \"1s\" to \"30d\", such as \"90s\", \"10m\", \"24h\" or \"7d\"";
+
+const TASK_RETENTION: &str = "`task_retention` must be from \"1s\" to \"30d\", such as \"10m\", \"24h\" or \"7d\"";
+
+const TASK_DRAIN: &str = "`task_drain` must be from \"1s\" to \"30d\", such as \"90s\" or \"10m\"";
 
 fn duration(meta: &ParseNestedMeta<'_>, rule: &str) -> Result<String> {
     let literal: LitStr = value(meta, rule)?;

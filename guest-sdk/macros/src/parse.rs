@@ -11,6 +11,7 @@ use crate::formerly;
 use crate::options::{NAME_RULE, Options, ReadOptions, is_type_name};
 use crate::presence;
 use crate::signature::{Activate, Method, parse_activate, parse_check, parse_method, plain};
+use crate::tasks;
 use crate::types::bare;
 use crate::users::{self, Topic};
 
@@ -62,6 +63,8 @@ impl Mistakes {
 impl GrainBlock {
     /// Leaves out mistaken functions. Fails if the block isn't a type's own.
     pub(crate) fn parse(options: Options, mut block: ItemImpl, mistakes: &mut Mistakes) -> Result<Self> {
+        // Options with a mistake have been replaced by the defaults, which must not cause a second error.
+        let written = (!mistakes.any()).then_some(&options);
         let ident = self_type(&block)?;
         let name = options.name.clone().unwrap_or_else(|| kebab(&plain(&ident)));
         if !is_type_name(&name) {
@@ -90,13 +93,7 @@ impl GrainBlock {
                 )),
                 Role::Check => check = mistakes.keep(parse_check(function)),
                 Role::Method => {
-                    let read = marks.read.as_ref().map(ReadOptions::parse).transpose();
-                    let method = read.and_then(|read| parse_method(function, read, &ident));
-                    let method = method.and_then(|method| restrict(method, marks.internal, marks.callback));
-                    let method = method.and_then(|method| users::open(method, marks.users));
-                    let method = method.and_then(|method| presence::hook(method, marks.presence, &methods));
-                    let method = method.and_then(|method| formerly::rename(method, &marks.formerly));
-                    let method = mistakes.keep(method);
+                    let method = mistakes.keep(marks.method(function, &ident, written, &methods));
                     let is_second = method.as_ref().is_some_and(|method| has_namesake(method, &methods));
                     mistakes.plain |= is_second;
                     methods.extend(method.filter(|_| !is_second));
@@ -112,6 +109,7 @@ impl GrainBlock {
             }
         }
         formerly::check(&methods, mistakes);
+        tasks::check(&methods, &options.tasks, mistakes);
         if methods.is_empty() && !mistakes.any() {
             mistakes.add(Error::new_spanned(
                 &ident,
@@ -163,6 +161,8 @@ pub(crate) struct Marks {
     callback: Option<Attribute>,
     users: Option<Attribute>,
     presence: [Option<Attribute>; 2],
+    /// `#[task]` and `#[signal]`.
+    task_role: [Option<Attribute>; 2],
     formerly: Vec<Attribute>,
     /// One of these inside a `#[cfg_attr]`.
     conditional: Option<Attribute>,
@@ -186,9 +186,30 @@ impl Marks {
                 take(|attr| is_mark(attr.path(), "on_join")),
                 take(|attr| is_mark(attr.path(), "on_leave")),
             ],
+            task_role: [
+                take(|attr| is_mark(attr.path(), "task")),
+                take(|attr| is_mark(attr.path(), "signal")),
+            ],
             formerly,
             conditional: take(is_conditional_mark),
         }
+    }
+
+    /// Parses a method and applies its marks. `earlier` are the block's methods so far.
+    fn method(
+        self,
+        function: &ImplItemFn,
+        grain: &Ident,
+        options: Option<&Options>,
+        earlier: &[Method],
+    ) -> Result<Method> {
+        let read = self.read.as_ref().map(ReadOptions::parse).transpose()?;
+        let method = parse_method(function, read, self.task_role[0].is_some(), grain)?;
+        let method = restrict(method, self.internal, self.callback)?;
+        let method = users::open(method, self.users)?;
+        let method = presence::hook(method, self.presence, earlier)?;
+        let method = formerly::rename(method, &self.formerly)?;
+        tasks::mark(method, self.task_role, options)
     }
 
     fn check_placement(&self, function: &ImplItemFn) -> Result<()> {
@@ -213,6 +234,11 @@ impl Marks {
             .filter(|_| !matches!(role(function, self), Role::Method))
         {
             let why = "`#[formerly]` must be on a `pub fn` that takes `&self` or `&mut self`";
+            return Err(Error::new_spanned(mark, why));
+        }
+        let signal = self.task_role[1].as_ref();
+        if let Some(mark) = signal.filter(|_| !matches!(role(function, self), Role::Method)) {
+            let why = "`#[signal]` must be on a `pub fn` that takes `&mut self`";
             return Err(Error::new_spanned(mark, why));
         }
         let hook = self.presence.iter().flatten().next();
@@ -258,7 +284,9 @@ enum Role {
 
 fn role(function: &ImplItemFn, marks: &Marks) -> Role {
     let has_self = function.sig.receiver().is_some();
-    if marks.check.is_some() {
+    if marks.task_role[0].is_some() || tasks::looks_like_task(function) {
+        Role::Method
+    } else if marks.check.is_some() {
         Role::Check
     } else if !has_self && function.sig.ident == "activate" {
         Role::Activate

@@ -7,6 +7,7 @@ use syn::{
 use crate::docs;
 use crate::effects::Access;
 use crate::options::ReadOptions;
+use crate::tasks::{self, TaskRole};
 use crate::types::{self, bare, is_context, is_named, owned, result_parts, speaks_of_context};
 use crate::users::UserRule;
 
@@ -29,6 +30,8 @@ pub(crate) struct Method {
     pub(crate) presence: Option<&'static str>,
     /// The names in `#[formerly]`.
     pub(crate) formerly: Vec<syn::LitStr>,
+    /// Set for a `#[task]` or `#[signal]` method.
+    pub(crate) task_role: Option<TaskRole>,
     pub(crate) takes_context: bool,
     pub(crate) params: Vec<Param>,
     pub(crate) value: Type,
@@ -46,6 +49,10 @@ impl Method {
     pub(crate) fn name(&self) -> String {
         plain(&self.ident)
     }
+
+    pub(crate) fn is_task(&self) -> bool {
+        self.task_role == Some(TaskRole::Task)
+    }
 }
 
 impl Param {
@@ -62,9 +69,24 @@ pub(crate) struct Activate {
     pub(crate) fallible: bool,
 }
 
-pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, grain: &Ident) -> Result<Method> {
+/// The first parameter is `self`, or the handle if the function `is_task`.
+pub(crate) fn parse_method(
+    function: &ImplItemFn,
+    read: Option<ReadOptions>,
+    is_task: bool,
+    grain: &Ident,
+) -> Result<Method> {
     let signature = &function.sig;
-    plain_function(signature)?;
+    if is_task {
+        tasks::check_signature(function)?;
+    } else if let Some(keyword) = &signature.asyncness {
+        return Err(Error::new_spanned(
+            keyword,
+            "a grain method cannot be `async` unless it is a task. Remove `async`, or write `#[task] pub async fn \
+             name(task: Task<Self>, ...)`",
+        ));
+    }
+    concrete_and_safe(signature)?;
     unconditional(signature)?;
     let mut inputs = signature.inputs.iter().peekable();
     if let Some(FnArg::Receiver(receiver)) = inputs.next() {
@@ -98,6 +120,7 @@ pub(crate) fn parse_method(function: &ImplItemFn, read: Option<ReadOptions>, gra
         users: None,
         presence: None,
         formerly: Vec::new(),
+        task_role: None,
         takes_context,
         params,
         value,
@@ -112,6 +135,10 @@ fn plain_function(signature: &Signature) -> Result<()> {
             "a grain method cannot be `async`: calls to other grains block until they return. Remove `async`",
         ));
     }
+    concrete_and_safe(signature)
+}
+
+fn concrete_and_safe(signature: &Signature) -> Result<()> {
     if !signature.generics.params.is_empty() {
         return Err(Error::new_spanned(
             &signature.generics,

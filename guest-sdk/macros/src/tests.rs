@@ -378,7 +378,8 @@ fn the_context_comes_first() {
 fn methods_are_plain_functions() {
     refuses_item(
         "pub async fn say(&mut self) {}",
-        "a grain method cannot be `async`: calls to other grains block until they return. Remove `async`",
+        "a grain method cannot be `async` unless it is a task. Remove `async`, or write `#[task] pub async fn \
+             name(task: Task<Self>, ...)`",
     );
     refuses_item(
         "pub fn say<T>(&mut self, value: T) {}",
@@ -462,7 +463,9 @@ fn retry_for_needs_edition_2_and_a_duration() {
 #[test]
 fn options_are_known_and_right() {
     let unknown = "unknown `#[grain]` option: expected `name = \"...\"`, `durability = \"...\"`, `placement = \"...\"`, \
-     `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, `version = N` or `migrate = path`";
+     `idempotency_window = \"...\"`, `edition = N`, `retry_for = \"...\"`, `workflow`, `task_retention = \"...\"`, \
+         `task_drain = \"...\"`, `stateless`, `init = path`, `deny_drops`, `drops(...)`, `skip_save_check`, \
+         `version = N` or `migrate = path`";
     refuses("colour = \"red\"", "impl Counter {}", unknown);
     refuses(
         "durability = \"eventual\"",

@@ -154,7 +154,7 @@ impl Request {
         self
     }
 
-    pub(super) fn check(&self, ctx: &Context) -> Result<(), EffectError> {
+    pub(crate) fn check(&self, ctx: &Context) -> Result<(), EffectError> {
         Objection::raise(self.json_error.as_ref(), ctx).map_err(|why| EffectError::new("bad_request", why))
     }
 

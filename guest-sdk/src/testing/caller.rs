@@ -20,8 +20,8 @@ use super::name::GrainName;
 use super::overlap::overlap;
 use super::records;
 use super::schedule::TEST;
-use super::turn::{Place, Reply, Request, die};
-use super::undo::{Attempt, Tracking};
+use super::turn::{Place, Reply, Request, die, failure};
+use super::undo::{Attempt, Tracking, is_write};
 
 /// Grains that stay in memory between their turns.
 pub(super) type Resident = Rc<RefCell<BTreeMap<GrainName, Box<dyn AnyInstance>>>>;
@@ -44,6 +44,8 @@ pub(super) struct Caller {
     is_background: bool,
     /// Set in a background turn of an edition 2 type.
     pub(super) attempt: RefCell<Option<Attempt>>,
+    /// Whether a task is running, whose synchronous calls may only read.
+    pub(super) is_step: Cell<bool>,
 }
 
 impl Caller {
@@ -68,6 +70,7 @@ impl Caller {
             called_by: access::Caller::Service { name: None },
             is_background: false,
             attempt: RefCell::default(),
+            is_step: Cell::new(false),
         }
     }
 
@@ -112,7 +115,7 @@ impl Caller {
             once: request.once.clone(),
             called_by: request.caller.clone(),
             calls_left: Cell::new(calls_left),
-            scope: Scope::Turn(Box::new(
+            scope: Scope::Turn(Rc::new(
                 Buffer::new(&place.catalog, &request.call, &request.source).into(),
             )),
             ..Self::at(place)
@@ -151,6 +154,23 @@ impl Caller {
 
     pub(super) fn call(&self, request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
         self.make(&self.requests(request_id, vec![call])[0])
+    }
+
+    /// Starts a task, and replies with its number.
+    pub(super) fn start_task(&self, request_id: &str, call: RawCall) -> Reply {
+        let mut request = self.request(request_id, call);
+        let (grain, method) = (GrainName::from(&request.call), &request.call.method);
+        if self
+            .place
+            .catalog
+            .kind(&grain)
+            .is_some_and(|kind| !kind.is_task(method))
+        {
+            let why = format!("{grain} has no `#[task]` method `{method}`");
+            return Err(failure("unknown_method", &why));
+        }
+        request.tracking.starts_task = true;
+        self.make(&request)
     }
 
     fn make(&self, request: &Request) -> Reply {
@@ -197,6 +217,11 @@ impl Caller {
         let mut requests: Vec<Request> = calls.into_iter().map(|call| self.request(id, call)).collect();
         if let Some(attempt) = &mut *self.attempt.borrow_mut() {
             attempt.prepare(&self.place.catalog, &mut requests);
+        }
+        let is_refused = |request: &&mut Request| self.is_step.get() && is_write(&self.place.catalog, request);
+        for request in requests.iter_mut().filter(is_refused) {
+            let why = "a task cannot make a synchronous call that writes: await `task.grain(..)` instead";
+            request.tracking.preset = Some(Err(failure("effect_not_allowed", why)));
         }
         requests
     }

@@ -14,6 +14,7 @@ use super::kind::GrainKind;
 use super::name::GrainName;
 use super::schedule::Schedule;
 use super::stuck::Pulse;
+use super::tasks::Table;
 use super::undo::Record;
 
 /// When a test begins: 2026-01-01T00:00:00Z.
@@ -36,6 +37,7 @@ pub(super) struct Known {
     pub(super) unkeyed_ids: u64,
     pub(super) now: SystemTime,
     pub(super) agenda: Agenda,
+    pub(super) tasks: Table,
     /// The calls that rolled-back turns made, by the key of the turn's request.
     pub(super) records: BTreeMap<String, Record>,
 }
@@ -69,6 +71,7 @@ impl Catalog {
                 unkeyed_ids: 0,
                 now: UNIX_EPOCH + BEGINNING,
                 agenda: Agenda::default(),
+                tasks: Table::default(),
                 records: BTreeMap::new(),
             }),
         }

@@ -11,10 +11,11 @@ mod cron;
 mod delivery;
 mod events;
 mod failures;
-mod retry;
+pub(super) mod retry;
 mod timing;
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
 use crate::RawCall;
 use crate::effects::{EffectError, Request, Schedule, Timing};
@@ -25,7 +26,7 @@ use super::caller::Caller;
 
 pub use agenda::DeadLetter;
 pub(super) use agenda::{Agenda, Due};
-pub(super) use buffer::Buffer;
+pub(super) use buffer::{Buffer, check_request};
 pub use failures::{DeliveryOutcome, FailedDelivery};
 
 /// Whose context it is, which decides what becomes of its effects.
@@ -36,7 +37,7 @@ pub(super) enum Scope {
     /// internal methods.
     Direct,
     /// A grain's turn.
-    Turn(Box<RefCell<Buffer>>),
+    Turn(Rc<RefCell<Buffer>>),
 }
 
 /// Who made a request.
@@ -118,9 +119,9 @@ impl Link {
         self.buffer()?.borrow().config(name)
     }
 
-    fn buffer(&self) -> Option<&RefCell<Buffer>> {
+    fn buffer(&self) -> Option<Rc<RefCell<Buffer>>> {
         match &self.caller()?.scope {
-            Scope::Turn(buffer) => Some(buffer),
+            Scope::Turn(buffer) => Some(Rc::clone(buffer)),
             Scope::Client | Scope::Direct => None,
         }
     }
@@ -129,7 +130,7 @@ impl Link {
         self.turn_buffer()?.borrow_mut().write(record)
     }
 
-    fn turn_buffer(&self) -> Result<&RefCell<Buffer>, EffectError> {
+    fn turn_buffer(&self) -> Result<Rc<RefCell<Buffer>>, EffectError> {
         let why = "this context belongs to no turn: call the method through `host.grain(key)`";
         self.buffer().ok_or_else(|| EffectError::new("effect_not_allowed", why))
     }

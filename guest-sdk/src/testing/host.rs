@@ -15,6 +15,7 @@ use super::fail::Fail;
 use super::kind::GrainKind;
 use super::link::Link;
 use super::name::GrainName;
+use super::tasks::Memories;
 use super::turn::{Place, panic_text};
 
 /// An in-process host for unit tests. See the [module documentation](super) for an example.
@@ -23,12 +24,13 @@ use super::turn::{Place, panic_text};
 /// recent calls.
 ///
 /// # Panics
-/// When it is dropped, if a message, schedule or callback of an edition 2 type failed and the test did not
+/// When it is dropped, if a task, or a message, schedule or callback of an edition 2 type, failed and the test did not
 /// [look at that](Host::take_failures).
 #[derive(Debug)]
 pub struct Host {
     caller: Rc<Caller>,
     outside: Context,
+    pub(super) memories: Memories,
 }
 
 impl Default for Host {
@@ -57,7 +59,11 @@ impl Host {
         records::start();
         let caller = Rc::new(caller);
         let outside = Context::new("outside".to_owned(), "test".to_owned(), Link::to(&caller));
-        Self { caller, outside }
+        Self {
+            caller,
+            outside,
+            memories: Memories::default(),
+        }
     }
 
     pub(super) fn place(&self) -> &Place {
@@ -181,38 +187,44 @@ impl Host {
     ///
     /// Returns the errors of the grains that failed to upgrade, by key. Those grains are unchanged and keep running on
     /// their old revision.
+    ///
+    /// A [task](crate::tasks#deploys) that waits at a restart point starts again on the new revision. Any other task
+    /// holds its grain back: the error then has the code `pinned`, and the grain is upgraded as soon as no task does.
     pub fn upgrade<G: Grain>(&self) -> BTreeMap<String, Fault> {
-        let place = &self.caller.place;
+        let catalog = &self.caller.place.catalog;
         let kind = GrainKind::of::<G>();
-        let mut grains = place.catalog.known().grains.clone();
-        grains.retain(|name, _| name.grain_type == G::NAME);
-        let mut stay = BTreeMap::new();
-        for (name, mut kept) in grains {
-            let ctx = self.context(&name.key);
-            let upgraded = || {
-                let saved = kept.kind.instance(&ctx, &kept.state)?.save()?;
-                let mut instance = (kind.make)();
-                instance.load(&ctx, kept.kind.version, &saved)?;
-                instance.check()?;
-                instance.copy()
-            };
-            // A panic in a migration keeps a grain where it is, too.
-            let upgraded = catch_unwind(AssertUnwindSafe(upgraded));
-            match upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref())))) {
-                Ok(state) => {
-                    (kept.kind, kept.state) = (kind, state);
-                    if let Some(resident) = &place.resident {
-                        resident.borrow_mut().remove(&name);
-                    }
-                    place.catalog.known().grains.insert(name, kept);
-                }
-                Err(fault) => {
-                    stay.insert(name.key, fault);
-                }
-            }
-        }
-        place.catalog.known().types.insert(G::NAME.to_owned(), kind);
+        let mut names: Vec<GrainName> = catalog.known().grains.keys().cloned().collect();
+        names.retain(|name| name.grain_type == G::NAME);
+        let failed = |name: GrainName| {
+            self.upgrade_with_tasks(&name, kind)
+                .err()
+                .map(|fault| (name.key, fault))
+        };
+        let stay = names.into_iter().filter_map(failed).collect();
+        catalog.known().types.insert(G::NAME.to_owned(), kind);
         stay
+    }
+
+    pub(super) fn upgrade_state(&self, name: &GrainName, kind: GrainKind) -> Result<(), Fault> {
+        let place = &self.caller.place;
+        let mut kept = place.catalog.grain(name, kind);
+        let ctx = self.context(&name.key);
+        let upgraded = || {
+            let saved = kept.kind.instance(&ctx, &kept.state)?.save()?;
+            let mut instance = (kind.make)();
+            instance.load(&ctx, kept.kind.version, &saved)?;
+            instance.check()?;
+            instance.copy()
+        };
+        // A panic in a migration keeps a grain where it is, too.
+        let upgraded = catch_unwind(AssertUnwindSafe(upgraded));
+        let state = upgraded.unwrap_or_else(|panic| Err(Fault::state(panic_text(panic.as_ref()))))?;
+        (kept.kind, kept.state) = (kind, state);
+        if let Some(resident) = &place.resident {
+            resident.borrow_mut().remove(name);
+        }
+        place.catalog.known().grains.insert(name.clone(), kept);
+        Ok(())
     }
 }
 

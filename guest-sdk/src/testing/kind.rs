@@ -5,6 +5,7 @@ use std::fmt;
 
 use crate::describe::{Description, Kind};
 use crate::instance::Instance;
+use crate::tasks::executor::{Suspended, TaskOptions};
 use crate::{Context, Fault, Grain};
 
 #[derive(Clone, Copy)]
@@ -18,6 +19,7 @@ pub(super) struct GrainKind {
     /// The version of its states.
     pub(super) version: u32,
     pub(super) former_names: &'static [(&'static str, &'static str)],
+    pub(super) tasks: Option<TaskOptions>,
     pub(super) type_id: TypeId,
     pub(super) describe: fn() -> Description,
 }
@@ -35,9 +37,14 @@ impl GrainKind {
             },
             version: G::VERSION,
             former_names: G::FORMER_NAMES,
+            tasks: G::TASKS,
             type_id: TypeId::of::<G>(),
             describe: G::describe,
         }
+    }
+
+    pub(super) fn is_task(self, method: &str) -> bool {
+        self.tasks.is_some_and(|tasks| tasks.methods.contains(&method))
     }
 
     /// An instance with this state, which this very revision wrote.
@@ -57,6 +64,7 @@ impl fmt::Debug for GrainKind {
 pub(super) trait AnyInstance: Any {
     fn call(&mut self, ctx: &Context, method: &str, args: &[u8]) -> Result<Vec<u8>, Fault>;
     fn is_made(&self) -> bool;
+    fn tasks(&mut self) -> &mut Suspended;
     /// The state for this very revision.
     fn copy(&self) -> Result<Vec<u8>, Fault>;
     /// The state for another revision.
@@ -72,6 +80,10 @@ impl<G: Grain> AnyInstance for Instance<G> {
 
     fn is_made(&self) -> bool {
         Self::is_made(self)
+    }
+
+    fn tasks(&mut self) -> &mut Suspended {
+        &mut self.tasks
     }
 
     fn copy(&self) -> Result<Vec<u8>, Fault> {

@@ -1,5 +1,6 @@
 //! A context's way to a host: the test's own, or one elsewhere.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
@@ -47,12 +48,22 @@ pub trait Transport: fmt::Debug {
 /// assert_eq!(reply.unwrap(), b"[5]");
 /// ```
 pub fn connect(transport: impl Transport + 'static) -> Context {
-    let link = Link(Way::Elsewhere(Rc::new(transport)));
+    let link = Link(Some(Way::Elsewhere(Rc::new(transport))).into());
     Context::new("outside".to_owned(), "test".to_owned(), link)
 }
 
+/// The link of a task's context has a way only during the task's steps.
 #[derive(Debug, Clone)]
-pub(crate) struct Link(Way);
+pub(crate) struct Link(RefCell<Option<Way>>);
+
+/// Ends [`Link::attach`] when it is dropped.
+pub(crate) struct Attached<'l>(&'l Link);
+
+impl Drop for Attached<'_> {
+    fn drop(&mut self) {
+        self.0.0.take();
+    }
+}
 
 #[derive(Debug, Clone)]
 enum Way {
@@ -62,26 +73,41 @@ enum Way {
 
 impl Link {
     pub(super) fn to(caller: &Rc<Caller>) -> Self {
-        Self(Way::Here(Rc::clone(caller)))
+        Self(Some(Way::Here(Rc::clone(caller))).into())
+    }
+
+    pub(crate) fn for_task() -> Self {
+        Self(RefCell::default())
+    }
+
+    /// Makes a task's context act for the turn of a step.
+    pub(crate) fn attach(&self, step: &Self) -> Attached<'_> {
+        self.0.replace(Some(step.way()));
+        Attached(self)
+    }
+
+    fn way(&self) -> Way {
+        let way = self.0.borrow().clone();
+        way.expect("a task's context is used only by that task")
     }
 
     /// `None` if the host is elsewhere.
-    pub(super) fn caller(&self) -> Option<&Caller> {
-        match &self.0 {
+    pub(super) fn caller(&self) -> Option<Rc<Caller>> {
+        match self.way() {
             Way::Here(caller) => Some(caller),
             Way::Elsewhere(_) => None,
         }
     }
 
     pub(crate) fn invoke(&self, request_id: &str, call: RawCall) -> Result<Vec<u8>, Failure> {
-        match &self.0 {
+        match self.way() {
             Way::Here(caller) => caller.call(request_id, call),
             Way::Elsewhere(transport) => transport.call(&call).map_err(written),
         }
     }
 
     pub(crate) fn invoke_all(&self, request_id: &str, calls: Vec<RawCall>) -> Vec<Result<Vec<u8>, Failure>> {
-        match &self.0 {
+        match self.way() {
             Way::Here(caller) => caller.call_all(request_id, calls),
             Way::Elsewhere(transport) => {
                 let replies = transport.call_all(&calls).into_iter();
@@ -91,14 +117,14 @@ impl Link {
     }
 
     pub(crate) fn id(&self, number: u32) -> u128 {
-        match &self.0 {
+        match self.way() {
             Way::Here(caller) => caller.id(number),
             Way::Elsewhere(_) => super::ids::derive(RandomState::new().hash_one(number)),
         }
     }
 
     pub(crate) fn now(&self) -> SystemTime {
-        match &self.0 {
+        match self.way() {
             Way::Here(caller) => caller.now(),
             Way::Elsewhere(_) => SystemTime::now(),
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::access::{self, Action};
 use crate::call::Failure;
 use crate::error::{PROPAGATED, ROLLED_BACK};
+use crate::tasks::protocol;
 use crate::{Context, Fault, FaultKind, RawCall};
 
 use super::caller::{Caller, Resident};
@@ -143,6 +144,12 @@ impl Place {
     }
 
     fn turn(&self, (grain, kind): (&GrainName, GrainKind), request: &Request, fail: Option<&Fail>) -> Reply {
+        if request.call.method == protocol::METHOD {
+            return Err(failure("unknown_method", "only the host calls `#task`"));
+        }
+        if kind.is_task(&request.call.method) {
+            return self.start_task(kind, request, fail);
+        }
         let mut kept = self.catalog.grain(grain, kind);
         if let Some(replied) = request.once.as_ref().and_then(|once| kept.replies.get(once)) {
             if replied.call == request.call {
@@ -151,6 +158,7 @@ impl Place {
             let why = "the idempotency key was already used with a different method or arguments";
             return Err(failure("idempotency_mismatch", why));
         }
+        let signal = self.address(kind, request)?;
         let Ended {
             instance,
             state,
@@ -160,9 +168,16 @@ impl Place {
         let reply = reply.map_err(|fault| committed_error(kept.kind, request, fault));
         let ending = Ending::Committed(reply.as_ref().err().cloned());
         request.tracking.ending.replace(effects.is_some().then_some(ending));
-        let is_changed = state != kept.state || effects.as_ref().is_some_and(|effects| effects.is_written);
+        let is_changed =
+            state != kept.state || signal.is_some() || effects.as_ref().is_some_and(|effects| effects.is_written);
         let is_deleted = effects.as_ref().is_some_and(|effects| effects.deletes);
-        effects.into_iter().for_each(Buffer::commit);
+        if let Some(effects) = effects {
+            effects.commit();
+            self.catalog.known().note_turn(request, signal, &reply);
+        }
+        if is_deleted {
+            self.catalog.known().delete_tasks(grain);
+        }
         if kept.kind.stateless {
             return reply;
         }

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::call::Failure;
 use crate::describe::Kind;
-use crate::error::{PROPAGATED, ROLLED_BACK};
+use crate::error::PROPAGATED;
 use crate::{Committed, Fault};
 
 use super::catalog::Catalog;
 use super::name::GrainName;
+use super::tasks::WaitId;
 use super::turn::{Reply, Request, call_error, failure};
 
 const PARTLY_APPLIED: &str = "partly_applied";
@@ -41,6 +42,10 @@ const CALLEE_FAILED: [&str; 5] = ["internal", "memory_limit", "trap", "turn_time
 pub(super) struct Tracking {
     /// Whether the request is a delivery to an edition 2 type, or a call at any depth below one.
     pub(super) is_background: bool,
+    /// Whether a test wants to start a task, as opposed to calling a method.
+    pub(super) starts_task: bool,
+    /// The wait of the task that has made this call.
+    pub(super) reply_to: Option<WaitId>,
     /// The reply to give without running the call.
     pub(super) preset: Option<Reply>,
     /// How its turn ended. `None` if none ran, or if the test injected its failure.
@@ -154,7 +159,7 @@ impl Attempt {
         let committed = match reply {
             Ok(_) => Committed::Yes,
             Err(_) if undone.is_some() => Committed::No,
-            Err(failure) => committed(failure),
+            Err(failure) => failure.committed(),
         };
         if let Some(key) = request.once.as_ref().filter(|_| is_write(catalog, request)) {
             let failure = reply.as_ref().err().filter(|_| committed != Committed::Yes);
@@ -291,15 +296,7 @@ fn is_transient(code: &str) -> bool {
     RETRYABLE.contains(&code) || CALLEE_FAILED.contains(&code)
 }
 
-fn committed(failure: &Failure) -> Committed {
-    match &*failure.code {
-        "guest_error" if failure.message.starts_with(ROLLED_BACK) => Committed::No,
-        "guest_error" => Committed::Yes,
-        code => Committed::of_failure(code, &failure.message),
-    }
-}
-
-fn is_write(catalog: &Catalog, request: &Request) -> bool {
+pub(super) fn is_write(catalog: &Catalog, request: &Request) -> bool {
     catalog.description(&(&request.call).into()).is_ok_and(|description| {
         let mut methods = description.methods.iter();
         methods.any(|method| method.name == request.call.method && method.kind == Kind::Write)

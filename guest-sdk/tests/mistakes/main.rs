@@ -99,6 +99,49 @@ fn a_mistake_in_a_signature_is_the_only_error() {
 }
 
 #[test]
+fn a_mistake_with_a_task_is_the_only_error() {
+    const TASK: &str = "#[task] pub async fn run(task: Task<Self>) {}";
+    let source = |options: &str, functions: &str| {
+        module_with("use granary_sdk::tasks::Task;", functions).replace("#[grain]", &format!("#[grain({options})]"))
+    };
+    assert_eq!(errors(&source("edition = 2, workflow", TASK)), [""; 0]);
+    for (functions, expect) in [
+        ("pub async fn run(task: Task<Self>) {}", "write `#[task]"),
+        ("#[task] pub async fn run(&mut self) {}", "cannot take `self`"),
+        ("#[task] pub fn run(task: Task<Self>) {}", "must be declared as"),
+        ("#[task] async fn run(task: Task<Self>) {}", "must be declared as"),
+        ("#[task] pub async fn run(n: u8) {}", "must be declared as"),
+        (
+            "#[task] pub async fn run(task: Task<Self>, ctx: &Context) {}",
+            "takes no context",
+        ),
+        (
+            "#[task] pub async fn run(task: Task<Self>, text: &str) {}",
+            "must be owned",
+        ),
+        (&format!("#[read] {TASK}"), "cannot be a `#[read]`"),
+        (&format!("#[signal] {TASK}"), "both a task and a signal"),
+        ("#[signal] pub fn go(&mut self) {}", "requires a `#[task]` method"),
+        ("#[signal] fn go(&mut self) {}", "must be on a `pub fn`"),
+    ] {
+        one(&source("edition = 2", functions), expect);
+    }
+    for (options, functions, expect) in [
+        ("edition = 1", TASK, "requires edition 2"),
+        ("edition = 2, stateless", TASK, "`stateless` grain cannot have tasks"),
+        (
+            "edition = 2, durability = \"volatile\"",
+            TASK,
+            "volatile grain cannot have tasks",
+        ),
+        ("edition = 2, task_drain = \"0s\"", TASK, "`task_drain` must be from"),
+        ("edition = 2, workflow", "", "`workflow` requires a `#[task]` method"),
+    ] {
+        one(&source(options, functions), expect);
+    }
+}
+
+#[test]
 fn a_mistake_in_the_options_is_the_only_error() {
     let source = module("").replace("#[grain]", "#[grain(durability = \"eventual\")]");
     one(&source, "durability must be");

@@ -23,6 +23,7 @@ impl ::granary_sdk::Grain for Counter {
     type Calls = __counter_a463ce9b::CounterCalls;
     type MessageMethods<__Sink> = __counter_a463ce9b_effects::CounterMessages<__Sink>;
     type CallbackMethods<__Sink> = __counter_a463ce9b_effects::CounterCallbacks<__Sink>;
+    type TaskClient = __counter_a463ce9b_tasks::CounterTaskClient;
     fn client(
         ctx: &::granary_sdk::Context,
         key: ::std::string::String,
@@ -381,3 +382,66 @@ impl<
 impl<
     __Sink: ::granary_sdk::__private::Sink,
 > __counter_a463ce9b_effects::CounterCallbacks<__Sink> {}
+#[allow(
+    dead_code,
+    unnameable_types,
+    reason = "only `Task` makes this type, and only if a crate asks"
+)]
+mod __counter_a463ce9b_tasks {
+    /// Has the grain's methods, as futures for a task.
+    #[derive(Debug, Clone)]
+    pub struct CounterTaskClient(pub(super) ::granary_sdk::__private::TaskTarget);
+    impl ::core::convert::From<::granary_sdk::__private::TaskTarget>
+    for CounterTaskClient {
+        fn from(target: ::granary_sdk::__private::TaskTarget) -> Self {
+            Self(target)
+        }
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl __counter_a463ce9b_tasks::CounterTaskClient {
+    /// Adds `n` and returns the new value.
+    pub fn add(
+        &self,
+        n: i64,
+        note: Option<String>,
+    ) -> ::granary_sdk::tasks::PendingCall<i64, ::granary_sdk::AnyError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        self.0
+            .run(
+                ::granary_sdk::__private::Typed::<(i64, Option<String>)>::new()
+                    .call(self.0.to(), "add", &(n, note)),
+            )
+    }
+    pub fn get(
+        &self,
+    ) -> ::granary_sdk::tasks::PendingCall<i64, ::granary_sdk::AnyError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        self.0
+            .run(
+                ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                    .call(self.0.to(), "get", &[(); 0]),
+            )
+    }
+    pub fn mirror(
+        &self,
+        to: String,
+    ) -> ::granary_sdk::tasks::PendingCall<
+        Counter,
+        <CallError as ::granary_sdk::MethodError>::Callee,
+    > {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        self.0
+            .run(
+                ::granary_sdk::__private::Typed::<(String,)>::new()
+                    .call(self.0.to(), "mirror", &(to,)),
+            )
+    }
+}

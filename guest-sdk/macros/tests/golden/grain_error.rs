@@ -60,3 +60,9 @@ impl ::core::convert::From<::granary_sdk::effects::EffectError> for BankError {
         Self::Call(::core::convert::From::from(refusal))
     }
 }
+#[automatically_derived]
+impl ::core::convert::From<::granary_sdk::tasks::WaitError> for BankError {
+    fn from(refusal: ::granary_sdk::tasks::WaitError) -> Self {
+        Self::Call(::core::convert::From::from(refusal))
+    }
+}

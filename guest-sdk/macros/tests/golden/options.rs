@@ -21,6 +21,7 @@ impl ::granary_sdk::Grain for Room {
     type Calls = __room_de722e12::RoomCalls;
     type MessageMethods<__Sink> = __room_de722e12_effects::RoomMessages<__Sink>;
     type CallbackMethods<__Sink> = __room_de722e12_effects::RoomCallbacks<__Sink>;
+    type TaskClient = __room_de722e12_tasks::RoomTaskClient;
     fn client(
         ctx: &::granary_sdk::Context,
         key: ::std::string::String,
@@ -247,3 +248,46 @@ impl<
 impl<
     __Sink: ::granary_sdk::__private::Sink,
 > __room_de722e12_effects::RoomCallbacks<__Sink> {}
+#[allow(
+    dead_code,
+    unnameable_types,
+    reason = "only `Task` makes this type, and only if a crate asks"
+)]
+mod __room_de722e12_tasks {
+    /// Has the grain's methods, as futures for a task.
+    #[derive(Debug, Clone)]
+    pub struct RoomTaskClient(pub(super) ::granary_sdk::__private::TaskTarget);
+    impl ::core::convert::From<::granary_sdk::__private::TaskTarget> for RoomTaskClient {
+        fn from(target: ::granary_sdk::__private::TaskTarget) -> Self {
+            Self(target)
+        }
+    }
+}
+#[allow(
+    dead_code,
+    clippy::too_many_arguments,
+    reason = "mirrors the grain's own methods"
+)]
+impl __room_de722e12_tasks::RoomTaskClient {
+    #[cfg(feature = "chat")]
+    pub fn say(&self) -> ::granary_sdk::tasks::PendingCall<(), ::granary_sdk::AnyError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        self.0
+            .run(
+                ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                    .call(self.0.to(), "say", &[(); 0]),
+            )
+    }
+    pub fn talkers(
+        &self,
+    ) -> ::granary_sdk::tasks::PendingCall<u32, ::granary_sdk::AnyError> {
+        #[allow(unused_imports, reason = "only a mistake takes this")]
+        use ::granary_sdk::__private::Mistaken as _;
+        self.0
+            .run(
+                ::granary_sdk::__private::Typed::<[(); 0]>::new()
+                    .call(self.0.to(), "talkers", &[(); 0]),
+            )
+    }
+}

@@ -10,6 +10,7 @@ use crate::describe::Description;
 use crate::effects::{EffectError, FetchError, FetchResult, Request, Timing};
 use crate::testing::catalog::{Catalog, Known};
 use crate::testing::name::GrainName;
+use crate::testing::tasks::WaitId;
 
 use super::arguments::StoredCall;
 use super::events::Published;
@@ -120,7 +121,7 @@ pub(super) struct Item {
 }
 
 impl Agenda {
-    pub(super) fn next_number(&mut self) -> u64 {
+    pub(in crate::testing) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
@@ -209,13 +210,19 @@ impl Agenda {
     }
 
     /// Removes an item, or moves a repeating schedule to its next run.
-    pub(super) fn complete(&mut self, due: &Due, now_ms: u64) {
+    pub(in crate::testing) fn complete(&mut self, due: &Due, now_ms: u64) {
         match due {
             Due::Message(route) => self.dequeue(route),
             Due::Schedule(grain, _) | Due::Callback(grain, _) => {
                 self.owned.entry(grain.clone()).or_default().complete(due, now_ms);
             }
         }
+    }
+
+    /// Removes what ends with a grain that is deleted outside a turn.
+    pub(in crate::testing) fn delete(&mut self, grain: &GrainName) {
+        self.published.commit(grain, Vec::new(), true);
+        self.owned.remove(grain);
     }
 
     fn dequeue(&mut self, route: &Route) {
@@ -251,7 +258,7 @@ impl Owned {
 }
 
 impl Known {
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(in crate::testing) fn now_ms(&self) -> u64 {
         let since_epoch = self.now.duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
     }
@@ -260,12 +267,28 @@ impl Known {
 impl Catalog {
     /// Validates a message.
     pub(super) fn message(&self, call: &RawCall, delay_ms: u64) -> Result<Message, EffectError> {
+        self.message_for(call, delay_ms, None)
+    }
+
+    /// Queues a task's call behind the messages that its grain has sent to the callee.
+    pub(in crate::testing) fn call_for_task(
+        &self,
+        from: &GrainName,
+        call: &RawCall,
+        wait: WaitId,
+    ) -> Result<(), EffectError> {
+        let message = self.message_for(call, 0, Some(wait))?;
+        self.known().agenda.enqueue(Some(from), message);
+        Ok(())
+    }
+
+    fn message_for(&self, call: &RawCall, delay_ms: u64, reply_to: Option<WaitId>) -> Result<Message, EffectError> {
         if !(1..=1024).contains(&call.key.len()) {
             return Err(EffectError::new("bad_key", "a key must be 1 to 1,024 bytes long"));
         }
         let to = GrainName::from(call);
         let description = self.description(&to)?;
-        if description.stateless {
+        if description.stateless && reply_to.is_none() {
             let why = format!("`{}` is stateless, so it cannot receive messages", description.name);
             return Err(EffectError::new("effect_not_allowed", why));
         }
@@ -273,8 +296,10 @@ impl Catalog {
             method: self.current_name(&to, &call.method),
             ..call.clone()
         };
+        let mut call = StoredCall::new(&description, &call, 0)?;
+        call.reply_to = reply_to;
         Ok(Message {
-            call: StoredCall::new(&description, &call, 0)?,
+            call,
             due_ms: self.known().now_ms().saturating_add(delay_ms),
             to,
         })

@@ -10,6 +10,7 @@ use crate::describe::{Description, Method, Param};
 use crate::effects::EffectError;
 use crate::testing::catalog::Catalog;
 use crate::testing::name::GrainName;
+use crate::testing::tasks::WaitId;
 
 /// As on a real host.
 const ARGUMENT_BYTES: usize = 1 << 20;
@@ -18,6 +19,8 @@ const ARGUMENT_BYTES: usize = 1 << 20;
 pub(super) struct StoredCall {
     pub(super) method: String,
     args: BTreeMap<String, Box<RawValue>>,
+    /// The wait of the task that has made this call.
+    pub(super) reply_to: Option<WaitId>,
 }
 
 impl StoredCall {
@@ -36,7 +39,11 @@ impl StoredCall {
                 .map_err(|_| bad_arguments("the arguments must be a JSON array or object".to_owned()))?,
         };
         let method = call.method.clone();
-        let stored = Self { method, args };
+        let stored = Self {
+            method,
+            args,
+            reply_to: None,
+        };
         stored.values(params)?;
         Ok(stored)
     }

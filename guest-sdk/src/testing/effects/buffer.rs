@@ -162,18 +162,8 @@ impl Buffer {
     }
 
     pub(super) fn fetch(&mut self, request: &Request, callback: &RawCall) -> Result<u64, EffectError> {
-        let timeout_ms = request.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
-        if !request.url.starts_with("http://") && !request.url.starts_with("https://") {
-            let why = format!("`{}` is not an absolute http or https URL", request.url);
-            return Err(EffectError::new("bad_request", why));
-        }
-        if !(1..=LONGEST_TIMEOUT_MS).contains(&timeout_ms) {
-            return Err(EffectError::new("bad_request", "a timeout must be 1 ms to 300 s"));
-        }
+        let timeout_ms = check_request(request)?;
         request.stream_to.iter().try_for_each(|topic| self.check_topic(topic))?;
-        if request.body.len() > BODY_BYTES {
-            return Err(EffectError::new("too_large", "the request body exceeds 4 MiB"));
-        }
         if self.owned.requests.len() >= REQUESTS {
             let why = format!("{} already has {REQUESTS} pending requests", self.grain);
             return Err(EffectError::new("outbox_full", why));
@@ -222,6 +212,22 @@ impl Buffer {
         let key = (self.grain.grain_type.clone(), name.to_owned());
         self.catalog.known().agenda.config.get(&key).cloned()
     }
+}
+
+/// Validates a request, and returns its timeout in milliseconds.
+pub(in crate::testing) fn check_request(request: &Request) -> Result<u64, EffectError> {
+    let timeout_ms = request.timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS);
+    if !request.url.starts_with("http://") && !request.url.starts_with("https://") {
+        let why = format!("`{}` is not an absolute http or https URL", request.url);
+        return Err(EffectError::new("bad_request", why));
+    }
+    if !(1..=LONGEST_TIMEOUT_MS).contains(&timeout_ms) {
+        return Err(EffectError::new("bad_request", "a timeout must be 1 ms to 300 s"));
+    }
+    if request.body.len() > BODY_BYTES {
+        return Err(EffectError::new("too_large", "the request body exceeds 4 MiB"));
+    }
+    Ok(timeout_ms)
 }
 
 impl Owned {

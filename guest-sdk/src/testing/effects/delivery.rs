@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::access::Caller;
 use crate::call::Failure;
 use crate::effects::{EffectError, FetchResult, Request, Schedule};
+use crate::error::ROLLED_BACK;
 use crate::testing::name::GrainName;
+use crate::testing::tasks::WaitId;
 use crate::testing::turn::{self, Place};
 use crate::testing::undo::{Class, Ending, Tracking, Undone};
 use crate::testing::{Host, write_log};
@@ -21,7 +23,7 @@ use super::retry::Retry;
 const ROUNDS: usize = 100_000;
 
 impl Host {
-    /// Runs all messages, schedules and callbacks that are due, including those that they cause. The clock does not
+    /// Runs all messages, schedules, callbacks and tasks that are due, and all that they cause. The clock does not
     /// move, so a retry after a transient failure needs [`Host::advance`].
     ///
     /// Effects stay pending until then, so a test can inspect the state in between. On a seeded host, messages from
@@ -49,13 +51,17 @@ impl Host {
     pub fn settle(&self) {
         let place = self.place();
         for _ in 0..ROUNDS {
+            let has_stepped = self.run_tasks();
             let round = place.next_round();
-            if round.is_empty() {
+            if round.is_empty() && !has_stepped {
                 return;
             }
             round.iter().for_each(|due| place.deliver(due));
         }
-        panic!("messages are still pending after {ROUNDS} rounds of delivery: check for grains that send in a loop");
+        panic!(
+            "messages are still pending after {ROUNDS} rounds of delivery: check for grains that send in a loop, \
+             and for tasks that loop without a sleep"
+        );
     }
 
     /// Advances the clock without running anything in between, as in an outage, and then [settles](Self::settle). A
@@ -66,7 +72,7 @@ impl Host {
     }
 
     /// Acts as the HTTP server: [settles](Self::settle), passes each pending request to `server` in the order in which
-    /// they were made, and runs the callbacks. See [`#[callback]`](macro@crate::callback) for an example.
+    /// they were made, and runs the callbacks and tasks. See [`#[callback]`](macro@crate::callback) for an example.
     ///
     /// Returns the number of requests. Requests that the callbacks make wait for the next `respond`. A request that has
     /// no response when its timeout passes fails with `timeout`. Origins are not checked, and secrets appear by name.
@@ -78,11 +84,22 @@ impl Host {
         for (grain, owned) in &catalog.known().agenda.owned {
             // The others have their result, and their callbacks wait for a retry.
             let pending = owned.requests.iter().filter(|(_, pending)| pending.due_ms > now_ms);
-            requests.extend(pending.map(|(id, pending)| (*id, grain.clone(), Arc::clone(&pending.request))));
+            requests.extend(pending.map(|(id, pending)| (*id, Some(grain.clone()), Arc::clone(&pending.request))));
         }
+        requests.extend(
+            catalog
+                .known()
+                .tasks
+                .requests()
+                .map(|(id, request)| (id, None, request)),
+        );
         requests.sort_by_key(|(id, ..)| *id);
         for (id, grain, request) in &requests {
             // Without the lock: the server may call grains, which may cancel the request.
+            let Some(grain) = grain else {
+                catalog.serve_task(*id, request, &mut server);
+                continue;
+            };
             let result = server(request);
             let mut known = catalog.known();
             let now_ms = known.now_ms();
@@ -125,7 +142,12 @@ impl Host {
         loop {
             self.settle();
             let mut known = self.place().catalog.known();
-            let next = known.agenda.next_due_ms();
+            let next = known
+                .agenda
+                .next_due_ms()
+                .into_iter()
+                .chain(known.tasks.next_due_ms())
+                .min();
             match next.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms))) {
                 Some(next) if next <= end => known.now = next,
                 _ => return known.now = end,
@@ -140,14 +162,19 @@ impl Place {
         let known = self.catalog.known();
         let mut due = known.agenda.due(known.now_ms());
         drop(known);
+        // Each entry means the first message of its route, so this keeps the order within a route.
+        self.shuffle(&mut due);
+        due
+    }
+
+    /// With a seed, leaves a random part of `due` in a random order.
+    pub(in crate::testing) fn shuffle<T>(&self, due: &mut Vec<T>) {
         let is_seeded = self.resident.is_none();
         if is_seeded && !due.is_empty() {
             let choose = |limit| self.catalog.schedule.choose(limit);
-            // Each entry means the first message of its route, so this keeps the order within a route.
             (1..due.len()).for_each(|last| due.swap(last, choose(last + 1)));
             due.truncate(1 + choose(due.len()));
         }
-        due
     }
 
     /// Runs an item until it commits, becomes a dead letter or must wait for its retry.
@@ -174,6 +201,8 @@ impl Place {
             let Undone { failure, cause, class } = match ending {
                 Ending::Undone(undone) => undone,
                 Ending::Committed(None) => return,
+                // The calling task has got the error.
+                Ending::Committed(Some(_)) if item.call.reply_to.is_some() => return,
                 Ending::Committed(Some(Failure { code, message, .. })) => {
                     let record = format!("`{}` of {} returned an error: {message}", item.call.method, item.grain);
                     write_log(log::Level::Warn, &record);
@@ -181,6 +210,12 @@ impl Place {
                 }
             };
             let Some(retry) = retry.unwrap_or(Retry::new(now_ms)).after(class, kind, now_ms) else {
+                if let Some(wait) = item.call.reply_to {
+                    if class != Class::Final && !is_injected {
+                        report(DeliveryOutcome::Retried, &cause, &failure.message);
+                    }
+                    return self.fail_call(due, wait, failure);
+                }
                 report(DeliveryOutcome::DeadLetter, &cause, &failure.message);
                 let agenda = &mut self.catalog.known().agenda;
                 agenda.complete(due, now_ms);
@@ -191,6 +226,17 @@ impl Place {
             }
             self.catalog.known().agenda.retries.insert(item.rank, retry);
         }
+    }
+
+    /// Ends a task's call that would otherwise become a dead letter.
+    fn fail_call(&self, due: &Due, wait: WaitId, mut failure: Failure) {
+        if failure.code == "guest_error" {
+            failure.message.insert_str(0, ROLLED_BACK);
+        }
+        let mut known = self.catalog.known();
+        let now_ms = known.now_ms();
+        known.agenda.complete(due, now_ms);
+        known.tasks.answer(wait, Err(failure));
     }
 
     /// Runs the item's turn once. Also returns whether it failed before the grain could return or panic, as it does
@@ -239,6 +285,7 @@ impl Place {
             },
             tracking: Tracking {
                 is_background,
+                reply_to: item.call.reply_to,
                 ..Tracking::default()
             },
         })

@@ -10,7 +10,7 @@ use super::agenda::Rank;
 /// How many failures the panic message lists.
 const LISTED: usize = 10;
 
-/// A message, scheduled run or callback of an edition 2 type that failed at least once, as returned by
+/// A message, scheduled run, callback or task of an edition 2 type that failed at least once, as returned by
 /// [`Host::take_failures`].
 ///
 /// ```
@@ -60,6 +60,11 @@ pub enum DeliveryOutcome {
     DeadLetter,
     /// The method returned an error of its own, and the turn was committed.
     OwnError,
+    /// A task ended with an error that neither the test nor another task has received.
+    TaskFailed,
+    /// A step of a task panicked and was rolled back. A real host would retry it before it pauses the task, but a
+    /// native future does not survive a panic.
+    TaskPaused,
 }
 
 impl Host {
@@ -125,7 +130,7 @@ impl Failures {
         let end = self.entries.len();
         let position = match failure.outcome {
             DeliveryOutcome::OwnError => end,
-            DeliveryOutcome::Retried | DeliveryOutcome::DeadLetter => *self.positions.entry(rank).or_insert(end),
+            _ => *self.positions.entry(rank).or_insert(end),
         };
         match self.entries.get_mut(position) {
             Some(entry) => {
@@ -139,9 +144,21 @@ impl Failures {
         }
     }
 
+    pub(in crate::testing) fn add_task(&mut self, number: u64, failure: FailedDelivery) {
+        self.add(task_rank(number), failure);
+    }
+
+    /// Notes that the test has read a task's result. A panic needs [`Host::take_failures`] all the same.
+    pub(in crate::testing) fn see_task(&mut self, number: u64) {
+        if let Some(position) = self.positions.get(&task_rank(number)) {
+            let entry = &mut self.entries[*position];
+            entry.is_seen = entry.failure.outcome == DeliveryOutcome::TaskFailed;
+        }
+    }
+
     pub(super) fn see_dead_letters(&mut self) {
         for entry in &mut self.entries {
-            entry.is_seen = entry.failure.outcome == DeliveryOutcome::DeadLetter;
+            entry.is_seen |= entry.failure.outcome == DeliveryOutcome::DeadLetter;
         }
     }
 
@@ -153,13 +170,26 @@ impl Failures {
         if let more @ 1.. = unseen.count() {
             list += &format!("  and {more} more\n");
         }
+        let is_task = |entry: &Entry| {
+            let outcome = entry.failure.outcome;
+            !entry.is_seen && matches!(outcome, DeliveryOutcome::TaskFailed | DeliveryOutcome::TaskPaused)
+        };
+        let what = match self.entries.iter().any(is_task) {
+            true => "a task",
+            false => "a message, schedule or callback",
+        };
         (!list.is_empty()).then(|| {
             format!(
-                "a message, schedule or callback failed:\n{list}If the test expects this, check `host.take_failures()` \
+                "{what} failed:\n{list}If the test expects this, check `host.take_failures()` \
                  before it ends."
             )
         })
     }
+}
+
+/// A rank that no delivery has.
+fn task_rank(number: u64) -> Rank {
+    (u64::MAX, number)
 }
 
 impl fmt::Display for FailedDelivery {
@@ -168,6 +198,8 @@ impl fmt::Display for FailedDelivery {
             DeliveryOutcome::Retried => "was rolled back for a retry",
             DeliveryOutcome::DeadLetter => "became a dead letter",
             DeliveryOutcome::OwnError => "returned its own error",
+            DeliveryOutcome::TaskFailed => "ended its task with an error",
+            DeliveryOutcome::TaskPaused => "panicked, which paused its task",
         };
         write!(
             formatter,

@@ -48,8 +48,8 @@ impl Retry {
     }
 }
 
-/// Converts a `retry_for` that `#[grain]` has validated.
-fn millis(time: &str) -> Option<u64> {
+/// Converts a duration that `#[grain]` has validated.
+pub(in crate::testing) fn millis(time: &str) -> Option<u64> {
     let units = [('s', 1_000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)];
     let mut units = units.into_iter();
     units.find_map(|(name, unit)| time.strip_suffix(name)?.parse::<u64>().ok()?.checked_mul(unit))

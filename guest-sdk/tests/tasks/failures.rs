@@ -1,0 +1,139 @@
+//! Errors, panics, cancellation and deletion.
+
+use granary_sdk::prelude::*;
+use granary_sdk::testing::{DeliveryOutcome, Waiting};
+
+use crate::grains::{Clerk, ClerkError, SECOND, clerk, host, total};
+
+#[test]
+fn a_call_ends_with_an_error_instead_of_a_dead_letter() {
+    let host = host();
+    for (grain_type, method, code) in [
+        ("clerk", "refuse", "guest_error"),
+        ("clerk", "trap", "trap"),
+        ("clerk", "misspelt", "unknown_method"),
+        ("clerk", "absent", "unknown_method"),
+        ("clerk", "add", "bad_arguments"),
+        ("absent", "add", "unknown_type"),
+    ] {
+        let task = host.start(clerk("a").code_of(grain_type.into(), method.into()));
+        assert_eq!(task.unwrap().result(), Some(Ok(code.into())), "{method}");
+    }
+    assert_eq!(host.dead_letters(), []);
+    let failures = host.take_failures();
+    assert!(failures.len() == 1 && failures[0].method == "trap", "{failures:?}");
+}
+
+#[test]
+fn the_question_mark_converts_the_errors_of_waits_and_callees() {
+    let host = host();
+    let [cancelled, refused] = [(); 2].map(|()| host.start(clerk("a").convert()).unwrap());
+    cancelled.cancel();
+    assert!(cancelled.result().unwrap().unwrap_err().is_cancelled());
+    host.advance(SECOND);
+    let Some(Err(CallError::Guest(ClerkError::Call(CallError::Guest(error))))) = refused.result() else {
+        panic!("{:?}", refused.result());
+    };
+    assert_eq!(error.value, "no");
+}
+
+#[test]
+fn a_panic_undoes_its_step_and_pauses_only_its_task() {
+    let host = host();
+    let fragile = host.start(clerk("a").fragile()).unwrap();
+    let other = host.start(clerk("a").nap(2)).unwrap();
+    host.advance(2 * SECOND);
+    assert_eq!(
+        (fragile.result(), other.result(), total(&host, "b")),
+        (None, Some(Ok(11)), 0)
+    );
+    let failure = &host.take_failures()[0];
+    assert_eq!(
+        (failure.outcome, &*failure.message),
+        (DeliveryOutcome::TaskPaused, "broken")
+    );
+}
+
+#[test]
+#[should_panic(expected = "`fragile` of clerk/a panicked, which paused its task")]
+fn an_unexpected_panic_fails_the_test() {
+    let host = host();
+    host.start(clerk("a").fragile()).unwrap();
+    host.advance(SECOND);
+}
+
+#[test]
+#[should_panic(expected = "`misspelt` of clerk/a ended its task with an error: unknown_method")]
+fn an_error_that_nobody_has_seen_fails_the_test() {
+    let host = host();
+    host.outside().send::<Clerk>("a").misspelt().unwrap();
+    host.settle();
+}
+
+#[test]
+fn cancellation_reaches_the_child_and_lets_the_parent_compensate() {
+    let host = host();
+    let saga = host.start(clerk("a").saga(false)).unwrap();
+    assert_eq!(saga.waits(), [Waiting::Call("clerk/child/nap".into())]);
+    assert_eq!(total(&host, "bank"), 5);
+    saga.cancel();
+    assert!(saga.result().unwrap().unwrap_err().is_cancelled());
+    assert_eq!((total(&host, "bank"), host.tasks::<Clerk>("child").len()), (0, 0));
+}
+
+#[test]
+fn a_call_in_flight_ends_before_the_cancellation_refuses_the_next() {
+    let host = host();
+    let saga = host.start(clerk("a").saga(false)).unwrap();
+    saga.cancel();
+    assert!(saga.result().unwrap().unwrap_err().is_cancelled());
+    assert_eq!([total(&host, "bank"), total(&host, "child")], [0, 0]);
+}
+
+#[test]
+fn a_shielded_child_is_not_cancelled() {
+    let host = host();
+    let saga = host.start(clerk("a").saga(true)).unwrap();
+    host.settle();
+    saga.cancel();
+    host.advance(60 * SECOND);
+    assert_eq!((saga.result(), total(&host, "bank")), (Some(Ok(11)), 5));
+}
+
+#[test]
+fn the_parent_of_a_killed_or_deleted_task_gets_an_error() {
+    for is_deleted in [false, true] {
+        let host = host();
+        let saga = host.start(clerk("a").saga(false)).unwrap();
+        let child = host.tasks::<Clerk>("child").remove(0);
+        match is_deleted {
+            true => host.grain::<Clerk>("child").quit().unwrap(),
+            false => child.kill(),
+        }
+        assert_eq!(saga.result().unwrap().unwrap_err().code(), "killed");
+        host.advance(60 * SECOND);
+        assert_eq!(
+            [total(&host, "bank"), total(&host, "child")],
+            [0, i64::from(!is_deleted)]
+        );
+    }
+}
+
+#[test]
+fn a_second_cancellation_spares_the_compensation() {
+    let host = host();
+    let task = host.start(clerk("a").linger()).unwrap();
+    task.cancel();
+    task.cancel();
+    host.advance(SECOND);
+    assert_eq!(task.result(), Some(Ok(())));
+}
+
+#[test]
+fn a_task_without_a_step_is_cancelled_outright() {
+    let host = host();
+    let task = host.start(clerk("a").doomed()).unwrap();
+    assert_eq!(host.take_failures()[0].outcome, DeliveryOutcome::TaskPaused);
+    task.cancel();
+    assert!(task.result().unwrap().unwrap_err().is_cancelled());
+}

@@ -1,0 +1,133 @@
+//! Tasks during upgrades.
+
+use granary_sdk::prelude::*;
+use granary_sdk::tasks::{Task, WaitError};
+use granary_sdk::testing::Host;
+
+use crate::grains::SECOND;
+
+macro_rules! revision {
+    ($name:ident, $version:literal, $own:ident) => {
+        #[derive(Default, Serialize, Deserialize)]
+        pub struct $name {
+            ticks: Vec<(u32, u32)>,
+        }
+
+        #[grain(name = "clock", edition = 2)]
+        impl $name {
+            #[read]
+            pub fn version(&self) -> u32 {
+                $version
+            }
+
+            #[task]
+            pub async fn nap(task: Task<Self>) -> Result<u32, WaitError> {
+                task.sleep(10 * SECOND).await.map(|()| $version)
+            }
+
+            pub fn $own(&mut self) -> u32 {
+                $version
+            }
+
+            #[task]
+            pub async fn ask(task: Task<Self>) -> Result<u32, CallError> {
+                task.sleep(SECOND).await?;
+                task.grain::<Self>(task.key()).$own().await
+            }
+
+            /// Marks the wait of this name as a restart point.
+            #[task]
+            pub async fn race(task: Task<Self>, mark: String) -> Result<u32, WaitError> {
+                let (never, done) = (task.until(|_| false), ("none",));
+                match &*mark {
+                    "condition" => task.timeout(SECOND, never.restart_with(done)).await??,
+                    "timer" => task.timeout(SECOND, never).restart_with(done).await??,
+                    "early timer" => {
+                        task.timeout(SECOND, task.sleep(2 * SECOND))
+                            .restart_with(done)
+                            .await??
+                    }
+                    "late timer" => {
+                        task.timeout(2 * SECOND, task.sleep(SECOND))
+                            .restart_with(done)
+                            .await??
+                    }
+                    _ => {}
+                }
+                Ok($version)
+            }
+
+            #[task]
+            pub async fn tick(task: Task<Self>, mut count: u32) -> Result<(), WaitError> {
+                loop {
+                    task.with(|clock| clock.ticks.push(($version, count)));
+                    count += 1;
+                    task.sleep(SECOND).restart_with((count,)).await?;
+                }
+            }
+        }
+    };
+}
+
+revision!(Old, 1, only_old);
+revision!(New, 2, only_new);
+
+#[test]
+fn a_waiting_task_finishes_on_its_code_and_then_its_grain_is_upgraded() {
+    let host = Host::new().with::<Old>();
+    let task = host.start(host.prepare::<Old>("a").nap()).unwrap();
+    assert_eq!(host.upgrade::<New>()["a"].code.as_deref(), Some("held_back"));
+    host.advance(9 * SECOND);
+    assert_eq!(host.grain::<New>("a").version(), Ok(1));
+    host.advance(SECOND);
+    assert_eq!((task.result(), host.grain::<New>("a").version()), (Some(Ok(1)), Ok(2)));
+}
+
+#[test]
+fn a_task_at_a_restart_point_continues_on_the_new_code() {
+    let host = Host::new().with::<Old>();
+    let task = host.start(host.prepare::<Old>("a").tick(0)).unwrap();
+    host.advance(SECOND);
+    assert!(host.upgrade::<New>().is_empty());
+    host.advance(SECOND);
+    let ticks = host.state("a", |clock: &New| clock.ticks.clone());
+    assert_eq!(
+        ticks.unwrap(),
+        [(1, 0), (1, 1), (2, 2)],
+        "the sleep lasts as long as before"
+    );
+    assert_eq!(host.tasks::<New>("a")[0].id(), task.id());
+}
+
+#[test]
+fn a_marked_timer_counts_only_if_no_other_wait_could_end_before_it() {
+    let host = Host::new().with::<Old>();
+    let [condition, early, ..] = ["condition", "early timer", "late timer", "timer"]
+        .map(|mark| host.start(host.prepare::<Old>(mark).race(mark.into())).unwrap());
+    let held_back: Vec<String> = host.upgrade::<New>().into_keys().collect();
+    assert_eq!(held_back, ["late timer", "timer"]);
+    assert_eq!((condition.result(), early.result()), (Some(Ok(2)), None));
+    host.tasks::<Old>("timer")[0].kill();
+    host.advance(SECOND);
+    assert_eq!(early.result(), Some(Ok(2)));
+}
+
+#[test]
+fn cancelling_a_restarted_task_starts_it_at_once_and_fails_its_first_wait() {
+    let host = Host::new().with::<Old>();
+    let task = host.start(host.prepare::<Old>("a").tick(0)).unwrap();
+    assert!(host.upgrade::<New>().is_empty());
+    task.cancel();
+    assert!(task.result().unwrap().unwrap_err().is_cancelled());
+    let ticks = host.state("a", |clock: &New| clock.ticks.clone());
+    assert_eq!(ticks.unwrap(), [(1, 0), (2, 1)]);
+}
+
+#[test]
+fn a_task_calls_its_own_grain_on_the_running_revision() {
+    let host = Host::new().with::<Old>();
+    let task = host.start(host.prepare::<Old>("a").ask()).unwrap();
+    assert!(host.upgrade::<New>().contains_key("a"));
+    host.advance(SECOND);
+    assert_eq!(task.result(), Some(Ok(1)));
+}
