@@ -1,13 +1,19 @@
 // A call: sent again under one idempotency key until it has an outcome or its time is up.
 
 import type { Connection, Message, Operation } from './connection.js';
-import { disconnected, GranaryError, type Problem } from './error.js';
+import { ABORTED, disconnected, GranaryError, type Problem } from './error.js';
 import { CallQueue, type QueuedCall } from './queue.js';
+import { Task } from './tasks.js';
 import { after, type Timer } from './timers.js';
 
 export interface CallOptions {
-  /** The time for all attempts together, by default 60 s. Keep it below the type's idempotency window. */
+  /**
+   * The time for all attempts together, by default 60 s. Keep it below the type's idempotency window. Once a task has
+   * started, there is no limit unless this is set.
+   */
   timeoutMs?: number;
+  /** Gives up waiting, with the code `aborted`. The call may still take effect, and a task keeps running. */
+  signal?: AbortSignal;
   /** By default a random one. Give your own to repeat a call later, such as after a page reload. */
   idempotencyKey?: string;
   /** `false` sends the call at most once and adds no key, which suits cursor positions. */
@@ -24,11 +30,16 @@ export interface Target {
 const DEFAULT_TIMEOUT_MS = 60_000;
 /** The host closes the connection at a message above 1 MiB, which would interrupt all other requests too. */
 const MAX_REQUEST_BYTES = 1024 * 1024 - 64;
+const NOT_A_TASK: Problem = { code: 'bad_arguments', detail: 'the method is not a task: use `call`', committed: 'yes' };
 
 export class Call implements Operation, QueuedCall {
   readonly result: Promise<unknown>;
   readonly retries: boolean;
   readonly #connection: Connection;
+  readonly #target: Target;
+  readonly #options: CallOptions & { isStart?: boolean };
+  readonly #began = Date.now();
+  readonly #onAbort = () => this.fail(ABORTED);
   readonly #request: string;
   readonly #key: string | undefined;
   readonly #queue: CallQueue;
@@ -40,16 +51,19 @@ export class Call implements Operation, QueuedCall {
   /** An earlier attempt may have committed. */
   #inDoubt = false;
 
-  /** A call joins its grain's queue, unless it is given another. */
+  /** A call joins its grain's queue, unless it is given another. With `isStart` its result is a `Task`. */
   constructor(
     connection: Connection,
     target: Target,
     method: string,
     args: unknown,
-    options: CallOptions,
+    options: CallOptions & { isStart?: boolean },
     queue?: CallQueue,
   ) {
+    if (options.signal?.aborted) throw new GranaryError(ABORTED);
     this.#connection = connection;
+    this.#target = target;
+    this.#options = { ...options };
     this.retries = options.retry ?? true;
     this.#key = options.idempotencyKey ?? (this.retries ? randomKey() : undefined);
     // Serialized once: a retry must have the same arguments even if the caller has changed the object since.
@@ -70,6 +84,7 @@ export class Call implements Operation, QueuedCall {
     });
     this.#queue = queue ?? CallQueue.of(connection, target.type, target.key);
     this.#queue.add(this);
+    options.signal?.addEventListener('abort', this.#onAbort);
     connection.add(this);
   }
 
@@ -79,15 +94,21 @@ export class Call implements Operation, QueuedCall {
 
   send(previousId: number | undefined): number {
     const isChained = previousId !== undefined && this.#connection.hostFeatures.includes('after');
-    const request = isChained ? `{"after":${previousId},${this.#request.slice(1)}` : this.#request;
-    this.#id = this.#connection.send(this, request);
+    // Any method may be a task. A reply that waited for its end would hold up the grain's later calls, such as the
+    // task's own signals, and a caller who gave up before then would never learn its ID.
+    const isAsync = this.#options.isStart || this.#connection.hostFeatures.includes('async');
+    const fields = (isChained ? `"after":${previousId},` : '') + (isAsync ? '"async":true,' : '');
+    this.#id = this.#connection.send(this, `{${fields}${this.#request.slice(1)}`);
     return this.#id;
   }
 
   receive(message: Message): void {
-    if (message.op === 'result') {
+    if (typeof message.task === 'string' && (message.op === 'result' || message.op === 'error')) {
+      this.#attach(message.task, message);
+    } else if (message.op === 'result') {
       this.#finish(true);
-      this.#resolve(message.value);
+      if (!this.#options.isStart) this.#resolve(message.value);
+      else this.#reject(new GranaryError(NOT_A_TASK, this.#key));
     } else if (message.op === 'error') {
       const problem = message.error;
       this.#id = undefined;
@@ -112,7 +133,19 @@ export class Call implements Operation, QueuedCall {
     this.#reject(new GranaryError(isUnknown ? { ...problem, committed: 'unknown' } : problem, this.#key));
   }
 
+  /** The task has started, so the call is never sent again. */
+  #attach(id: string, { op, pending, value, error }: Message): void {
+    this.#finish(true);
+    // A retryable error may be the task's own or the host's, and the request for the result tells them apart.
+    const isOpen = op === 'error' ? this.#connection.canRetry(error) : pending;
+    const outcome = op === 'error' ? { problem: error } : { value };
+    const task = new Task(this.#connection, this.#target, id, isOpen ? undefined : outcome);
+    const { isStart, timeoutMs = Infinity, signal } = this.#options;
+    this.#resolve(isStart ? task : task.result({ timeoutMs: timeoutMs - (Date.now() - this.#began), signal }));
+  }
+
   #finish(wasAnswered: boolean): void {
+    this.#options.signal?.removeEventListener('abort', this.#onAbort);
     clearTimeout(this.#deadline);
     this.#connection.remove(this, this.#id);
     this.#queue.remove(this, wasAnswered);

@@ -37,6 +37,8 @@ export interface Message {
   missed?: number;
   expires_in_ms?: number;
   features?: string[];
+  task?: string;
+  pending?: boolean;
   error: Problem;
 }
 
@@ -113,6 +115,24 @@ export class Connection {
     this.#sent.set(id, operation);
     this.#socket?.send(`{"id":${id},${request.slice(1)}`);
     return id;
+  }
+
+  /** The position of the host that the socket uses or tries, for `httpUrl`. */
+  get hostIndex(): number {
+    return this.#generation;
+  }
+
+  /** The base URL of a host. Each next index gives the next host. */
+  httpUrl(index: number): string {
+    return (this.#urls[index % this.#urls.length] as string).replace(/^ws/, 'http').replace(/\/v1\/socket$/, '');
+  }
+
+  /** The headers that authenticate an HTTP request. */
+  async credentials(signal: AbortSignal): Promise<Record<string, string>> {
+    const source = this.#options.token;
+    const aborted = new Promise<never>((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+    const token = await Promise.race([aborted, (async () => (typeof source === 'function' ? source() : source))()]);
+    return token === undefined ? {} : { authorization: `Bearer ${token}` };
   }
 
   cancel(id: number): void {

@@ -14,7 +14,7 @@ export interface Problem {
 /** Why a call, a stream or a connection failed. */
 export class GranaryError extends Error {
   override readonly name = 'GranaryError';
-  /** One of the host's error codes, or the client's own `disconnected`, `closed` or `gap`. */
+  /** One of the host's error codes, or the client's own `disconnected`, `closed`, `aborted` or `gap`. */
   readonly code: string;
   /** Covers all attempts of a call. */
   readonly committed: Committed;
@@ -24,8 +24,10 @@ export class GranaryError extends Error {
   readonly error: unknown;
   /** Repeat the call with this key to resolve `committed: 'unknown'`. */
   readonly idempotencyKey: string | undefined;
+  /** The ID of the task that has failed, or that the client has stopped waiting for. */
+  readonly task: string | undefined;
 
-  constructor(problem: Problem, idempotencyKey?: string) {
+  constructor(problem: Problem, idempotencyKey?: string, task?: string) {
     super(problem.detail ?? problem.code);
     this.code = problem.code;
     this.committed = problem.committed ?? 'no';
@@ -33,10 +35,12 @@ export class GranaryError extends Error {
     this.requestId = problem.request_id;
     this.error = problem.error;
     this.idempotencyKey = idempotencyKey;
+    this.task = task;
   }
 }
 
 export const CLOSED: Problem = { code: 'closed', detail: 'the client was closed' };
+export const ABORTED: Problem = { code: 'aborted', detail: "the caller's signal was aborted" };
 
 export function disconnected(detail: string): Problem {
   return { code: 'disconnected', detail, retryable: true };

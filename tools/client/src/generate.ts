@@ -14,6 +14,7 @@ export interface Description {
     doc?: string;
     kind: string;
     visibility?: string;
+    task?: boolean;
     params?: { name: string; schema?: Schema; required?: boolean }[];
     result?: Schema;
     error?: Schema | null;
@@ -42,13 +43,14 @@ export async function generate(types: Description[]): Promise<string> {
 function grainType(type: Description, definitions: Definitions): Schema {
   const methods = type.methods
     .filter((method) => method.visibility !== 'internal')
-    .map(({ name, doc, kind, params = [], result, error }): [string, Schema] => {
+    .map(({ name, doc, kind, task, params = [], result, error }): [string, Schema] => {
       const args = object(
         params.map((param) => [param.name, definitions.add(param.schema ?? true)]),
         params.filter((param) => param.required).map((param) => param.name),
       );
       const parts = object([
         ['kind', { const: kind }],
+        ...(task ? [['task', { const: true }] satisfies [string, Schema]] : []),
         ['args', params.length > 0 ? args : { tsType: 'Record<string, never>' }],
         ['result', definitions.add(result ?? true)],
         ['error', definitions.add(error ?? true)],

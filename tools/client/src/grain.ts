@@ -13,6 +13,7 @@ import {
   Watch,
   type WatchHandlers,
 } from './streams.js';
+import { Task } from './tasks.js';
 
 interface Method {
   kind: 'read' | 'write';
@@ -36,6 +37,11 @@ type Part<T extends GrainType, M extends Methods<T>, P extends keyof Method> = T
   ? T['methods'][M][P]
   : never;
 type Reads<T extends GrainType> = { [M in Methods<T>]: 'read' extends Part<T, M, 'kind'> ? M : never }[Methods<T>];
+/** Without generated types, any method may be a task. */
+type TaskMethods<T extends GrainType> =
+  string extends Methods<T>
+    ? Methods<T>
+    : { [M in Methods<T>]: T['methods'][M] extends { task: true } ? M : never }[Methods<T>];
 /** Reads that need no argument and return a `cursor`. */
 type Snapshots<T extends GrainType> = {
   [M in Reads<T>]: Record<never, never> extends Part<T, M, 'args'>
@@ -69,7 +75,10 @@ export class Grain<T extends GrainType> {
     this.#target = target;
   }
 
-  /** Calls a method, which takes effect once however often it is retried. Rejects with a `GranaryError`. */
+  /**
+   * Calls a method, which takes effect once however often it is retried. For a task method, waits until the task has
+   * ended. Rejects with a `GranaryError`.
+   */
   async call<M extends Methods<T>>(
     method: M,
     ...[args, options]: CallParameters<Part<T, M, 'args'>>
@@ -90,6 +99,20 @@ export class Grain<T extends GrainType> {
       if (!(error instanceof GranaryError) || error.code !== 'guest_error') throw error;
       return { ok: false, error: error.error as Part<T, M, 'error'> };
     }
+  }
+
+  /** Starts a task, once however often that is retried, and does not wait for its end. */
+  async start<M extends TaskMethods<T>>(
+    method: M,
+    ...[args, options]: CallParameters<Part<T, M, 'args'>>
+  ): Promise<Task<Part<T, M, 'result'>>> {
+    const call = new Call(this.#connection, this.#target, method, args, { ...options, isStart: true });
+    return call.result as Promise<Task<Part<T, M, 'result'>>>;
+  }
+
+  /** The handle of one of this grain's tasks. Creating it sends nothing. `M` gives the result its type. */
+  task<M extends TaskMethods<T> = TaskMethods<T>>(id: string): Task<Part<T, M, 'result'>> {
+    return new Task(this.#connection, this.#target, id);
   }
 
   /** Watches a read method. While any stream to a grain is open, its user is present there. */

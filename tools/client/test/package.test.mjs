@@ -34,6 +34,7 @@ const CART = {
       kind: 'read',
       result: { type: 'object', additionalProperties: { $ref: '#/$defs/Link' }, $defs: { Link: link } },
     },
+    { name: 'checkout', kind: 'write', task: true, result: item },
     { name: 'expire', kind: 'write', visibility: 'internal' },
   ],
   topics: [{ name: 'added', event: item }],
@@ -51,6 +52,13 @@ if (!outcome.ok && outcome.error !== 'Closed') outcome.error.Missing.toFixed();
 cart.watch('links', {}, { onValue: (links) => links.first.next?.next });
 cart.subscribe('added', { onEvent: ({ sku }) => sku.length });
 new Client({ url: '' }).grain('any', 'a').follow('state', 'topic', { onState() {}, onEvent() {} });
+const started = await cart.start('checkout');
+const bought: Item[] = [await started.result(), await cart.task<'checkout'>(started.id).result()];
+new Client({ url: '' }).grain('any', 'a').start('run', bought);
+// @ts-expect-error the method is not a task
+cart.start('add', { item });
+// @ts-expect-error the result is an item
+(await cart.task(started.id).result()).toFixed();
 // @ts-expect-error an argument is missing
 cart.call('add');
 // @ts-expect-error an argument has the wrong type
