@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const EMBEDDED: [&str; 25] = [
+const EMBEDDED: [&str; 26] = [
     "Cargo.lock",
     "guest-sdk/Cargo.toml",
     "guest-sdk/src",
@@ -25,6 +25,7 @@ const EMBEDDED: [&str; 25] = [
     "guest-sdk/typescript/src",
     "guest-sdk/typescript/templates",
     "examples/counter/src",
+    "examples/approval/src",
     "examples/bank/src",
     "examples/checkout-order/README.md",
     "examples/checkout-order/payments.py",

@@ -80,9 +80,17 @@ pub(crate) fn verdict(status: &UpgradeStatus) -> Result<(), Failure> {
 /// A bulk upgrade's figures in one line.
 fn line(status: &UpgradeStatus) -> String {
     let UpgradeCounts {
-        moved, failed, left, ..
+        moved,
+        failed,
+        left,
+        held_back,
+        ..
     } = status.counts;
-    format!("moved {moved}, failed {failed}, left {left}")
+    let held = (held_back > 0).then(|| format!(", held back by tasks {held_back}"));
+    format!(
+        "moved {moved}, failed {failed}, left {left}{}",
+        held.unwrap_or_default()
+    )
 }
 
 /// The failures, a line each, with a last line for those that aren't shown.
@@ -98,12 +106,16 @@ fn failures(status: &UpgradeStatus) -> Vec<String> {
     if more > 0 {
         lines.push(format!("  and {more} more"));
     }
+    lines.extend(status.held.iter().take(FAILURES_SHOWN).map(|held| {
+        let (kind, key, reason) = (&status.r#type, escape::key(&held.key), escape::line(&held.reason));
+        format!("  {kind}/{key} is held back on revision {}: {reason}", held.revision)
+    }));
     lines
 }
 
 fn bar(status: &UpgradeStatus) -> String {
     let total = status.counts.total.max(1);
-    let done = (status.counts.moved + status.counts.failed).min(total);
+    let done = (status.counts.moved + status.counts.failed + status.counts.held_back).min(total);
     let full = (BAR_WIDTH * done / total) as usize;
     format!("[{:.<30}] {}", "#".repeat(full), line(status))
 }

@@ -6,15 +6,17 @@ use std::io::Read;
 
 use clap::Args;
 use granary_api::modules::Module;
+use granary_api::tasks::Pending;
 use granary_host::description::spelling::{Form, Reading, reading};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use ureq::http::Method;
+use ureq::http::{Method, StatusCode};
 
 use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::history::patiently;
-use crate::output::{Format, out};
+use crate::output::Format;
+use crate::task_result::{print_result, wait};
 use crate::when::When;
 use crate::{Failure, Target};
 
@@ -30,6 +32,9 @@ pub(crate) struct Call {
     /// Repeating the command with the same key runs the method only once, and prints the same result
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
+    /// For a task, print its ID instead of waiting for its result
+    #[arg(long)]
+    detach: bool,
     #[command(flatten)]
     when: When,
     #[command(flatten)]
@@ -43,7 +48,14 @@ impl Call {
         let mut client = Client::new(&self.target);
         let method = || described(&client, self.grain.parts().0, &self.method);
         let body = body(&self.arguments, method).map_err(Failure::Usage)?;
-        client.idempotency_key = self.idempotency_key;
+        if self.detach && method().get("name").is_some() && method()["task"] != true {
+            return Err(Failure::Usage(format!(
+                "--detach needs a task, and `{}` is none: use `granary send`",
+                self.method
+            )));
+        }
+        // Always, so that the ID is known if the connection breaks during the wait.
+        (client.idempotency_key, client.detaches) = (self.idempotency_key, true);
         let answer = if self.when.is_given() {
             let (grain, method, when) = (self.grain.segments(), segment(&self.method), self.when.query());
             patiently(
@@ -55,14 +67,15 @@ impl Call {
         } else {
             client.answer(Method::POST, &self.grain.method_path(&self.method), body)?
         };
-        // A value is JSON anyway. Whoever reads it by a program wants an error in the same form.
-        if answer.status.is_success() || self.format.is_json() {
-            out!("{}", answer.text);
+        if answer.status != StatusCode::ACCEPTED {
+            return print_result(&answer, self.format);
         }
-        match answer.status.is_success() {
-            true => Ok(()),
-            false => Err(answer.refusal()),
+        let Pending { task } = answer.read()?;
+        if self.detach {
+            self.format.print(&answer.text, || task);
+            return Ok(());
         }
+        print_result(&wait(&client, &self.grain, &task)?, self.format)
     }
 }
 

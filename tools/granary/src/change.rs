@@ -250,6 +250,8 @@ impl Change<'_> {
                 "granary: warning: {}",
                 findings::lines(&changed.check, &self.plan).join("\n")
             );
+        } else if let Some(line) = findings::held_line(&changed.check) {
+            note!("granary: {line}");
         }
         let upgrade = self
             .now

@@ -37,6 +37,8 @@ pub(crate) struct Client {
     target: Target,
     /// Sent with every request.
     pub(crate) idempotency_key: Option<String>,
+    /// Whether a call returns as soon as its task has started.
+    pub(crate) detaches: bool,
     /// Or why `--ca-file` is unusable.
     agent: Result<ureq::Agent, String>,
     /// Sends by the owner's socket, which the command line names, or a host that wants a token.
@@ -57,6 +59,7 @@ impl Client {
         Client {
             target: target.clone(),
             idempotency_key: None,
+            detaches: false,
             agent: tls::client_config(&target.host, target.ca_file.as_deref()).map(|tls| {
                 let connector = DefaultConnector::new().chain(EarlyAnswer);
                 ureq::Agent::with_parts(config(tls), connector, DefaultResolver::default())
@@ -155,6 +158,9 @@ impl Client {
             }
             if let Some(key) = &self.idempotency_key {
                 request = request.header("idempotency-key", key);
+            }
+            if self.detaches {
+                request = request.header("prefer", "respond-async");
             }
             if let Some(id) = last_id {
                 request = request.header("last-event-id", id);

@@ -71,7 +71,8 @@ pub(crate) fn upgrading(module: &Module) -> String {
         more => Some(format!("{more} grains failed to upgrade")),
     };
     let upgrading = upgrade.running.then(|| format!("upgrading, {} left", upgrade.left));
-    let parts: Vec<String> = upgrading.into_iter().chain(stuck).collect();
+    let held = (upgrade.held_back > 0).then(|| format!("{} held back by tasks", upgrade.held_back));
+    let parts: Vec<String> = upgrading.into_iter().chain(stuck).chain(held).collect();
     parts.join("; ")
 }
 

@@ -79,6 +79,8 @@ mod static_dir;
 mod status;
 mod streams;
 mod supervisor;
+mod task_result;
+mod tasks;
 mod tls;
 mod token;
 mod toml_error;
@@ -147,6 +149,8 @@ enum Verb {
     Watch(streams::Watch),
     /// Print the events that a grain publishes to a topic
     Subscribe(streams::Subscribe),
+    /// List, inspect, await, cancel, retry or kill tasks
+    Tasks(tasks::Tasks),
     /// List, retry or drop messages that kept failing
     DeadLetters(dead_letters::DeadLetters),
     /// Pause or resume a grain's deliveries, or drop its pending messages
@@ -327,6 +331,7 @@ fn main() -> ExitCode {
         Verb::Send(send) => send.run(),
         Verb::Watch(watch) => watch.run(),
         Verb::Subscribe(subscribe) => subscribe.run(),
+        Verb::Tasks(tasks) => tasks.run(),
         Verb::DeadLetters(dead_letters) => dead_letters.run(),
         Verb::Deliveries(deliveries) => deliveries.run(),
         Verb::Bench(bench) => bench.run(),

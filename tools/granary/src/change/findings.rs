@@ -170,6 +170,7 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
         ));
     }
     lines.extend(more(hidden));
+    lines.extend(held_line(check).map(|line| format!("  {line}")));
     for DroppedField {
         field,
         declared,
@@ -198,6 +199,16 @@ pub(super) fn lines(check: &DryRunReport, plan: &Plan) -> Vec<String> {
             .map(|why| format!("  not all grains were checked: {why}")),
     );
     lines
+}
+
+/// Which grains tasks hold back. That is no failure: each is upgraded when its tasks have ended.
+pub(super) fn held_line(check: &DryRunReport) -> Option<String> {
+    let (held, kind) = (check.held_back.as_ref()?, &check.r#type);
+    Some(format!(
+        "waiting tasks hold back {} of those checked, such as {kind}/{}; see `granary tasks list {kind} --behind`",
+        counted(held.grains, "grain"),
+        escape::key(&held.example)
+    ))
 }
 
 fn more(count: u64) -> Option<String> {

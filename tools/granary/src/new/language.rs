@@ -59,7 +59,8 @@ impl Language {
 /// A TypeScript project. It gets the SDK now, so that an editor finds the types before the first build.
 fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> {
     embedded::below(template).next()?;
-    let (old, new) = (format!("name: '{example}'"), format!("name: '{name}'"));
+    // A template's further types have its name as a prefix.
+    let (old, new) = (format!("name: '{example}"), format!("name: '{name}"));
     let own = embedded::below(template).chain(embedded::below("guest-sdk/typescript/templates/project"));
     let mut files: Vec<File> = own
         .map(|(path, text)| File::new(path, text.replace(&old, &new)))

@@ -21,6 +21,8 @@ pub(super) enum Template {
     Presence,
     /// Two types in one crate that call each other: orders and stock
     Shop,
+    /// A durable task that waits for a signal, with one grain per run
+    Workflow,
 }
 
 /// A file of the new crate.
@@ -47,6 +49,7 @@ impl Template {
             Template::Checkout => vec![format!("{name}-stock"), format!("{name}-order")],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
             Template::Shop => vec![format!("{name}-order"), format!("{name}-stock")],
+            Template::Workflow => vec![name.to_owned(), format!("{name}-stock")],
         }
     }
 
@@ -73,6 +76,10 @@ impl Template {
             Template::Shop => {
                 let names = vec![("name = \"shop-", format!("name = \"{name}-"))];
                 crate_of("", "examples/shop", &names, manifest(name, &quoted))
+            }
+            Template::Workflow => {
+                let names = vec![("name = \"approval\"", format!("name = \"{name}\""))];
+                crate_of("", "examples/approval", &names, manifest(name, &quoted))
             }
         };
         files.push(File::new(".gitignore", "/target\n"));

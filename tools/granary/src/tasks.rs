@@ -1,0 +1,252 @@
+//! `granary tasks`: lists tasks, shows one or waits for it, and cancels, retries and kills them.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use granary_api::tasks::{Task, TaskPage, Wait};
+use ureq::http::Method;
+
+use crate::address::{Address, segment};
+use crate::client::Client;
+use crate::dead_letters::address;
+use crate::output::{Format, counted, out};
+use crate::progress::Progress;
+use crate::task_result::{path, print_result, wait};
+use crate::{Failure, Target, escape, units};
+
+/// List, inspect, await, cancel, retry or kill tasks
+#[derive(Args, Debug)]
+pub(crate) struct Tasks {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List tasks with their age, their revision and what they wait for
+    #[command(alias = "ls")]
+    List {
+        /// The tasks of this TYPE or TYPE/KEY
+        grain: String,
+        /// Also list those that have ended
+        #[arg(long)]
+        all: bool,
+        #[command(flatten)]
+        filter: Filter,
+        #[command(flatten)]
+        format: Format,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show a task with its timeline
+    Show(One),
+    /// Wait for a task to end, and print its result
+    Wait(One),
+    /// Make a task's pending wait fail, so that it can compensate
+    Cancel(Selection),
+    /// Let a paused task try its step again
+    Retry(Selection),
+    /// End a task without running any of its code
+    Kill(Selection),
+}
+
+#[derive(Args, Debug)]
+struct One {
+    /// Grain address, as TYPE/KEY
+    grain: Address,
+    /// The task's ID
+    id: String,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Args, Debug)]
+struct Filter {
+    /// Only the tasks of this method
+    #[arg(long)]
+    method: Option<String>,
+    /// Only the tasks in this state
+    #[arg(long, value_parser = ["queued", "running", "waiting", "paused", "completed", "failed"])]
+    state: Option<String>,
+    /// Only the tasks that keep their grain from the current revision
+    #[arg(long)]
+    behind: bool,
+}
+
+#[derive(Args, Debug)]
+struct Selection {
+    /// The grain as TYPE/KEY, or with --all or --behind a TYPE
+    grain: String,
+    /// The task's ID
+    #[arg(required_unless_present_any = ["all", "behind"], conflicts_with_all = ["all", "method", "state", "behind"])]
+    id: Option<String>,
+    /// All tasks of the grain or type
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    filter: Filter,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Tasks {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        match self.action {
+            Action::List {
+                grain,
+                all,
+                filter,
+                format,
+                target,
+            } => {
+                let unfinished = !all && filter.state.is_none();
+                let query = format!("unfinished={unfinished}{}", filter.query());
+                let print = |task: &Task| format.print(granary_api::encode(task), || line(task));
+                each_page(&Client::new(&target), (Method::GET, &grain, &query), &filter, print)
+            }
+            Action::Show(one) => {
+                let task: Task = Client::new(&one.target).get(&path(&one.grain, &one.id))?;
+                one.format.print(granary_api::encode(&task), || details(&task));
+                Ok(())
+            }
+            Action::Wait(one) => print_result(&wait(&Client::new(&one.target), &one.grain, &one.id)?, one.format),
+            Action::Cancel(selection) => selection.run("cancel", "cancelled"),
+            Action::Retry(selection) => selection.run("retry", "retrying"),
+            Action::Kill(selection) => selection.run("kill", "killed"),
+        }
+    }
+}
+
+impl Filter {
+    fn query(&self) -> String {
+        let behind = self.behind.then(|| "true".to_owned());
+        let given = [("method", &self.method), ("state", &self.state), ("behind", &behind)].into_iter();
+        given
+            .filter_map(|(name, value)| Some(format!("&{name}={}", segment(value.as_ref()?))))
+            .collect()
+    }
+}
+
+impl Selection {
+    fn run(mut self, action: &str, done: &str) -> Result<(), Failure> {
+        let (client, mut count) = (Client::new(&self.target), 0);
+        let ended = if let Some(id) = &self.id {
+            let grain: Address = self.grain.parse().map_err(Failure::Usage)?;
+            client.send(Method::POST, &format!("{}/{action}", path(&grain, id)), Vec::new())?;
+            count = 1;
+            Ok(())
+        } else {
+            if action == "retry" {
+                // Only these have an index, and no others can be retried.
+                self.filter.state.get_or_insert_with(|| "paused".to_owned());
+            }
+            let query = format!("action={action}{}", self.filter.query());
+            each_page(&client, (Method::POST, &self.grain, &query), &self.filter, |_| {
+                count += 1
+            })
+        };
+        if ended.is_ok() || count > 0 {
+            out!("{done} {}", counted(count, "task"));
+        }
+        ended
+    }
+}
+
+fn each_page(
+    client: &Client,
+    (verb, grain, query): (Method, &str, &str),
+    filter: &Filter,
+    mut visit: impl FnMut(&Task),
+) -> Result<(), Failure> {
+    let (kind, key) = grain
+        .split_once('/')
+        .map_or((grain, None), |(kind, key)| (kind, Some(key)));
+    let place = key.map_or_else(|| segment(kind), |key| format!("{}/{}", segment(kind), segment(key)));
+    let (progress, mut cursor) = (Progress::beside_output("finding tasks"), String::new());
+    let (mut failed, mut is_empty) = (0, true);
+    loop {
+        let path = format!("/v1/tasks/{place}?{query}{cursor}");
+        let page: TaskPage = client.send(verb.clone(), &path, Vec::new())?.read()?;
+        page.tasks.iter().for_each(&mut visit);
+        for failure in &page.failures {
+            let (grain, detail) = (address(kind, &failure.key), escape::line(&failure.detail));
+            progress.note(format_args!("{grain}: {}: {detail}", failure.code));
+        }
+        (failed, is_empty) = (failed + page.failures.len() as u64, is_empty && page.tasks.is_empty());
+        let Some(next) = page.next else { break };
+        cursor = format!("&cursor={}", segment(&next));
+    }
+    if failed > 0 {
+        return Err(Failure::Refused(format!("failed for {}", counted(failed, "grain"))));
+    }
+    // A misspelt method would look like success. Tasks outlive their methods, so it is checked only now.
+    match &filter.method {
+        Some(method) if is_empty && crate::call::described(client, kind, method)["task"] != true => {
+            Err(Failure::Refused(format!(
+                "no task matches --method {}, and {kind} has no such task",
+                escape::key(method)
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn line(task: &Task) -> String {
+    let (grain, method) = (address(&task.r#type, &task.key), escape::key(&task.method));
+    let age = units::span(Duration::from_millis(task.age_ms));
+    let revision = task
+        .revision
+        .map_or_else(String::new, |number| format!(", revision {number}"));
+    let cancelled = if task.cancelled && task.ended.is_none() {
+        ", cancelled"
+    } else {
+        ""
+    };
+    let mut line = format!(
+        "{grain} {} {method} ({age}{revision}{cancelled}) {}",
+        task.id, task.state
+    );
+    if let Some(error) = &task.error {
+        line += &format!(": {}", escape::line(error.lines().next().unwrap_or_default()));
+    } else if let Some(first) = task.waits.first() {
+        line += &format!(" for {}", awaited(first));
+        line.extend((task.wait_count > 1).then(|| format!(" and {} more", task.wait_count - 1)));
+    } else if task.state == "waiting" {
+        line += " for another task or a method of its grain";
+    }
+    line
+}
+
+fn awaited(wait: &Wait) -> String {
+    match &wait.until {
+        Some(until) => format!("{} until {until}", wait.kind),
+        None => format!("{} {}", wait.kind, escape::line(&wait.label))
+            .trim_end()
+            .to_owned(),
+    }
+}
+
+fn details(task: &Task) -> String {
+    let mut lines = vec![
+        line(task),
+        format!("request {}, {}", task.request_id, counted(task.steps, "step")),
+    ];
+    for event in &task.timeline {
+        let took = (event.kind == "waited").then(|| format!(" ({} ms)", event.took_ms));
+        let error = event
+            .error
+            .as_ref()
+            .map(|error| format!(": {}", escape::indented(error)));
+        let what = format!("{} {}", event.kind, escape::line(&event.label));
+        let (took, error) = (took.unwrap_or_default(), error.unwrap_or_default());
+        lines.push(format!("  {} {}{took}{error}", event.at, what.trim_end()));
+    }
+    lines.extend(
+        task.waits
+            .iter()
+            .map(|it| format!("  {} waits for {}", it.since, awaited(it))),
+    );
+    lines.join("\n")
+}
