@@ -49,6 +49,7 @@ mod sharers;
 mod stopping;
 mod streams;
 mod targets;
+mod tasks;
 mod traces;
 mod type_config;
 mod users;

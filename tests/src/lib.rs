@@ -37,6 +37,7 @@ pub mod secrets;
 pub mod seed;
 pub mod soak;
 pub mod streams;
+pub mod tasks;
 pub mod tool;
 pub mod trace;
 pub mod traders;

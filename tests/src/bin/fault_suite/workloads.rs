@@ -4,6 +4,7 @@ mod bank;
 mod checkout;
 mod counters;
 mod streams;
+mod tasks;
 
 use granary_tests::Host;
 use granary_tests::linearizable::Verdict;
@@ -32,6 +33,7 @@ pub(crate) fn all() -> Vec<Box<dyn Workload>> {
         Box::<bank::Bank>::default(),
         Box::<checkout::Checkout>::default(),
         Box::<streams::Streams>::default(),
+        Box::<tasks::Tasks>::default(),
     ]
 }
 
