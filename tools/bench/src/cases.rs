@@ -15,6 +15,7 @@ mod resident;
 mod scrub;
 mod state;
 mod streams;
+mod tasks;
 mod three_hosts;
 pub(crate) mod throughput;
 mod turn;
@@ -94,6 +95,8 @@ pub(crate) const ALL: &[Case] = &[
     ("presence", presence::measure),
     ("messages", effects::messages),
     ("schedules", effects::schedules),
+    ("sleepers", tasks::sleepers),
+    ("steps", tasks::steps),
     ("neighbours", neighbours::measure),
     ("streams", streams::idle),
     ("room", streams::room),

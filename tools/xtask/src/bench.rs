@@ -10,17 +10,19 @@ use crate::workspace::{GUEST_TARGET, Workspace};
 use crate::{guests, host};
 
 /// The guests that the bench deploys.
-const GUESTS: [&str; 6] = [
+const GUESTS: [&str; 8] = [
     "counter",
     "courier",
     "presence-player",
     "presence-session",
     "probe",
     "probe-volatile",
+    "job",
+    "worker",
 ];
 
 /// The cases and peers that need the TypeScript guests.
-const WITH_TYPESCRIPT: [&str; 3] = ["typescript", "workerd", "restate"];
+const WITH_TYPESCRIPT: [&str; 4] = ["typescript", "steps", "workerd", "restate"];
 
 /// Builds all, then runs the bench with `args`.
 pub(crate) fn run(args: &[&str]) -> Result<(), String> {

@@ -1,4 +1,4 @@
-// The durable counter as a Restate virtual object. Usage: node counter.js PORT
+// The durable counter as a Restate virtual object, and a workflow that calls it. Usage: node counter.js PORT
 
 import http2 from 'node:http2';
 import * as restate from '@restatedev/restate-sdk';
@@ -19,5 +19,25 @@ const counter = restate.object({
   },
 });
 
+const flow = restate.workflow({
+  name: 'flow',
+  handlers: {
+    /**
+     * @param {restate.WorkflowContext<{ stage: number }>} ctx
+     * @param {[number]} args
+     * @returns {Promise<number>}
+     */
+    run: async (ctx, [n]) => {
+      ctx.set('stage', 1);
+      await ctx.run(() => undefined);
+      ctx.set('stage', 2);
+      const total = await ctx.objectClient(counter, 'shared').add([n]);
+      ctx.set('stage', 3);
+      return total + 3;
+    },
+  },
+});
+
 // The SDK's own `serve` would listen on every interface.
-http2.createServer(restate.createEndpointHandler({ services: [counter] })).listen(Number(process.argv[2]), '127.0.0.1');
+const endpoint = restate.createEndpointHandler({ services: [counter, flow] });
+http2.createServer(endpoint).listen(Number(process.argv[2]), '127.0.0.1');

@@ -1,4 +1,4 @@
-//! A Restate server with a virtual object on Node.js, against TypeScript grains. The object is in `peers/restate`.
+//! A Restate server with a virtual object and a workflow on Node.js, against TypeScript grains. Both are in `peers/restate`.
 
 use std::net::TcpStream;
 
@@ -52,9 +52,10 @@ pub(super) fn compare(effort: Effort) -> Outcome<Report> {
 
     let hosts = [Server::bare(&[])?];
     hosts[0].deploy_script("script")?;
+    hosts[0].deploy_script("flow")?;
     let ours = System::granary("Granary, TypeScript", &hosts, "script");
     let theirs = System {
-        name: "Restate virtual objects".to_owned(),
+        name: "Restate".to_owned(),
         address: ingress,
         add: Call {
             root: "",
@@ -62,8 +63,10 @@ pub(super) fn compare(effort: Effort) -> Outcome<Report> {
         },
         pids: vec![server.pid(), counter.pid()],
     };
+    let mut rows = workloads::counters(effort, &ours, &theirs, NEW_KEYS)?;
+    rows.extend(workloads::workflows(effort, &ours, &theirs, NEW_KEYS)?);
     Ok(Report {
-        rows: workloads::counters(effort, &ours, &theirs, NEW_KEYS)?,
+        rows,
         durability: format!(
             "{version} replies after it has synced the invocation and its journal to its log (one node, default \
              settings), and Granary after it has synced its log."

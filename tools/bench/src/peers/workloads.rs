@@ -9,7 +9,7 @@ use super::daemon::Daemon;
 use crate::cases::Effort;
 use crate::cases::compared::{Compared, Figures};
 use crate::connection::Connection;
-use crate::host::Server;
+use crate::host::{Server, post_json};
 use crate::load::{self, Call, Load, Measured, Until};
 use crate::table::{median, thousands};
 use crate::{Outcome, cpu_time, sockets};
@@ -83,7 +83,7 @@ pub(super) fn counters(effort: Effort, ours: &System, theirs: &System, new_keys:
             side.run(&prefix, CONNECTIONS, keys, Until::EachKey)?;
         }
         let run = |side: &mut Side| side.measure(&prefix, connections, keys, effort.timed());
-        rows.extend(compare(effort, workload, sides, run)?);
+        rows.extend(compare(effort, workload, sides, run, Side::verify)?);
     }
     let keys = effort.of(new_keys);
     let workload = format!("{} new keys, {CONNECTIONS} connections", thousands(keys as f64));
@@ -91,8 +91,33 @@ pub(super) fn counters(effort: Effort, ours: &System, theirs: &System, new_keys:
         let prefix = format!("new-{}-", side.acknowledged.len());
         side.measure(&prefix, CONNECTIONS, keys, Until::EachKey)
     };
-    rows.extend(compare(effort, &workload, [ours, theirs].map(Side::new), run)?);
+    rows.extend(compare(
+        effort,
+        &workload,
+        [ours, theirs].map(Side::new),
+        run,
+        Side::verify,
+    )?);
     Ok(rows)
+}
+
+/// Runs `count` workflows of the type `flow` at a time, each of which adds 1 to the counter `shared`.
+pub(super) fn workflows(effort: Effort, ours: &System, theirs: &System, count: usize) -> Outcome<[Vec<String>; 2]> {
+    let count = effort.of(count);
+    let workload = format!("{} workflows, {CONNECTIONS} connections", thousands(count as f64));
+    let run = |side: &mut Side| {
+        let prefix = format!("flow-{}-", side.acknowledged.len());
+        side.measure(&prefix, CONNECTIONS, count, Until::EachKey)
+    };
+    let sides = [ours, theirs].map(|system| Side {
+        call: Call {
+            grain_type: "flow",
+            method: "run",
+            ..system.add.clone()
+        },
+        ..Side::new(system)
+    });
+    compare(effort, &workload, sides, run, Side::verify_shared)
 }
 
 /// A system's name, and a function that returns the deliveries per second in its room of a given key.
@@ -125,16 +150,17 @@ pub(super) fn rooms(effort: Effort, subscribers: usize, ours: Rooms, theirs: Roo
     ])
 }
 
-fn compare(
+fn compare<'a>(
     effort: Effort,
     workload: &str,
-    [mut ours, mut theirs]: [Side; 2],
+    [mut ours, mut theirs]: [Side<'a>; 2],
     run: impl Fn(&mut Side) -> Outcome<Measured>,
+    verify: fn(&Side<'a>) -> Outcome<()>,
 ) -> Outcome<[Vec<String>; 2]> {
     eprintln!("  {workload}");
     let compared = Compared::measure(effort, || run(&mut ours), || run(&mut theirs))?;
-    ours.verify()?;
-    theirs.verify()?;
+    verify(&ours)?;
+    verify(&theirs)?;
     let row = |side: &Side, figures: &Figures, ratios: [String; 2]| {
         if figures.rate == 0.0 {
             return Err(format!(
@@ -158,6 +184,7 @@ fn compare(
 /// What one system has done during a workload.
 struct Side<'a> {
     system: &'a System,
+    call: Call,
     /// The acknowledged adds of each key, by the keys' prefix.
     acknowledged: BTreeMap<String, Vec<u32>>,
     cpu_us: f64,
@@ -168,6 +195,7 @@ impl Side<'_> {
     fn new(system: &System) -> Side<'_> {
         Side {
             system,
+            call: system.add.clone(),
             acknowledged: BTreeMap::new(),
             cpu_us: 0.0,
             calls: 0.0,
@@ -179,7 +207,7 @@ impl Side<'_> {
             to: self.system.address,
             call: Call {
                 prefix: prefix.to_owned(),
-                ..self.system.add.clone()
+                ..self.call.clone()
             },
             connections,
             keys,
@@ -204,6 +232,17 @@ impl Side<'_> {
 
     fn cpu_us_per_call(&self) -> f64 {
         self.cpu_us / self.calls
+    }
+
+    /// Fails unless the counter `shared` equals the acknowledged workflows.
+    fn verify_shared(&self) -> Outcome<()> {
+        let System { name, address, add, .. } = self.system;
+        let value = post_json(*address, &format!("{}/{}/shared/add", add.root, add.grain_type), "[0]")?;
+        let expected: u32 = self.acknowledged.values().flatten().sum();
+        if value.trim().parse() != Ok(expected) {
+            return Err(format!("{name}: the shared counter is `{value}` after {expected} workflows").into());
+        }
+        Ok(())
     }
 
     /// Fails unless every counter equals its acknowledged adds. Adding zero reads a counter on every system.
