@@ -419,7 +419,7 @@ pub(crate) const CANCELLED_IN_DOUBT: &str = "the task was cancelled, and its cal
 
 /// Codes of calls whose turn did not run, or ran and left no trace in its grain. A host never uses them for a call
 /// whose outcome is unknown.
-const WITHOUT_EFFECT: [&str; 23] = [
+const WITHOUT_EFFECT: [&str; 20] = [
     "bad_arguments",
     "chain_too_deep",
     "deadlock",
@@ -435,13 +435,10 @@ const WITHOUT_EFFECT: [&str; 23] = [
     "overloaded",
     "quota",
     "read_only_verb",
-    "task_exists",
-    "too_many_tasks",
     "trap",
     "turn_timeout",
     "unauthenticated",
     "unknown_method",
-    "unknown_task",
     "unknown_type",
 ];
 
