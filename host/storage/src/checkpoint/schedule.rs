@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_core::id::GrainName;
 use granary_protocol::replication::body::Body;
@@ -21,6 +21,9 @@ const IDLE: Duration = Duration::from_secs(1);
 
 /// An idle log is freed while it holds more than this part of the grains that it may.
 const IDLE_SHARE: u64 = 8;
+
+/// How often deletions start a round on a disk that is nearly full. Each round rewrites every grain in the log.
+const RECLAIM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// States of other replicas that may wait to be written. Further ones are dropped, and requested again.
 const REPAIRS_WAITING: usize = 8;
@@ -47,8 +50,16 @@ enum Scope {
     Excess,
     /// At least one, because the log is idle.
     Idle,
-    /// All, because the disk is full.
+    /// All, because the disk is full or nearly so.
     Reclaim,
+}
+
+/// What the checkpointer remembers about the disk between its rounds.
+#[derive(Default)]
+struct Pressure {
+    was_full: bool,
+    /// The last round for deletions while the disk was not quite full.
+    reclaimed: Option<Instant>,
 }
 
 impl Wanted {
@@ -114,8 +125,12 @@ impl Checkpointer {
 
     /// Runs rounds as asked for until stopped.
     pub(crate) fn run(&self) {
-        let mut was_full = false;
-        while let Some((wanted, scope)) = self.next_work(&mut was_full) {
+        // Segments from a burst of an earlier run would otherwise keep their space for good.
+        if !self.survives("cleanup", self.log.remove_spares().map_err(StorageError::from)) {
+            return self.stop();
+        }
+        let mut pressure = Pressure::default();
+        while let Some((wanted, scope)) = self.next_work(&mut pressure) {
             if !self.work(wanted, scope) {
                 break;
             }
@@ -186,8 +201,8 @@ impl Checkpointer {
         }
     }
 
-    /// Waits for a round's reason; `None` at a stop. `was_full` is whether the disk was full at the last look.
-    fn next_work(&self, was_full: &mut bool) -> Option<(Wanted, Scope)> {
+    /// Waits for a round's reason; `None` at a stop.
+    fn next_work(&self, pressure: &mut Pressure) -> Option<(Wanted, Scope)> {
         loop {
             let (before, wanted) = (self.log.durable(), self.wanted.lock().expect(UNPOISONED));
             let waited = self
@@ -197,10 +212,7 @@ impl Checkpointer {
             if wanted.stop {
                 return None;
             }
-            // A full disk refuses the commits that would otherwise start the next round.
-            let is_full = self.disk.room.check().is_err();
-            let is_newly_full = !std::mem::replace(was_full, is_full) && is_full;
-            let scope = if is_full && (self.has_deleted.swap(false, Ordering::Relaxed) || is_newly_full) {
+            let scope = if self.needs_space(pressure) {
                 Scope::Reclaim
             } else if !wait.timed_out() {
                 Scope::Excess
@@ -211,6 +223,23 @@ impl Checkpointer {
             };
             return Some((std::mem::take(&mut *wanted), scope));
         }
+    }
+
+    /// Whether to free all that can be freed. A full disk refuses the commits that would otherwise start the next round,
+    /// and an operator who deletes grains on a nearly full one expects to see their space.
+    fn needs_space(&self, pressure: &mut Pressure) -> bool {
+        let (free, reserve) = self.disk.room.bytes();
+        let (is_full, was_full) = (free < reserve, pressure.was_full);
+        pressure.was_full = is_full;
+        if is_full {
+            return self.has_deleted.swap(false, Ordering::Relaxed) || !was_full;
+        }
+        let may_reclaim = free / 2 < reserve && pressure.reclaimed.is_none_or(|at| at.elapsed() >= RECLAIM_INTERVAL);
+        let reclaims = may_reclaim && self.has_deleted.swap(false, Ordering::Relaxed);
+        if reclaims {
+            pressure.reclaimed = Some(Instant::now());
+        }
+        reclaims
     }
 
     /// Seals the log, and returns all its segments.

@@ -68,6 +68,15 @@ fn a_damaged_image_neither_pins_the_log_nor_passes_for_an_older_state() {
 
 #[test]
 fn deletions_free_a_full_disk_while_all_other_commits_are_refused() {
+    deletions_free_space(900 << 10);
+}
+
+#[test]
+fn deletions_free_a_nearly_full_disk_without_further_commits() {
+    deletions_free_space(1500 << 10);
+}
+
+fn deletions_free_space(free: u64) {
     let disk = Disk::new();
     let config = StorageConfig {
         reserve_bytes: 1 << 20,
@@ -78,11 +87,12 @@ fn deletions_free_a_full_disk_while_all_other_commits_are_refused() {
     storage.close();
     drop(storage);
     disk.files.set_faults(Faults {
-        free: Some(900 << 10),
+        free: Some(free),
         ..Faults::default()
     });
     let storage = disk.open_with(config);
-    assert!(matches!(storage.admit(), Err(StorageError::DiskReserve { .. })));
+    let is_refused = matches!(storage.admit(), Err(StorageError::DiskReserve { .. }));
+    assert_eq!(is_refused, free < 1 << 20);
     let before = storage.stats().image_bytes;
     for (key, head) in heads.iter().enumerate() {
         append(
