@@ -1,5 +1,6 @@
 //! The objects of one archive: their names, sealing, and errors that say what to check.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
@@ -108,17 +109,19 @@ impl Bucket {
 
     /// The names in a directory, in ascending order.
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<String>, ArchiveError> {
+        Ok(self.sizes(directory).await?.into_keys().collect())
+    }
+
+    /// The objects in a directory, with their sizes.
+    pub(crate) async fn sizes(&self, directory: &str) -> Result<BTreeMap<String, u64>, ArchiveError> {
         let path = Path::from(directory);
-        let names = patiently(|| {
+        let sizes = patiently(|| {
             self.counted()
                 .list(Some(&path))
-                .map_ok(|object| object.location.to_string())
+                .map_ok(|object| (object.location.to_string(), object.size))
                 .try_collect()
-        })
-        .await;
-        let mut names: Vec<String> = names.map_err(|error| self.failed("list", directory, &error))?;
-        names.sort_unstable();
-        Ok(names)
+        });
+        sizes.await.map_err(|error| self.failed("list", directory, &error))
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<(), ArchiveError> {

@@ -551,3 +551,48 @@ async fn a_damaged_manifest_costs_one_point() {
         }
     }
 }
+
+/// Resumes the archive as after a failed point, and publishes a point that is a base or continues one.
+async fn resumed_with_point(url: &str, time_ms: u64, is_base: bool) -> Writer {
+    let mut writer = Writer::resume(url, &Options::default(), |_| true).await.unwrap();
+    writer.check().await.unwrap();
+    let batch = Batch {
+        time_ms,
+        starts_base: is_base,
+        ends_base: is_base,
+        ..Batch::default()
+    };
+    writer.append(batch).await.unwrap();
+    writer.publish(Some(OWNER), Value::Null).await.unwrap();
+    writer
+}
+
+#[tokio::test]
+async fn a_truncated_run_is_found_without_reading_it() {
+    let directory = TempDir::new().unwrap();
+    let url = directory.path().to_str().unwrap();
+    resumed_with_point(url, 1, true).await;
+    let mut writer = resumed_with_point(url, 2, false).await;
+    assert!(writer.find_missing().await.unwrap().is_none());
+    let newest = files(&directory.path().join("runs")).into_iter().max().unwrap();
+    fs::write(&newest, &fs::read(&newest).unwrap()[1..]).unwrap();
+    let damage = writer.find_missing().await.unwrap().unwrap().to_string();
+    assert!(damage.contains("truncated") && writer.is_broken(), "{damage}");
+}
+
+#[tokio::test]
+async fn unused_objects_are_deleted_although_every_writer_fails() {
+    let (directory, retention) = (TempDir::new().unwrap(), Duration::from_millis(50));
+    let (url, mut garbage) = (directory.path().to_str().unwrap(), Garbage::default());
+    let (first, unused) = (
+        resumed_with_point(url, 1, true).await,
+        directory.path().join("runs/unused"),
+    );
+    fs::write(&unused, "x").unwrap();
+    first.collect_garbage(&mut garbage, retention).await.unwrap();
+    assert!(unused.exists());
+    tokio::time::sleep(retention).await;
+    let second = resumed_with_point(url, 2, false).await;
+    second.collect_garbage(&mut garbage, retention).await.unwrap();
+    assert!(!unused.exists());
+}

@@ -1,6 +1,6 @@
 //! Finds out whether what the writer has stored is still there, and keeps the manifest true if it is not.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Writer;
@@ -11,26 +11,31 @@ use crate::run::{RUNS, Run};
 use crate::{Archive, ArchiveError};
 
 impl Writer {
-    /// Lists the archive, and gives up the segments that lack an object. Returns the first such object's error.
+    /// Lists the archive, and gives up the segments that lack an object or a part of one. Returns the first error.
     pub async fn find_missing(&mut self) -> Result<Option<ArchiveError>, ArchiveError> {
         if !self.bucket.check_header().await? {
             self.bucket.write_header().await?;
         }
-        let mut stored = BTreeSet::new();
+        let mut stored = BTreeMap::new();
         for directory in [RUNS, MODULES, CATALOGS] {
-            stored.extend(self.bucket.list(directory).await?);
+            stored.extend(self.bucket.sizes(directory).await?);
         }
         let mut first = None;
         for segment in self.manifest.segments.iter_mut() {
-            let is_missing = |name: &String| !stored.contains(name);
+            let is_missing = |name: &String| !stored.contains_key(name);
             let lost = segment
                 .objects
                 .iter()
                 .cloned()
                 .chain(segment.runs.iter().flat_map(Run::objects))
                 .find(is_missing);
+            let is_cut = |run: &&Run| run.objects().filter_map(|name| stored.get(&name)).sum::<u64>() < run.bytes;
+            let lost = lost.map(|name| missing(&name)).or_else(|| {
+                let cut = segment.runs.iter().find(is_cut)?;
+                Some(ArchiveError::damaged(format!("{RUNS}/{}", cut.id), "it is truncated"))
+            });
             let was_broken = std::mem::replace(&mut segment.is_broken, lost.is_some() || segment.is_unreadable);
-            first = first.or(lost.filter(|_| !was_broken).map(|name| missing(&name)));
+            first = first.or(lost.filter(|_| !was_broken));
         }
         Ok(first)
     }

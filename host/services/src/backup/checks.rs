@@ -1,6 +1,6 @@
 //! Checks regularly that the archive's newest point can be restored.
 //!
-//! A listing finds missing objects within minutes. Each base is also read back once, in the background.
+//! A listing finds missing and truncated objects within minutes. Each base is also read back once, in the background.
 
 use std::time::{Duration, Instant};
 
