@@ -1,6 +1,16 @@
-// Refuses waits in the bodies of ordinary methods. Those in other functions fail only when they run outside a task.
+// Refuses waits in the bodies of ordinary methods, and waits in a grain's class that do not fit their signal. Those in
+// other functions fail only when they run.
 
-import { isCallExpression, isDecorator, isPropertyAccessExpression, type Node, SyntaxKind } from 'typescript/ast';
+import {
+  isCallExpression,
+  isDecorator,
+  isPropertyAccessExpression,
+  isStringLiteral,
+  type Node,
+  SyntaxKind,
+} from 'typescript/ast';
+import { type Symbol as TsSymbol, type Type, TypeFlags } from 'typescript/sync';
+import { declarationOf } from './schemas.ts';
 import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts';
 
 const WAITS = ['sleep', 'signal', 'until', 'request', 'shield'];
@@ -21,11 +31,56 @@ export function checkWaits(origins: Origins, name: string, method: Node): void {
     .filter(isPropertyAccessExpression)
     .find((callee) => WAITS.includes(callee.name.text) && origins.sdkFunction(callee) === callee.name.text);
   if (!wait) return;
-  // A project's own decorator may apply `@task`.
-  const mayBeTask = (decorator: Node) => [undefined, 'task'].includes(origins.sdkFunction(decorator));
-  if (modifiersOf(method).filter(isDecorator).some(mayBeTask)) return;
+  if (mayHave(origins, method, 'task')) return;
   throw new Error(
     `${positionOf(wait)}: \`ctx.${wait.name.text}\` works only in a task: mark \`${name}\` with \`@task\`, ` +
       'or make it private if only tasks call it',
   );
+}
+
+export function checkSignals(origins: Origins, members: readonly TsSymbol[]): void {
+  const { checker } = origins;
+  const calls = members
+    .flatMap((member) => declarationOf(member) ?? [])
+    .flatMap((node) => descendants(node))
+    .filter(isCallExpression)
+    .filter(({ expression }) => isPropertyAccessExpression(expression) && expression.name.text === 'signal')
+    .filter((call) => origins.sdkFunction(call) === 'signal');
+  for (const call of calls) {
+    const [name] = call.arguments;
+    // A former name is a string in a decorator, which only the running code knows.
+    if (!name || !isStringLiteral(name) || members.some((member) => isRenamed(origins, member))) continue;
+    const method = members.find((member) => member.name === name.text);
+    if (!method || !mayHave(origins, declarationOf(method), 'signal')) {
+      throw new Error(
+        `${positionOf(call)}: there is no signal \`${name.text}\`: mark a method of that name with \`@signal\``,
+      );
+    }
+    const [typeNode] = call.typeArguments ?? [];
+    const [expected, sent] = [typeNode && checker.getTypeFromTypeNode(typeNode), signalType(origins, method)];
+    if (!expected || !sent || expected.flags & TypeFlags.TypeParameter || checker.isTypeAssignableTo(sent, expected))
+      continue;
+    const [is, isNot] = [sent, expected].map((type) => checker.typeToString(type));
+    throw new Error(`${positionOf(call)}: the value of the signal \`${name.text}\` is \`${is}\`, not \`${isNot}\``);
+  }
+}
+
+/** A signal's value is its method's result, or else the first argument. */
+function signalType({ checker }: Origins, method: TsSymbol): Type | undefined {
+  const [signature] = checker.getTypeOfSymbol(method).getNonNullableType().getCallSignatures();
+  const result = signature && checker.getAwaitedType(signature.getReturnType());
+  if (!result || !(result.flags & (TypeFlags.Void | TypeFlags.Undefined | TypeFlags.Null))) return result;
+  const [first] = signature.getParameters();
+  return first && checker.getTypeOfSymbol(first);
+}
+
+function isRenamed(origins: Origins, member: TsSymbol): boolean {
+  const node = declarationOf(member);
+  return mayHave(origins, node, 'signal') && mayHave(origins, node, 'formerly');
+}
+
+/** A project's own decorator may apply any of the SDK's. */
+function mayHave(origins: Origins, method: Node | undefined, decorator: string): boolean {
+  const fits = (node: Node) => [undefined, decorator].includes(origins.sdkFunction(node));
+  return modifiersOf(method).filter(isDecorator).some(fits);
 }

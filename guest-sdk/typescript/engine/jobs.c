@@ -80,3 +80,34 @@ void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason) {
     }
     granary_owner = owner;
 }
+
+static JSValue promise_of(JSValueConst function) {
+    JSClassID kind = JS_GetClassID(function);
+    if (kind == JS_CLASS_ASYNC_FUNCTION_RESOLVE) {
+        return promise_of(JS_VALUE_GET_OBJ(function)->u.async_function_data->resolving_funcs[0]);
+    }
+    if (kind == JS_CLASS_C_FUNCTION_DATA) {
+        JSCFunctionDataRecord *record = JS_VALUE_GET_OBJ(function)->u.c_function_data_record;
+        return record->func == js_promise_all_resolve_element ? promise_of(record->data[3]) : JS_NULL;
+    }
+    if (kind != JS_CLASS_PROMISE_RESOLVE_FUNCTION) return JS_NULL;
+    return JS_VALUE_GET_OBJ(function)->u.promise_function_data->promise;
+}
+
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise) {
+    JSValue dependents = JS_NewArray(ctx);
+    JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
+    if (!data || JS_IsException(dependents)) return dependents;
+    struct list_head *link;
+    uint32_t count = 0;
+    list_for_each(link, &data->promise_reactions[0]) {
+        JSPromiseReactionData *reaction = list_entry(link, JSPromiseReactionData, link);
+        JSValue next = promise_of(reaction->handler);
+        if (JS_IsNull(next)) next = promise_of(reaction->resolving_funcs[0]);
+        JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
+        // A `catch` at the end of a chain does nothing with the value.
+        if (JS_IsUndefined(reaction->handler) && derived && list_empty(&derived->promise_reactions[0])) continue;
+        JS_SetPropertyUint32(ctx, dependents, count++, js_dup(next));
+    }
+    return dependents;
+}

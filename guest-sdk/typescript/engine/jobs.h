@@ -14,3 +14,6 @@ JSValue granary_job_owners(JSContext *ctx);
 
 // Removes a task's jobs without running its code, and rejects the promises that they would have settled.
 void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
+
+// An array with the promises that the reactions to a pending promise will settle. It has null where that is unknown.
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise);

@@ -223,6 +223,40 @@ test('the loser of a race is withdrawn with its result, also behind `then` or in
   }
 });
 
+test('code that has lost a race takes no signal until it is awaited again', () => {
+  const helper = '(async () => { await null; return await ctx.signal("word") })()';
+  for (const [inner, loser] of [
+    [helper, 'inner'],
+    [helper, '(inner.catch(() => {}), inner)'],
+    [helper, 'Promise.all([inner])'],
+    [helper, 'Promise.allSettled([inner])'],
+    [helper, 'inner.then(String).finally(() => {})'],
+    [helper, 'Promise.race([inner])'],
+    [`(async () => await Promise.race([${helper}, new Promise(() => {})]))()`, 'inner'],
+    ['ctx.signal("word")', '(async () => await inner)()'],
+  ]) {
+    for (const again of ['inner', 'Promise.race([inner])', 'loser.then(() => inner)']) {
+      const guest = new Guest();
+      const race = `const timer = (async () => await ctx.sleep(1))(), inner = ${inner}, loser = ${loser}`;
+      const code = `${race}; await Promise.race([loser, timer]); await ${CALL}; return await ${again}`;
+      assert.deepEqual(kinds(guest.start('a', code)), ['1 sleep', '2 signal'], code);
+      assert.deepEqual(guest.step('a', [value(1), value(2, 'stale')]).withdrawn, [2], code);
+      assert.deepEqual(kinds(guest.step('a', [value(3)])), ['4 signal'], code);
+      assert.deepEqual(guest.step('a', [value(4, 'fresh')]).outcome, { value: '"fresh"' }, code);
+    }
+  }
+});
+
+test('code that nobody has raced, or that somebody else awaits, keeps waiting for its signal', () => {
+  const helper = 'const listener = (async () => note(await ctx.signal("word")))()';
+  for (const race of ['Promise.race([timer])', 'listener.then(() => {}), Promise.race([listener, timer])']) {
+    const guest = new Guest();
+    guest.start('a', `${helper}, timer = (async () => await ctx.sleep(1))(); await (${race}); await ${CALL}`);
+    assert.deepEqual(guest.step('a', [value(2), value(1, 'heard')]).withdrawn, []);
+    assert.deepEqual(guest.notes, ['heard']);
+  }
+});
+
 test('a sleep that lost keeps its deadline, and one that something else awaits is not withdrawn', () => {
   const guest = new Guest();
   const loop = 'for (;;) await Promise.race([deadline, ctx.signal("word")])';
@@ -308,6 +342,13 @@ test('a cancellation that one awaiter gets is not delivered again', () => {
   }
 });
 
+test('a task that no wait can interrupt says why its cancellation is pending', () => {
+  const guest = new Guest();
+  guest.start('a', 'await new Promise(() => {})');
+  assert.equal(guest.step('a', [], 1).outcome, undefined);
+  assert.match(JSON.stringify(guest.world.logs), /Task a cannot be cancelled yet/);
+});
+
 test('a shield covers its own branch across awaits, and no other', () => {
   const guest = new Guest();
   const shielded = 'ctx.shield(async () => { await ctx.sleep(1); await ctx.sleep(2) })';
@@ -325,10 +366,11 @@ test('waits outside a task say so', () => {
 
 test('memory stays flat over a long loop of races', () => {
   const guest = new Guest();
-  const race = 'Promise.race([never, deadline, ctx.until(() => false), ctx.signal("word", { timeoutMs: 5 })])';
+  const race =
+    'Promise.race([never, deadline, ctx.until(() => false), ctx.signal("word", { timeoutMs: 5 }), helper()])';
   let reply = guest.start(
     'a',
-    `const never = new Promise(() => {}), deadline = ctx.sleep(1e9); for (;;) await ${race}`,
+    `const never = new Promise(() => {}), deadline = ctx.sleep(1e9), helper = async () => await ctx.signal('date'); for (;;) await ${race}`,
   );
   const usedAfter = (steps: number) => {
     for (let step = 0; step < steps; step++) {
@@ -337,6 +379,6 @@ test('memory stays flat over a long loop of races', () => {
     return guest.instance.bytes.findLastIndex((byte) => byte !== 0);
   };
   const growth = -usedAfter(1000) + usedAfter(process.env.GRANARY_SOAK ? 100_000 : 4000);
-  assert.deepEqual([reply.waits.length, reply.withdrawn.length], [4, 3]);
+  assert.deepEqual([reply.waits.length, reply.withdrawn.length], [5, 4]);
   assert.ok(growth < 8192, `the heap grew by ${growth} bytes`);
 });

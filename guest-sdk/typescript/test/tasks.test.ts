@@ -290,7 +290,7 @@ test('the description marks tasks and signals', () => {
 
 test('the build refuses tasks and waits where they cannot work', () => {
   const refuses = (options: string, method: string, message: RegExp, edition = '2') => {
-    const imports = "import { ctx, grain, read, task } from 'granary-sdk';";
+    const imports = "import { ctx, grain, read, signal, task } from 'granary-sdk';";
     assert.throws(
       () => build({ 'a.ts': `${imports}\n@grain(${options}) export class A { ${method} }` }, edition),
       message,
@@ -300,4 +300,7 @@ test('the build refuses tasks and waits where they cannot work', () => {
   refuses('{ stateless: true }', '@task run() {}', /the type is stateless/);
   refuses('{ workflow: true }', 'run() {}', /`workflow` of `a` needs a public method with `@task`/);
   refuses('{}', '@read async run() { await ctx.sleep(1); }', /a.ts:2: `ctx.sleep` works only in a task: mark `run`/);
+  const waiting = (wait: string) => `@signal card(_token: string) {} @task async run() { await ctx.signal${wait}; }`;
+  refuses('{}', waiting('("cart")'), /a.ts:2: there is no signal `cart`/);
+  refuses('{}', waiting('<number>("card")'), /a.ts:2: the value of the signal `card` is `string`, not `number`/);
 });

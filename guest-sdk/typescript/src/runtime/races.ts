@@ -5,10 +5,15 @@
 
 import { CancelledError } from '../errors.ts';
 import { host } from './host.ts';
+import { losers, relays, resumeWaits } from './losers.ts';
 import { currentTask, runAs } from './tasks.ts';
 
 type Executor<T> = ConstructorParameters<typeof Promise<T>>[0];
-type Listener = (isFulfilled: boolean, result: unknown) => void;
+
+interface Listener {
+  race: Promise<unknown>;
+  hear(isFulfilled: boolean, result: unknown): void;
+}
 
 /** Counts those who wait for a promise. Its work stops when the last one leaves, and starts again for the next. */
 export class Demand {
@@ -22,11 +27,25 @@ export class Demand {
     readonly stop: () => void,
   ) {}
 
+  get isHeld(): boolean {
+    return this.#holders > 0 && !this.progress.isSettled;
+  }
+
   hold(): void {
     // This throws outside a task, and must then leave the work stopped.
     if (this.#isStopped && !this.progress.isSettled) this.start();
     this.#isStopped = false;
     this.#holders++;
+  }
+
+  /** Stops the work although it has holders, and returns a function that starts it again. */
+  suspend(): () => void {
+    this.#isStopped = true;
+    this.stop();
+    return () => {
+      this.hold();
+      this.#holders--;
+    };
   }
 
   release(): void {
@@ -87,11 +106,12 @@ function listen(promise: Promise<unknown>, listener: Listener): void {
   const all = new Set([listener]);
   listeners.set(promise, all);
   const notify = (isFulfilled: boolean) => (result: unknown) => {
-    for (const each of all) each(isFulfilled, result);
+    for (const each of all) each.hear(isFulfilled, result);
     listeners.delete(promise);
   };
   // Without an owner, since the races of several tasks may depend on it.
-  runAs(0, () => Promise.prototype.then.call(promise, notify(true), notify(false)));
+  const relay = runAs(0, () => Promise.prototype.then.call(promise, notify(true), notify(false)));
+  relays.set(relay, all);
 }
 
 /** `needsValue` selects the rules of `Promise.any`. */
@@ -99,9 +119,10 @@ function race(values: unknown[], needsValue: boolean): Promise<unknown> {
   const { promise, resolve, reject } = Promise.withResolvers();
   const progress = { isSettled: false, isAwaited: false };
   const errors = new Map<number, unknown>();
+  const task = currentTask();
   const members = values.map((value, index) => {
     const member = value instanceof Withdrawable ? value : Promise.resolve(value);
-    const listener: Listener = (isFulfilled, result) => {
+    const hear: Listener['hear'] = (isFulfilled, result) => {
       // A cancellation is delivered once, so it must not count as just another failure.
       const isDecisive = isFulfilled || !needsValue || result instanceof CancelledError;
       if (!isDecisive && errors.set(index, result).size < values.length) return;
@@ -113,10 +134,11 @@ function race(values: unknown[], needsValue: boolean): Promise<unknown> {
       if (isFulfilled) resolve(result);
       else reject(isDecisive ? result : new AggregateError(all(), 'All promises were rejected'));
     };
-    return { member, listener, demand: Withdrawable.demandOf(member) };
+    return { member, listener: { race: promise, hear }, demand: Withdrawable.demandOf(member) };
   });
   const start = () => {
     for (const { member, listener, demand } of members) {
+      resumeWaits(member);
       listen(member, listener);
       if (demand) demand.progress.isAwaited = true;
       demand?.hold();
@@ -126,16 +148,15 @@ function race(values: unknown[], needsValue: boolean): Promise<unknown> {
     for (const { member, listener, demand } of members) {
       listeners.get(member)?.delete(listener);
       demand?.release();
+      losers.add(member);
+      if (task) task.hasLosers ||= !demand || demand.isHeld;
     }
   };
   start();
   return new Withdrawable((pass, fail) => void promise.then(pass, fail), new Demand(progress, start, stop));
 }
 
-/**
- * Only a type with tasks does this. A race without a withdrawable promise stays the engine's own, except for a task's
- * `Promise.any`, where a later value would hide a call's cancellation.
- */
+/** Only a type with tasks does this. Outside a task, a race without a withdrawable promise stays the engine's own. */
 export function replaceRaces(): void {
   for (const name of ['race', 'any'] as const) {
     const original: (values: Iterable<unknown>) => Promise<unknown> = Promise[name];
@@ -146,8 +167,8 @@ export function replaceRaces(): void {
       } catch (error) {
         return Promise.reject(error);
       }
-      const isAnyOfTask = name === 'any' && values.length > 0 && currentTask() !== undefined;
-      const isOurs = this === Promise && (isAnyOfTask || values.some((value) => value instanceof Withdrawable));
+      const isOfTask = values.length > 0 && currentTask() !== undefined;
+      const isOurs = this === Promise && (isOfTask || values.some((value) => value instanceof Withdrawable));
       return isOurs ? race(values, name === 'any') : original.call(this, values);
     }
     Object.defineProperty(Promise, name, { value: Object.defineProperty(replacement, 'name', { value: name }) });

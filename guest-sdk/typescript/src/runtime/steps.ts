@@ -11,6 +11,7 @@ import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
 import { host, LOG_WARN } from './host.ts';
+import { suspendLosers } from './losers.ts';
 import { replaceRaces } from './races.ts';
 import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
@@ -142,6 +143,9 @@ function advance(task: Task, { results, cancels }: Request, run: (() => void) | 
     task.interrupt(wait, new CancelledError());
   }
   runUntilIdle(task);
+  if (task.outcome || task.waits.size > 0) return;
+  const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
+  host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
 }
 
 /** False if the task has given up the wait. */
@@ -169,6 +173,7 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 function runUntilIdle(task: Task): void {
   do drain();
   while (!task.outcome && (dropOrphanedJobs() || endCondition(task)));
+  if (!task.outcome) suspendLosers(task);
 }
 
 /** Returns whether there were any jobs of tasks that have ended or been forgotten. */

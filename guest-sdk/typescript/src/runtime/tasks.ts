@@ -22,11 +22,19 @@ export interface Wait {
   request: WaitRequest;
   isShielded: boolean;
   condition?: (() => unknown) | undefined;
+  signal?: SignalWait | undefined;
   /** For a promise that can tell an `await` from a `then` that would only pass its error on. */
   progress?: { isAwaited: boolean };
   /** Takes the JSON of the result. */
   succeed(value: string): void;
   fail(error: unknown): void;
+}
+
+/** What losers.ts needs of a wait for a signal. */
+export interface SignalWait {
+  promise(): Promise<unknown>;
+  /** Withdraws it with its timeout, and returns a function that begins both again. */
+  suspend(): () => void;
 }
 
 /** By their owners. */
@@ -45,6 +53,8 @@ export class Task {
   readonly waits = new Map<number, Wait>();
   /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
   readonly conditions = new Map<number, () => unknown>();
+  /** Likewise. */
+  readonly signals = new Map<number, SignalWait>();
   /** The waits that the host knows and has to forget. */
   withdrawn: number[] = [];
   lastWait = 0;
@@ -55,6 +65,8 @@ export class Task {
   /** Whether it needs a step even if it has no jobs. */
   isReady = false;
   hasEnded = false;
+  /** Whether one of its races has left code behind that may still be waiting. */
+  hasLosers = false;
   outcome: object | undefined;
   #refusals = 0;
 
@@ -77,6 +89,7 @@ export class Task {
     } else {
       this.waits.set(++this.lastWait, wait);
       if (wait.condition) this.conditions.set(this.lastWait, wait.condition);
+      if (wait.signal) this.signals.set(this.lastWait, wait.signal);
       return this.lastWait;
     }
     return undefined;
@@ -94,6 +107,7 @@ export class Task {
   /** Returns whether the wait was pending. */
   remove(number: number): boolean {
     this.conditions.delete(number);
+    this.signals.delete(number);
     return this.waits.delete(number);
   }
 

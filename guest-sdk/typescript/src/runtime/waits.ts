@@ -103,7 +103,9 @@ function awaitFirst<T>(what: string, alternatives: Alternative<T>[]): Promise<T>
     task = requireTask(what);
     for (const { request, condition, finish } of alternatives) {
       const succeed = (value: string) => settle(() => finish(value));
-      const wait = { request, condition, isShielded: wasShielded || isShielded(), progress, succeed, fail };
+      const signal =
+        request.kind === 'signal' ? { promise: () => promise, suspend: () => demand.suspend() } : undefined;
+      const wait = { request, condition, signal, isShielded: wasShielded || isShielded(), progress, succeed, fail };
       const number = task.begin(wait);
       if (number === undefined) return;
       numbers.push(number);
@@ -112,7 +114,8 @@ function awaitFirst<T>(what: string, alternatives: Alternative<T>[]): Promise<T>
   const executor = (...functions: NonNullable<typeof resolvers>) => {
     resolvers = functions;
   };
-  const promise = new Withdrawable<T>(executor, new Demand(progress, start, stop));
+  const demand: Demand = new Demand(progress, start, stop);
+  const promise: Promise<T> = new Withdrawable<T>(executor, demand);
   start();
   return promise;
 }
