@@ -1,7 +1,7 @@
 // Messages and scheduled runs that kept failing, with buttons to retry or drop them.
 
 import { askExactly, change } from './api.js';
-import { element, grainLink, show, table } from './dom.js';
+import { element, grainLink, reporter, show, table } from './dom.js';
 import { failure, method, origin } from './effects.js';
 import * as format from './format.js';
 import { keep } from './live.js';
@@ -29,6 +29,7 @@ export function render(place, signal) {
   const hint = 'Messages, schedules and callbacks that have failed for good. “granary dead-letters retry TYPE --all” retries them in bulk.';
   place.append(element('p', { class: 'hint' }, hint), outcome, list);
   let [cursor, shown] = [null, null];
+  const report = reporter(outcome, load);
 
   async function load() {
     const page = await askExactly(`/v1/dead-letters${cursor ? `?cursor=${cursor}` : ''}`, signal);
@@ -40,16 +41,6 @@ export function render(place, signal) {
     const rows = page.dead_letters.map((dead) => row(dead, (verb, path) => report(() => change(verb, path))));
     show(list, table('Dead letters', ['When', 'Grain', 'Method', 'From', 'Failure', 'Actions'], rows, 'No dead letters.'),
       element('p', {}, cursor && turn('First page', null), ' ', page.next && turn('Next page', page.next)));
-  }
-
-  async function report(action) {
-    try {
-      await action();
-      await load();
-      show(outcome);
-    } catch (error) {
-      show(outcome, error.message);
-    }
   }
 
   keep(PAUSE, signal, load);

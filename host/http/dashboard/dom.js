@@ -40,6 +40,24 @@ export function show(place, ...children) {
   }
 }
 
+/**
+ * Returns a function that runs an action, reloads the view, and shows a failure of either in `outcome`.
+ * @param {Element} outcome
+ * @param {() => Promise<void>} load
+ * @returns {(action: () => unknown) => Promise<void>}
+ */
+export function reporter(outcome, load) {
+  return async (action) => {
+    try {
+      await action();
+      await load();
+      show(outcome);
+    } catch (error) {
+      show(outcome, /** @type {Error} */ (error).message);
+    }
+  };
+}
+
 /** A part of a page with its heading. */
 export function section(title, ...children) {
   return element('section', {}, element('h2', {}, title), children);

@@ -1,7 +1,7 @@
 // A grain's tasks, each with its timeline and buttons to cancel, retry or kill it.
 
 import { ask, change } from './api.js';
-import { element, show, table } from './dom.js';
+import { element, reporter, show, table } from './dom.js';
 import * as format from './format.js';
 
 /**
@@ -54,17 +54,7 @@ export function tasks(signal, type, key) {
   const [list, detail, outcome] = [element('div'), element('div'), element('p', { role: 'status' })];
   /** @type {string | undefined} */
   let selected;
-
-  /** @param {() => unknown} action */
-  async function report(action) {
-    try {
-      await action();
-      await load();
-      show(outcome);
-    } catch (error) {
-      show(outcome, /** @type {Error} */ (error).message);
-    }
-  }
+  const report = reporter(outcome, load);
 
   /** @param {Task} task */
   function row(task) {

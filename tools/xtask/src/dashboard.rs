@@ -27,7 +27,10 @@ pub(crate) fn run(args: &[&str]) -> Result<(), String> {
     npm::install(&workspace.root.join("tests/dashboard"), &tests)?;
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"])
-        .args(["dashboard", "history", "hostile", "standalone"].map(|name| tests.join(format!("{name}.test.mjs"))))
+        .args(
+            ["dashboard", "history", "hostile", "standalone", "tasks"]
+                .map(|name| tests.join(format!("{name}.test.mjs"))),
+        )
         .env("CHROMIUM", browser)
         .env("GRANARY", workspace.granary())
         .env("GRANARY_MODULES", workspace.modules());
