@@ -74,6 +74,8 @@ metrics! {
     message_batches: IntCounter = "granary_message_batches_total";
     /// Batches that were sent again after a failure.
     message_retries: IntCounter = "granary_message_retries_total";
+    /// Records of a sender's progress that receivers have dropped.
+    marks_dropped: IntCounter = "granary_message_marks_dropped_total";
     /// Messages, schedules and callbacks whose turn was committed with an error that no caller receives.
     delivery_errors: IntCounter = "granary_delivery_errors_total";
     /// Attempts of messages, schedules and callbacks that ended with an error and were undone.

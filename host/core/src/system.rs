@@ -11,7 +11,8 @@
 //! 2. Per target, one batch is in flight at a time, starting at the oldest unacknowledged message ([`Lanes`]).
 //! 3. The receiver commits a [`Mark`] per sender with each message's turn, skips messages up to the mark, and
 //!    acknowledges only what is durable.
-//! 4. A mark is dropped only after the sender has confirmed that it durably removed every message up to the mark.
+//! 4. A mark is dropped only after the sender has confirmed that it durably removed every message up to the mark. A
+//!    receiver with many marks probes their senders. A workflow does not wait for that, and sends a [`Release`].
 //! 5. A receiver without a mark cannot tell a first message from a late copy. It issues a *ticket*, which is valid
 //!    until it drops a mark or is activated again. The sender confirms with a quorum that it still owns its grain,
 //!    and sends the batch again with the ticket. So the messages were pending after the ticket was issued, and any
@@ -59,6 +60,7 @@ pub use self::fetches::{
     Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
 };
 pub use self::lanes::{Lanes, Shipment};
+pub use self::ledger::Release;
 pub(crate) use self::ledger::{Delivery, Ledger, Origin};
 pub use self::presence::{Declaration, Hook};
 pub use self::retries::{Attempted, Holdup, Retry, RetryKey};

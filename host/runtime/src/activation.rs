@@ -47,7 +47,7 @@ pub(crate) use jobs::effects::message_to;
 pub use jobs::image::{GrainImage, SavedState, StateFormat};
 pub use jobs::image::{read_image, save_image};
 pub(crate) use jobs::stateless::run_stateless;
-pub(crate) use jobs::translate::adapt_to_host;
+pub(crate) use jobs::translate::{adapt_to_host, by_position};
 #[doc(hidden)]
 pub use jobs::unrepresentable::fuzz_unrepresentable;
 #[doc(hidden)]

@@ -33,9 +33,11 @@ mod outage;
 mod peer_rpc;
 mod queued;
 mod read_cache;
+mod releases;
 mod request;
 mod scheduling_delay;
 mod stale;
+mod stateless;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -45,8 +47,9 @@ use std::time::Duration;
 use granary_core::admission::Settings;
 use granary_core::api::CallFailure;
 use granary_core::api::attempts::{Attempt, Attempts, Next};
-use granary_core::id::{GrainId, Lsn};
+use granary_core::id::{GrainId, GrainName, Lsn};
 use granary_core::message::{Caller, Envelope, Reply};
+use granary_core::system::Release;
 use granary_core::time::Time;
 use granary_protocol::balance::CallGraph;
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -63,6 +66,7 @@ use self::local::Pending;
 pub use self::migrating::{Migration, Migrations};
 pub use self::queued::Queued;
 use self::read_cache::{Lookup, Reads};
+use self::releases::Releases;
 pub use self::request::{Deletion, Freshness, IdempotencyKey, Invocation};
 pub use self::waits::Wait;
 use crate::activation::{CallRouter, Catalog, Delivery, Parts, Receipted, Replies};
@@ -79,6 +83,7 @@ pub struct Calls {
     /// Calls between this host and others that are waited for.
     remote_calls: RemoteCalls,
     deliveries: Deliveries,
+    releases: Releases,
     held_images: HeldImages,
     /// Which grains call each other.
     graph: Mutex<CallGraph>,
@@ -100,6 +105,7 @@ impl Calls {
             migrations: Migrations::default(),
             remote_calls: RemoteCalls::default(),
             deliveries: Deliveries::new(),
+            releases: Releases::default(),
             held_images: HeldImages::default(),
             graph,
             read_cache: read_cache::new(),
@@ -265,6 +271,10 @@ impl Calls {
 impl CallRouter for Calls {
     fn ship(self: Arc<Self>, delivery: Delivery) -> Receipted {
         Box::pin(async move { self.send_batch(delivery).await })
+    }
+
+    fn release(self: Arc<Self>, sender: &GrainName, release: Release) {
+        self.queue_release(sender, release);
     }
 
     fn call_all(self: Arc<Self>, calls: Vec<Envelope>) -> Replies {

@@ -110,6 +110,7 @@ impl Activation {
     pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
         if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
             out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable, now.time)).map(Output::Send));
+            out.extend(std::iter::from_fn(|| active.ledger.next_release(now.durable)).map(Output::Release));
         }
     }
 

@@ -78,6 +78,11 @@ impl Message {
         self.reply_to.is_some() && [REPLY, CANCEL].contains(&&*self.method)
     }
 
+    /// Whether it is a task's call.
+    pub fn is_awaited(&self) -> bool {
+        self.reply_to.is_some() && !self.is_internal()
+    }
+
     /// Bytes that the message counts for in limits.
     pub fn cost(&self) -> usize {
         let target = self.target.kind.as_str().len() + self.target.key.as_str().len();

@@ -89,6 +89,8 @@ struct Lane {
     ticket: Option<u64>,
     /// Whether the last batch had only the replies to tasks, from anywhere in the queue.
     has_sent_replies: bool,
+    /// The number of the newest reply, so that a lane without any is not searched for them.
+    last_reply: u64,
 }
 
 impl Lanes {
@@ -106,6 +108,9 @@ impl Lanes {
             self.ready.push_back(message.target.clone());
             Lane::default()
         });
+        if message.replies_to().is_some() {
+            lane.last_reply = number;
+        }
         lane.queue.push_back((number, message, now));
     }
 
@@ -128,11 +133,12 @@ impl Lanes {
         let has_room = self.in_flight < WINDOW;
         let target = self.retries.pop().or_else(|| self.ready.pop_front_if(|_| has_room))?;
         let lane = self.lanes.get_mut(&target)?;
-        let (mut bytes, since) = (0, lane.queue.front()?.2);
+        let (mut bytes, &(first, _, since)) = (0, lane.queue.front()?);
         // The first message may be waiting for an upgrade that a task holds back until it has its reply.
         let is_reply = |(_, message, _): &&(u64, Arc<Message>, Time)| message.replies_to().is_some();
         let is_stuck = lane.failures > 0 && lane.ticket.is_none() && !lane.has_sent_replies;
-        let only_replies = is_stuck && lane.queue.iter().skip(1).any(|entry| is_reply(&entry));
+        let only_replies =
+            is_stuck && lane.last_reply > first && lane.queue.iter().skip(1).any(|entry| is_reply(&entry));
         lane.has_sent_replies = only_replies;
         let fits = |(_, message, _): &&(u64, Arc<Message>, Time)| {
             let has_room = bytes < BATCH_BYTES;

@@ -8,6 +8,7 @@ mod failures;
 mod fetches;
 mod listing;
 mod presence;
+mod releases;
 mod repairs;
 #[cfg(test)]
 mod stream_tests;
@@ -16,6 +17,8 @@ mod tasks;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+pub use self::releases::Release;
+use self::releases::Releases;
 use super::EffectsChange;
 use super::call_record::CallRecord;
 use super::edit::Edit;
@@ -87,6 +90,7 @@ pub(crate) struct Ledger {
     /// Entries up to this number have passed the gate.
     released: u64,
     lanes: Lanes,
+    releases: Releases,
     /// HTTP requests up to this number have been listed in the reply to a wake-up.
     listed: u64,
     /// The position of the last commit with edits.
@@ -107,6 +111,7 @@ impl Ledger {
         Ledger {
             gate: state.iter().map(|state| (lsn, state.counters.last_number)).collect(),
             lanes: Lanes::new(state.as_ref().map_or(0, |state| state.counters.last_number)),
+            releases: Releases::default(),
             state,
             edits: Vec::new(),
             released: 0,
@@ -194,7 +199,7 @@ impl Ledger {
             first_copies.find(|(number, it)| it.replies_to().is_none() && !self.is_dropped(&batch.sender, *number, it));
         let (number, message) = next.ok_or(Receipt::Through(mark.max(last_reply)))?;
         let delivery = self.resumed(Delivery {
-            call: call_id(&(batch.sender.clone(), *number)),
+            call: batch.call_id(*number),
             origin: Origin::Message(batch.sender.clone(), *number),
             message: message.clone(),
             record: None,
@@ -428,14 +433,9 @@ impl Ledger {
         if let Some(state) = self.state.as_ref().filter(|_| had_edits) {
             self.lsn = lsn;
             self.gate.push_back((lsn, state.counters.last_number));
+            self.releases.appended(lsn);
         }
         had_edits
-    }
-
-    pub(crate) fn remove_acknowledged(&mut self) {
-        for number in self.lanes.take_acknowledged() {
-            self.edit(Edit::Outbox(number, None));
-        }
     }
 
     fn mark(&self, sender: &Sender) -> Option<Mark> {

@@ -15,6 +15,8 @@ pub(crate) enum Rule {
     ExpireTickets,
     /// A mark is dropped only if it has not changed since the probe.
     CompareMark,
+    /// A sender releases a mark only when the removal of its messages is durable.
+    DurableRelease,
     /// A grain that is created again has another generation.
     NewGeneration,
     /// Deletion keeps pending messages and marks.

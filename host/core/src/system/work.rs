@@ -112,6 +112,11 @@ pub struct Batch {
 fields!(Batch: sender, clock, ticket, messages);
 
 impl Batch {
+    /// Whether a task waits for the result of the first message.
+    pub fn starts_with_call(&self) -> bool {
+        self.messages.first().is_some_and(|(_, message)| message.is_awaited())
+    }
+
     pub(super) fn has_only_replies(&self) -> bool {
         self.messages.iter().all(|(_, message)| message.replies_to().is_some())
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use granary_core::id::{Ballot, GrainName, Lsn, Seq};
 use granary_core::message::{Envelope, Reply};
-use granary_core::system::{Receipt, Shipment};
+use granary_core::system::{Receipt, Release, Shipment};
 
 /// Replies, each with the place up to which it has seen commits of this host's log.
 pub(crate) type Replies = Pin<Box<dyn Future<Output = Vec<(Reply, Lsn)>> + Send>>;
@@ -33,4 +33,7 @@ pub trait CallRouter: Send + Sync {
 
     /// Makes one attempt to deliver a batch of messages.
     fn ship(self: Arc<Self>, delivery: Delivery) -> Receipted;
+
+    /// Tells a receiver, some time later, that it can drop a mark of `sender`.
+    fn release(self: Arc<Self>, sender: &GrainName, release: Release);
 }

@@ -26,7 +26,7 @@ use granary_core::api::{Code, Durability};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
 use granary_core::message::{Caller, Reply, Request, Token};
 use granary_core::stream::Notice;
-use granary_core::system::Shipment;
+use granary_core::system::{Release, Shipment};
 use granary_core::time::Time;
 use granary_wasm::LogLevel;
 
@@ -72,6 +72,7 @@ struct After {
     returned: Option<(Request, Waiter)>,
     dropped: Option<Box<ResidentInstance>>,
     shipments: Vec<Shipment>,
+    releases: Vec<Release>,
     spawn: bool,
     gone: bool,
     register: Option<Lsn>,
@@ -256,6 +257,7 @@ impl Driver {
                 state.machine.handle(self.now(), appended, out);
             }
             Output::Send(shipment) => after.shipments.push(shipment),
+            Output::Release(release) => after.releases.push(release),
             Output::Publish(publication) => self.grain.notify(&Notice::Published(publication)),
             Output::Keep => state.keep_changes(&self.grain),
             Output::Answer { token, reply, horizon } => {
@@ -295,6 +297,10 @@ impl Driver {
         }
         drop(after.dropped);
         after.shipments.into_iter().for_each(|shipment| self.ship(shipment));
+        for release in after.releases {
+            let Some(router) = parts.call_router() else { break };
+            router.release(self.name(), release);
+        }
         if let Some(place) = after.register {
             commits.notify(parts, place, self.clone());
         }

@@ -21,7 +21,7 @@ const BATCHES: usize = 512;
 /// Retries in flight. They have their own limit, so that unreachable targets do not delay the others.
 const RETRIES: usize = 128;
 /// How long a system request may take. A receiver keeps what it has committed by then.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Shared among the methods of types, and then among targets. Turns of one method tend to wait for the same thing.
 type Permits = FairPermits<(GrainType, Option<Arc<str>>), GrainName>;
@@ -121,7 +121,7 @@ impl Calls {
         }
     }
 
-    pub(super) async fn send_batch(&self, delivery: Delivery) -> Option<Receipt> {
+    pub(super) async fn send_batch(self: Arc<Self>, delivery: Delivery) -> Option<Receipt> {
         let Delivery {
             shipment,
             sender,
@@ -138,17 +138,20 @@ impl Calls {
         if self.has_stopped_effects() {
             return None;
         }
+        let stateless = self.stateless_callee(&shipment.target);
         // A host that was frozen may hold messages that the grain's new host has delivered long ago.
-        if let Some(cluster) = self.parts().cluster().filter(|_| shipment.ticket.is_some()) {
+        let has_no_mark = shipment.ticket.is_some() || stateless.is_some();
+        if let Some(cluster) = self.parts().cluster().filter(|_| has_no_mark) {
             let is_owner = tokio::time::timeout(TIMEOUT, cluster.read(sender.id(), ballot, seq)).await;
             is_owner.ok().filter(|is_owner| *is_owner)?;
         }
         metrics.message_batches.inc();
         metrics.message_retries.inc_by(is_retry.into());
-        let target = shipment.target.clone();
-        let receipt = self
-            .system(&target, SystemWork::Deliver(shipment.into_batch(sender)))
-            .await;
+        let (target, batch) = (shipment.target.clone(), shipment.into_batch(sender));
+        let receipt = match stateless.filter(|_| batch.starts_with_call()) {
+            Some(callee) => Box::pin(self.call_stateless(&callee, batch)).await,
+            None => self.system(&target, SystemWork::Deliver(batch)).await,
+        };
         let failed = |failure: &CallFailure| tracing::debug!(%target, %failure, "cannot deliver messages; will retry");
         receipt.inspect_err(failed).ok()
     }

@@ -32,7 +32,9 @@ pub fn narrowings(old: &Contract, new: &Contract) -> BTreeMap<String, Narrowing>
             true => new.counterpart(name, method),
             false => new.method(name),
         };
-        let now = now.filter(|(_, now)| now.kind == MethodKind::Write && !new.description.stateless);
+        // The pending work of a type that was stateless already is the calls of tasks, which it still takes.
+        let takes_work = old.description.stateless || !new.description.stateless;
+        let now = now.filter(|(_, now)| now.kind == MethodKind::Write && takes_work);
         (name.clone(), Narrowing::between(method, now.map(|(_, now)| now)))
     });
     narrowed.filter(|(_, it)| *it != Narrowing::default()).collect()

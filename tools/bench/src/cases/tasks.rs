@@ -78,9 +78,12 @@ pub(super) fn sleepers(effort: Effort) -> Outcome<Found> {
     // A trial tells how long they must sleep to outlast the start of all others, the restart and the deploy.
     WAKE_MS.store(now_ms() + 3_600_000, Ordering::Relaxed);
     let seconds = start(TRIAL)?.1 / TRIAL as f64 * count as f64;
-    let wake_ms = now_ms() + (seconds * 2000.0) as u64 + 30_000;
+    let wake_ms = now_ms() + (seconds * 1600.0) as u64 + 30_000;
     WAKE_MS.store(wake_ms, Ordering::Relaxed);
     let (mut server, start_seconds) = start(count)?;
+
+    let dropped = || server.metric("granary_message_marks_dropped_total");
+    until("marks have been released", count, dropped)?;
 
     server.kill()?;
     server.start_again()?;

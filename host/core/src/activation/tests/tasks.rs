@@ -20,9 +20,10 @@ fn run(seed: u64) -> Result<Oracle, String> {
 
 #[test]
 fn every_task_ends_once_and_its_calls_take_effect_once() {
-    let (mut ended, mut replies, mut restarts) = (0, 0, 0);
+    let (mut ended, mut replies, mut restarts, mut releases) = (0, 0, 0, 0);
     for seed in 0..100 {
         let oracle = run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+        releases += oracle.releases;
         (ended, replies, restarts) = (
             ended + oracle.ended,
             replies + oracle.replies,
@@ -30,8 +31,8 @@ fn every_task_ends_once_and_its_calls_take_effect_once() {
         );
     }
     assert!(
-        ended > 1000 && replies > 1000 && restarts > 20,
-        "{ended} ended, {replies} replies, {restarts} restarts"
+        ended > 1000 && replies > 1000 && restarts > 20 && releases > 200,
+        "{ended} ended, {replies} replies, {restarts} restarts, {releases} releases"
     );
 }
 
@@ -54,5 +55,6 @@ mutations! {
     deleting_a_type_without_replying_is_found: ReplyBeforeDeletion;
     calling_before_the_step_is_durable_is_found: Gate;
     running_a_call_twice_is_found: SkipDuplicates;
+    releasing_a_mark_too_early_is_found: DurableRelease;
     acknowledging_a_reply_before_it_is_durable_is_found: DurableReplies;
 }

@@ -85,14 +85,12 @@ impl TurnEffects {
 
     /// The method of the task for which the grain exists.
     pub fn workflow(&self) -> Option<&str> {
-        let workflow = self.tasks()?.tasks.values().find(|task| task.is_workflow);
-        workflow.map(|task| &*task.call.method)
+        self.tasks()?.workflow().map(|(_, task)| &*task.call.method)
     }
 
     /// Makes the turn's call attach to the grain's workflow, if it has one. `is_same` compares the two calls.
     pub fn attach(&mut self, is_same: impl FnOnce(&Message) -> bool) -> Result<Option<TaskId>, CallFailure> {
-        let mut all = self.tasks().into_iter().flat_map(|tasks| &tasks.tasks);
-        let Some((&id, task)) = all.find(|(_, task)| task.is_workflow) else {
+        let Some((id, task)) = self.tasks().and_then(Tasks::workflow) else {
             return Ok(None);
         };
         if !is_same(task.first_call()) {

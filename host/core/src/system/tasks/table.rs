@@ -43,6 +43,7 @@ pub struct Tasks {
     pub(in crate::system) awaiting_upgrade: BTreeSet<TaskId>,
     /// Ended tasks by the time when they expire.
     pub(in crate::system) ended: BTreeSet<(u64, TaskId)>,
+    workflow: Option<TaskId>,
     pub(in crate::system) bytes: usize,
 }
 
@@ -64,6 +65,12 @@ impl Tasks {
     pub fn oldest_pin(&self) -> Option<(TaskId, &Task)> {
         let (_, id) = self.unfinished.iter().find(|(_, id)| self.pinning.contains(id))?;
         Some((*id, self.tasks.get(id)?))
+    }
+
+    /// The task that the grain exists for.
+    pub(in crate::system) fn workflow(&self) -> Option<(TaskId, &Task)> {
+        let id = self.workflow?;
+        Some((id, self.tasks.get(&id)?))
     }
 
     /// The tasks that have not ended, oldest first.
@@ -137,7 +144,11 @@ impl Tasks {
     pub(in crate::system) fn apply(&mut self, edit: TaskEdit) {
         let bytes = &mut self.bytes;
         match edit {
-            TaskEdit::Task(id, task) => drop(set(&mut self.tasks, id, task, bytes, task_cost)),
+            TaskEdit::Task(id, task) => {
+                let is_workflow = task.as_ref().is_some_and(|task| task.is_workflow);
+                self.workflow = is_workflow.then_some(id).or(self.workflow.filter(|old| *old != id));
+                set(&mut self.tasks, id, task, bytes, task_cost);
+            }
             TaskEdit::Wait(id, wait) => drop(set(&mut self.waits, id, wait, bytes, Wait::cost)),
             TaskEdit::Signal(id, signal) => drop(set(&mut self.signals, id, signal, bytes, |it| it.value.len())),
             TaskEdit::Event(id, event) => drop(set(&mut self.events, id, event, bytes, event_cost)),

@@ -96,6 +96,7 @@ pub(super) fn report(grain: &Grain, change: &EffectsChange) {
         match edit {
             Edit::Outbox(_, Some(_)) => metrics.messages_sent.inc(),
             Edit::Outbox(_, None) => metrics.messages_delivered.inc(),
+            Edit::Mark(_, None) => metrics.marks_dropped.inc(),
             Edit::DeadLetter(id, Some(dead)) => {
                 metrics.dead_letters.inc();
                 let (method, code, detail) = (&dead.message.method, &dead.code, &dead.detail);

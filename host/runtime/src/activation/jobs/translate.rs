@@ -238,7 +238,7 @@ pub(super) fn by_name(args: &[u8], method: &Method) -> Result<Vec<u8>, String> {
     by_position(&named, method).map(|_| named)
 }
 
-pub(super) fn by_position(args: &[u8], found: &Method) -> Result<Vec<u8>, String> {
+pub(crate) fn by_position(args: &[u8], found: &Method) -> Result<Vec<u8>, String> {
     let given: BTreeMap<String, &RawValue> = serde_json::from_slice(args).map_err(|error| error.to_string())?;
     order(
         given.iter().map(|(name, value)| (&**name, value.get())).collect(),

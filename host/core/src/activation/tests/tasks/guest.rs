@@ -45,6 +45,7 @@ pub(super) struct Oracle {
     pub(super) ended: usize,
     pub(super) replies: usize,
     pub(super) restarts: usize,
+    pub(super) releases: usize,
 }
 
 impl Oracle {
@@ -123,7 +124,7 @@ impl Turn<'_> {
             callers: Vec::new(),
             created_ms: self.now_ms,
             retention_ms: 100_000,
-            is_workflow: false,
+            is_workflow: self.grain == 0 && self.effects.workflow().is_none(),
         };
         let id = self.effects.create_task(task).unwrap();
         self.step(id)

@@ -13,7 +13,9 @@ use crate::id::{Lsn, Revision, Seq};
 use crate::message::{Request, Token, Work};
 use crate::reply_table::{Outcome, Window};
 use crate::rng::Rng;
-use crate::system::{Control, Edit, Encoding, EventKind, Receipt, SystemState, SystemWork, TaskEdit, TaskRequest};
+use crate::system::{
+    Control, Edit, Encoding, EventKind, Receipt, Sender, SystemState, SystemWork, TaskEdit, TaskRequest,
+};
 use crate::time::Time;
 
 /// A grain's state as of one commit.
@@ -291,6 +293,14 @@ impl World {
                 let (to, courier) = (shipment.target.key.as_str().parse().unwrap(), Some((at, grain.life)));
                 let work = system(SystemWork::Deliver(shipment.into_batch(name(at))));
                 self.network.push(Packet::Request(to, work, courier));
+            }
+            Output::Release(release) => {
+                let (grain, generation) = (name(at), release.generation);
+                let work = system(SystemWork::Forget(vec![(Sender { grain, generation }, release.number)]));
+                let packet = Packet::Request(release.target.key.as_str().parse().unwrap(), work, None);
+                self.late.push(packet.clone());
+                self.network.push(packet);
+                self.oracle.releases += 1;
             }
             Output::Answer { token, reply, .. } => {
                 let (_, courier) = self.waiting.remove(&token).expect("a request is answered once");

@@ -71,7 +71,7 @@ impl Ledger {
         let callees = tasks.waits_of(id).filter(|(_, wait)| is_callee(wait));
         let callees: Vec<_> = callees.filter_map(|(id, it)| Some((id, it.callee.clone()?))).collect();
         for (wait, callee) in callees {
-            self.send_about(wait, (callee, CANCEL, Vec::new()), &task.call);
+            self.send(task.call.about(wait, (callee, CANCEL, Vec::new())));
         }
         self.change(id, |progress| {
             (progress.is_cancelled, progress.pins) = (true, progress.is_live)

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::{error_text, label};
 use crate::api::{Code, PROPAGATED, ROLLED_BACK};
-use crate::id::{GrainName, Revision};
+use crate::id::{CallId, GrainName, Revision};
 use crate::system::edit::Edit;
 use crate::system::effects::{ARGUMENT_LIMIT, OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT};
 use crate::system::encoding::Encoding;
 use crate::system::entries::Message;
-use crate::system::ledger::{Delivery, Ledger, Origin};
+use crate::system::ledger::{Delivery, Ledger, Origin, call_id};
 use crate::system::rules::Rule;
 use crate::system::tasks::{
     EventKind, REPLY, TASK_BYTE_LIMIT, Task, TaskEdit, TaskError, TaskId, TaskResult, Wait, WaitId,
@@ -26,15 +26,43 @@ impl Delivery {
     }
 }
 
-impl Ledger {
-    /// Sends the result of `call` to the task that waits for it.
-    pub(crate) fn send_reply(&mut self, (target, wait): (GrainName, WaitId), result: &TaskResult, call: &Message) {
+impl Message {
+    /// The reply to this call, for the task of `caller` that waits for it.
+    pub fn reply(&self, (caller, wait): (GrainName, WaitId), result: &TaskResult) -> Message {
         let mut encoded = result.to_bytes();
         if encoded.len() > ARGUMENT_LIMIT {
             let detail = format!("the call was committed, but a task's call may return at most {ARGUMENT_LIMIT} bytes");
             encoded = TaskResult::Err(TaskError::new(Code::ReplyNotKept.as_str(), detail)).to_bytes();
         }
-        self.send_about(wait, (target, REPLY, encoded), call);
+        self.about(wait, (caller, REPLY, encoded))
+    }
+
+    /// A message about a wait, in this message's trace.
+    pub(super) fn about(&self, wait: WaitId, (target, method, args): (GrainName, &str, Vec<u8>)) -> Message {
+        Message {
+            target,
+            method: method.into(),
+            args: args.into(),
+            revision: Revision(0),
+            request: self.request,
+            span: self.span,
+            on_behalf_of: None,
+            reply_to: Some(wait),
+        }
+    }
+}
+
+impl Batch {
+    /// The ID of the turn that runs the message with this number. It is the same in every attempt.
+    pub fn call_id(&self, number: u64) -> CallId {
+        call_id(&(self.sender.clone(), number))
+    }
+}
+
+impl Ledger {
+    /// Sends the result of `call` to the task that waits for it.
+    pub(crate) fn send_reply(&mut self, caller: (GrainName, WaitId), result: &TaskResult, call: &Message) {
+        self.send(call.reply(caller, result));
     }
 
     /// Sends a task's result. Its steps have committed, which guests conclude from the start of an error's message.
@@ -55,22 +83,7 @@ impl Ledger {
         self.send_reply(caller, &result, call);
     }
 
-    pub(super) fn send_about(
-        &mut self,
-        wait: WaitId,
-        (target, method, args): (GrainName, &str, Vec<u8>),
-        cause: &Message,
-    ) {
-        let message = Message {
-            target,
-            method: method.into(),
-            args: args.into(),
-            revision: Revision(0),
-            request: cause.request,
-            span: cause.span,
-            on_behalf_of: None,
-            reply_to: Some(wait),
-        };
+    pub(super) fn send(&mut self, message: Message) {
         let number = self.next_number();
         self.edit(Edit::Outbox(number, Some(Arc::new(message))));
     }
@@ -113,8 +126,17 @@ impl Ledger {
 
     /// Ends the waits that the batch has replies for, wherever in it they are.
     pub(crate) fn accept_replies(&mut self, batch: &Batch) {
-        for (_, message) in &batch.messages {
+        for (number, message) in &batch.messages {
             let Some(wait) = message.replies_to() else { continue };
+            // A stateless type has no mark that would stop a second run, so its reply has the call's number and removes it.
+            let own = self
+                .state
+                .as_ref()
+                .filter(|state| state.header.generation == batch.sender.generation);
+            let call = own.and_then(|state| state.outbox.get(number));
+            if call.is_some_and(|call| call.reply_to == Some(wait) && call.is_awaited()) {
+                self.edit(Edit::Outbox(*number, None));
+            }
             let invalid = |error| {
                 Err(TaskError::new(
                     Code::BadReply.as_str(),

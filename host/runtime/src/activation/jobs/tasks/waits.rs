@@ -21,11 +21,11 @@ use crate::activation::jobs::turn_calls::TurnCalls;
 /// Reads that a step makes concurrently.
 const AT_ONCE: usize = 256;
 
-/// A call that the step makes itself, because it leaves nothing at its callee that could hold a reply.
+/// A read, which the step makes itself, because it leaves nothing at its callee that could hold a reply.
 struct Direct {
     call: GuestCall,
-    /// The same as a message, unless the callee is stateless.
-    message: Option<Message>,
+    /// The same as a message.
+    message: Message,
 }
 
 /// `task` is the call that has started the task.
@@ -48,9 +48,7 @@ pub(super) async fn begin(
         wait.is_shielded = new.shielded;
         let begun = match prepare(calls, task, (id, &mut wait), new).await {
             // A read must not overtake the task's earlier calls to the same grain.
-            Ok(Some(Direct {
-                message: Some(message), ..
-            })) if callees.contains(&message.target) => send(calls, message),
+            Ok(Some(Direct { message, .. })) if callees.contains(&message.target) => send(calls, message),
             Ok(Some(call)) => {
                 direct.push((waits.len(), call));
                 Ok(())
@@ -67,15 +65,13 @@ pub(super) async fn begin(
     for batch in direct.chunks(AT_ONCE) {
         let made = batch.iter().map(|(_, direct)| direct.call.clone()).collect();
         for ((at, direct), reply) in batch.iter().zip(calls.clone().invoke(made).await) {
-            let result = match (reply, &direct.message) {
+            let result = match reply {
                 // The callee's own step is reading this grain. A message does not wait for that.
-                (Err(error), Some(message)) if error.code == Code::Deadlock.as_str() => {
-                    match send(calls, message.clone()) {
-                        Ok(()) => continue,
-                        Err(error) => Err(error),
-                    }
-                }
-                (reply, _) => reply.map(Box::from).map_err(call_error),
+                Err(error) if error.code == Code::Deadlock.as_str() => match send(calls, direct.message.clone()) {
+                    Ok(()) => continue,
+                    Err(error) => Err(error),
+                },
+                reply => reply.map(Box::from).map_err(call_error),
             };
             waits[*at].1.end = Some((wall_millis(), Arc::new(result)));
         }
@@ -148,16 +144,12 @@ async fn call(
     };
     let (name, method) = receiver.method_for(Principal::Grain, &call.method)?;
     wait.name = name.clone();
-    if receiver.contract.description.stateless {
-        return Ok(Some(Direct { call, message: None }));
-    }
     let message = Message {
         revision: receiver.revision,
         reply_to: Some(id),
         ..message(task, target, method, &call.args)?
     };
     if method.kind == MethodKind::Read && !is_own {
-        let message = Some(message);
         return Ok(Some(Direct { call, message }));
     }
     if method.task {
