@@ -6,9 +6,9 @@ use granary_tests::bucket::text;
 use granary_tests::cli::{Ended, granary, granary_in};
 use granary_tests::openssl::{Keys, user_flags};
 use granary_tests::streams::Socket;
-use granary_tests::tasks::{control, read, result, start, until_waiting, view};
+use granary_tests::tasks::{control, read, result, start, survive_migration_and_fail_over, until_waiting, view};
 use granary_tests::web_server::WebServer;
-use granary_tests::{Client, Host, Reply, Request, built, recovery, wait};
+use granary_tests::{Client, Cluster, Host, Reply, Request, built, postgres, recovery, wait};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -324,6 +324,66 @@ fn end_users_reach_only_their_own_tasks() {
 }
 
 #[test]
+fn a_queued_task_does_not_start_on_code_that_is_closed_to_its_user() {
+    let keys = Keys::generate();
+    let host = Host::start_with(&user_flags("--users-public-key", &keys.path("public.pem")));
+    host.deploy("worker");
+    start(&host, "worker/ann/gate", "[]");
+    deploy_rust(&host, &[]).ok();
+    let bearer = format!("Bearer {}", keys.token(json!({"sub": "ann"})));
+    let request = Request::new("POST", "/v1/grains/worker/ann/opened").header("authorization", &bearer);
+    let reply = Client::new(host.address()).send(&request.header("prefer", "respond-async"));
+    let task = format!("worker/ann/{}", reply.expect(202).json()["task"].as_str().unwrap());
+    granary(&host, &["rollback", "worker", "--allow-breaking", "--allow-stuck"]).ok();
+    call(&host, "worker/ann/open", "[]").expect(200);
+    result(&host, &task).problem(403, "forbidden");
+}
+
+#[test]
+fn workflows_release_their_marks_without_being_loaded() {
+    let host = rust_host();
+    // An ordinary sender keeps its mark.
+    call(&host, "worker/a/launch", r#"["shared", 0]"#).expect(200);
+    (0..20).for_each(|n| drop(start(&host, &format!("job/{n}/run"), r#"["shared", 3600000]"#)));
+    wait::until_equal("the marks are gone", Some(20.0), || {
+        host.metric("granary_message_marks_dropped_total")
+    });
+    assert_eq!(read(&host, "shared", "get"), 11 + 20);
+}
+
+#[test]
+fn the_writes_of_a_stateless_callee_take_effect_once() {
+    let mut host = rust_host();
+    host.deploy("probe");
+    host.deploy("probe-stateless");
+    let args = |method: &str, args: Value| json!(["probe-stateless", "any", method, args]).to_string();
+    for (method, given, expected) in [
+        ("add_to", json!([["a", "a"]]), json!([1, 2])),
+        ("nest", json!([2]), json!(2)),
+        ("add_to", json!([7]), json!("bad_arguments")),
+        ("absent", json!([]), json!("unknown_method")),
+    ] {
+        assert_eq!(call(&host, "worker/a/forward", &args(method, given)).value(), expected);
+    }
+    // The calls wait in the outbox while it is paused, so no step has made them by itself.
+    let add = args("add_to", json!([["b"]]));
+    granary(&host, &["deliveries", "pause", "worker/a"]).ok();
+    let mut tasks = Vec::from([(); 3].map(|()| start(&host, "worker/a/forward", &add)));
+    assert_eq!(call(&host, "probe/b/add", "[0]").integer(), 0);
+    granary(&host, &["deliveries", "resume", "worker/a"]).ok();
+    tasks.extend((0..27).map(|n| start(&host, &format!("worker/{}/forward", n % 3), &add)));
+    host.kill();
+    host.start_again();
+    let mut totals: Vec<_> = tasks
+        .iter()
+        .map(|task| result(&host, task).value()[0].as_i64().unwrap())
+        .collect();
+    totals.sort_unstable();
+    assert_eq!(totals, Vec::from_iter(1..=30));
+    assert_eq!(call(&host, "probe/b/add", "[0]").integer(), 30);
+}
+
+#[test]
 fn a_waiting_task_finishes_on_its_code() {
     let host = rust_host();
     deploys(&host, |flags| deploy_rust(&host, flags));
@@ -354,7 +414,11 @@ fn a_restarted_task_runs_when_it_is_cancelled() {
     let host = rust_host();
     let (hold, again) = (start(&host, "worker/a/hold", "[]"), start(&host, "worker/b/hold", "[]"));
     deploy_rust(&host, &["--now"]).ok();
-    assert_eq!(view(&host, &again)["state"], "queued");
+    let listed = granary(&host, &["tasks", "list", "worker/b"]);
+    assert!(
+        listed.ok().contains(&format!("{} hold", id(&again))) && listed.ok().contains("queued, starts by 20"),
+        "{listed:?}"
+    );
     control(&host, &hold, "cancel").expect(200);
     result(&host, &hold).problem(409, "cancelled");
     assert_eq!([read(&host, "a", "get"), read(&host, "b", "get")], [-2, 0]);
@@ -409,20 +473,53 @@ fn deleting_a_type_ends_the_tasks_that_wait_for_it() {
 fn a_backup_keeps_tasks_and_a_fork_or_an_import_does_not() {
     let (host, directory) = (rust_host(), TempDir::new().unwrap());
     let [gate, replaced] = ["a", "b"].map(|key| start(&host, &format!("worker/{key}/gate"), "[]"));
-    granary(&host, &["fork", "worker/a", "copy"]).ok();
+    let forked = granary(&host, &["fork", "worker/a", "copy"]);
+    forked.ok();
+    assert!(
+        forked
+            .stderr
+            .contains(&format!("does not have the task {} (gate)", id(&gate))),
+        "{forked:?}"
+    );
+    let exported = granary(&host, &["export", "worker"]);
+    let first: Value = serde_json::from_str(exported.ok().lines().next().unwrap()).unwrap();
+    assert_eq!(first["tasks_left_out"], json!([{"id": id(&gate), "method": "gate"}]));
+    assert!(
+        exported.stderr.contains("leaves out 2 unfinished tasks"),
+        "{exported:?}"
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, exported.ok()).unwrap();
+    let tried = granary(
+        &host,
+        &["import", "worker", text(file.path()), "--overwrite", "--dry-run"],
+    );
+    assert!(tried.stderr.contains("would kill 2 unfinished tasks"), "{tried:?}");
+    let elsewhere = Host::start();
+    let url = format!("http://{}", elsewhere.address());
+    let sent = granary(&host, &["fork", "worker/a", "--to-host", &url]);
+    assert!(sent.stderr.contains(id(&gate)), "{sent:?}");
     call(&host, "worker/copy/open", "[]").expect(200);
     assert_eq!(call(&host, "worker/copy/nap", "[0]").integer(), 1);
     assert_eq!(granary(&host, &["tasks", "list", "worker/copy"]).ok(), "");
-    granary(&host, &["fork", "worker/copy", "b", "--overwrite"]).ok();
+    let overwritten = granary(&host, &["fork", "worker/copy", "b", "--overwrite"]);
+    assert!(
+        overwritten.stderr.contains("killed 1 task of worker/b"),
+        "{overwritten:?}"
+    );
     result(&host, &replaced).problem(409, "killed");
 
     granary(&host, &["backup", text(directory.path())]).ok();
-    let mut restored = Host::prepared(&[]);
-    granary(
-        &host,
-        &["restore", text(directory.path()), "--data", text(&restored.data())],
-    )
-    .ok();
+    let url = postgres::selected().map(|server| server.url(&server.create()));
+    let storage = Vec::from_iter(url.iter().flat_map(|url| ["--storage", url]));
+    let mut restored = Host::prepared(&storage);
+    let data = restored.data();
+    let place = if url.is_some() {
+        storage
+    } else {
+        vec!["--data", text(&data)]
+    };
+    granary(&host, &[&["restore", text(directory.path())], &place[..]].concat()).ok();
     recovery::start_restored(&mut restored);
     recovery::resume(&restored);
     call(&restored, "worker/a/open", "[]").expect(200);
@@ -445,6 +542,9 @@ fn typescript_tasks_do_the_same() {
         scenario(&host);
     }
     kill(&mut host);
+    let cluster = Cluster::start(3);
+    granary_in(&project, &cluster.hosts[0], &["deploy"], &[]).ok();
+    survive_migration_and_fail_over(cluster);
     fs::write(
         project.join("src/index.ts"),
         script.replace("VERSION = 1;", "VERSION = 2;"),

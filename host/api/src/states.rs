@@ -4,6 +4,8 @@ reports! {
     pub struct ImportReport {
         pub imported: u64,
         pub skipped: u64,
+        #[serde(default)]
+        pub tasks_killed: u64,
         pub failures: Vec<ImportFailure>,
     }
 }
@@ -22,6 +24,18 @@ responses! {
         pub code: String,
         pub detail: String,
         pub retryable: bool,
+    }
+
+    /// What a copy of a grain, or a line of an export, says about tasks.
+    pub struct CopiedTasks {
+        pub tasks_left_out: Vec<LeftOutTask>,
+        /// Those of the grain that the copy has replaced.
+        pub tasks_killed: u64,
+    }
+
+    pub struct LeftOutTask {
+        pub id: String,
+        pub method: String,
     }
 
     pub struct HistoryPage<C = Commit> {
@@ -65,6 +79,7 @@ responses! {
         pub kept: u64,
         pub deleted: u64,
         pub failed: u64,
+        pub tasks_killed: u64,
         /// The time of the recovery point.
         pub point_ms: Option<u64>,
     }

@@ -34,6 +34,9 @@ responses! {
         /// Until now, or until its end.
         pub age_ms: u64,
         pub ended: Option<String>,
+        /// When a queued task starts at the latest; absent if it needs its grain's upgrade first.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub starts: Option<String>,
         pub steps: u64,
         pub wait_count: u64,
         pub waits: Vec<Wait>,

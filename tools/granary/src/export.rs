@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use granary_api::grains::KeyPage;
+use granary_api::states::CopiedTasks;
 use serde_json::Value;
 
 use crate::address::segment;
@@ -74,9 +75,11 @@ impl Export {
     ) -> Result<(), Failure> {
         let is_terminal = to.is_terminal();
         let (client, mut lines, mut refused) = (Client::new(&self.target), Lines::new(to), 0_u64);
-        let mut blames_json = false;
+        let (mut blames_json, mut left_out) = (false, 0);
         let consume = |(key, fetched): (String, Result<Fetched, Failure>)| {
-            match fetched? {
+            let fetched = fetched?;
+            left_out += fetched.as_deref().map_or(0, tasks_left_out);
+            match fetched {
                 // Deleted since it was listed.
                 Ok(line) if line.is_empty() => {}
                 Ok(line) if is_terminal => {
@@ -104,6 +107,12 @@ impl Export {
         let count = lines.count;
         lines.end(ended.is_ok() && refused == 0).map_err(unwritable)?;
         ended?;
+        if left_out > 0 {
+            note!(
+                "granary: the export leaves out {}, which each grain's line lists in `tasks_left_out`; only a backup keeps tasks",
+                counted(left_out, "unfinished task")
+            );
+        }
         if refused > 0 {
             let hint = if self.binary || !blames_json {
                 ""
@@ -134,6 +143,16 @@ impl Export {
             _ => Err(answer.refusal()),
         }
     }
+}
+
+fn tasks_left_out(line: &[u8]) -> u64 {
+    // The host puts the list last. Most lines end otherwise, and need no parsing.
+    let listed = line
+        .ends_with(b"\"}]}")
+        .then(|| serde_json::from_slice::<CopiedTasks>(line));
+    listed
+        .and_then(Result::ok)
+        .map_or(0, |it| it.tasks_left_out.len() as u64)
 }
 
 /// A type's keys in order, fetched a page at a time.

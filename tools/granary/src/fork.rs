@@ -1,12 +1,14 @@
 //! `granary fork`: copies a grain's memory, as it is or as it was, to a new key or to another host.
 
 use clap::Args;
+use granary_api::states::{CopiedTasks, LeftOutTask};
+use granary_api::tasks::TaskPage;
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
 use crate::client::Client;
 use crate::history::patiently;
-use crate::output::Format;
+use crate::output::{Format, counted, note};
 use crate::when::When;
 use crate::workers::when_ready;
 use crate::{Failure, Target};
@@ -51,6 +53,7 @@ impl Fork {
                 "the copy has the same type: give only its key, `{bare}`"
             )));
         }
+        let mut left_behind = CopiedTasks::default();
         let answer = match self.to_host {
             None => {
                 let path = format!("{from}/fork?to={}&overwrite={overwrite}{when}", segment(key));
@@ -59,6 +62,13 @@ impl Fork {
             Some(host) => {
                 let path = format!("{from}/image?{when}");
                 let image = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
+                if when.is_empty() {
+                    left_behind = unfinished_tasks(&client, &self.grain).unwrap_or_else(|failure| {
+                        // The token may lack the right to list them, which a fork does not need.
+                        note!("granary: cannot list the tasks that the copy will lack: {failure}");
+                        CopiedTasks::default()
+                    });
+                }
                 let mut to = self.target.clone();
                 (to.host, to.token, to.data) = (host, self.to_token, None);
                 let path = format!(
@@ -78,6 +88,38 @@ impl Fork {
             return Err(answer.refusal());
         }
         self.format.print(&answer.text, || format!("forked to {kind}/{key}"));
+        let mut tasks: CopiedTasks = answer.read()?;
+        tasks.tasks_left_out.append(&mut left_behind.tasks_left_out);
+        for task in &tasks.tasks_left_out {
+            note!("granary: the copy does not have the task {} ({})", task.id, task.method);
+        }
+        if tasks.tasks_killed > 0 {
+            note!(
+                "granary: killed {} of {kind}/{key}",
+                counted(tasks.tasks_killed, "task")
+            );
+        }
         Ok(())
     }
+}
+
+/// The tasks that an image of the grain lacks. A host of a release without tasks has no such route.
+fn unfinished_tasks(client: &Client, grain: &Address) -> Result<CopiedTasks, Failure> {
+    let path = format!("/v1/tasks/{}?unfinished=true", grain.segments());
+    let answer = client.answer(Method::GET, &path, Vec::new())?;
+    if answer.code() == "not_found" {
+        return Ok(CopiedTasks::default());
+    }
+    if !answer.status.is_success() {
+        return Err(answer.refusal());
+    }
+    let tasks = answer.read::<TaskPage>()?.tasks.into_iter();
+    let tasks = tasks.map(|task| LeftOutTask {
+        id: task.id,
+        method: task.method,
+    });
+    Ok(CopiedTasks {
+        tasks_left_out: tasks.collect(),
+        tasks_killed: 0,
+    })
 }

@@ -14,7 +14,7 @@ use ureq::http::Method;
 use self::input::{Input, Line};
 use crate::address::segment;
 use crate::client::Client;
-use crate::output::{Format, counted};
+use crate::output::{Format, counted, note};
 use crate::progress::Progress;
 use crate::workers::{Backoff, in_order, retrying};
 use crate::{Failure, Target, escape};
@@ -58,10 +58,11 @@ impl Import {
         let input = Input::open(self.file.as_deref())?;
         let progress = Progress::new("checking the input");
         let total = input.check(self.partial)?;
-        let (mut imported, mut skipped, mut failed) = (0, 0, 0_u64);
+        let (mut imported, mut skipped, mut failed, mut killed) = (0, 0, 0_u64, 0);
         let consume = |report: Result<ImportReport, Failure>| {
             let report = report?;
             (imported, skipped) = (imported + report.imported, skipped + report.skipped);
+            killed += report.tasks_killed;
             for ImportFailure { line, grain } in report.failures {
                 failed += 1;
                 let (key, detail, code) = (json!(grain.key), escape::indented(&grain.detail), grain.code);
@@ -74,7 +75,7 @@ impl Import {
         let send = |client: &Client, batch| send(client, &path, batch);
         let ended = in_order((&self.target, self.jobs), batches(input.lines()?), send, consume);
         drop(progress);
-        let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed });
+        let counts = json!({ "total": total, "imported": imported, "skipped": skipped, "failed": failed, "tasks_killed": killed });
         let (grains, states) = (counted(total, "grain"), counted(total, "state"));
         self.format.print(counts, || match (dry_run, skipped) {
             _ if total == 0 => "the input has no grains; nothing was imported".to_owned(),
@@ -84,6 +85,10 @@ impl Import {
                 "imported {imported} of {grains}; skipped {skipped} that already exist (--overwrite replaces them)"
             ),
         });
+        if killed > 0 {
+            let verb = if dry_run { "would kill" } else { "has killed" };
+            note!("granary: overwriting {verb} {}", counted(killed, "unfinished task"));
+        }
         ended?;
         match failed {
             0 => Ok(()),
@@ -136,6 +141,7 @@ fn send(client: &Client, path: &str, mut batch: Vec<Line>) -> Result<ImportRepor
         batch.retain(|line| again.iter().any(|refused| refused.line == line.number));
         whole.imported += report.imported;
         whole.skipped += report.skipped;
+        whole.tasks_killed += report.tasks_killed;
         whole.failures.extend(failures);
     }
     Ok(whole)

@@ -108,6 +108,7 @@ fn restore(client: &Client, path: &str, is_dry: bool) -> Result<RestoreSummary, 
         total.kept += page.summary.kept;
         total.deleted += page.summary.deleted;
         total.failed += page.summary.failed;
+        total.tasks_killed += page.summary.tasks_killed;
         total.point_ms = page.summary.point_ms;
         for failure in &page.failures {
             progress.note(format_args!(
@@ -144,7 +145,8 @@ fn summary(report: &RestoreSummary, is_dry: bool) -> String {
     if let Some(point_ms) = report.point_ms {
         lines += &format!(" (recovery point {})", format_time(point_ms));
     }
-    for (count, meaning) in counts(report) {
+    let killed = (report.tasks_killed, "unfinished tasks of these grains killed");
+    for (count, meaning) in counts(report).into_iter().chain([killed]) {
         if count > 0 {
             lines += &format!("\n{count:>9}  {meaning}");
         }

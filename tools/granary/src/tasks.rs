@@ -213,6 +213,10 @@ fn line(task: &Task) -> String {
     } else if let Some(first) = task.waits.first() {
         line += &format!(" for {}", awaited(first));
         line.extend((task.wait_count > 1).then(|| format!(" and {} more", task.wait_count - 1)));
+    } else if let Some(starts) = &task.starts {
+        line += &format!(", starts by {starts}");
+    } else if task.state == "queued" {
+        line += " until its grain is upgraded";
     } else if task.state == "waiting" {
         line += " for another task or a method of its grain";
     }

@@ -39,20 +39,25 @@ pub(super) async fn import(
     let lines = tokio::task::spawn_blocking(move || parse(&body, version)).await;
     let mut lines = lines.map_err(|_| CallFailure::stopped())??.into_iter();
     let (mut running, mut imported, mut skipped, mut failures) = (JoinSet::new(), 0, 0, Vec::new());
+    let mut tasks_killed = 0;
     loop {
         for (number, key, state) in lines.by_ref().take(CONCURRENCY - running.len()) {
             let (service, grain) = (service.clone(), GrainName::new(kind.clone(), key));
             running.spawn(async move {
+                let killed = match overwrites {
+                    true => service.doomed_tasks(&grain).await,
+                    false => 0,
+                };
                 let result = match service.load_image(&grain, state).await {
                     Ok(image) if !is_dry => service.replace(&grain, image, overwrites).await.map(drop),
                     loaded => loaded.map(drop),
                 };
-                (number, grain.key, result)
+                (number, grain.key, result.map(|()| killed))
             });
         }
         let Some(ended) = running.join_next().await else { break };
         match ended.map_err(|_| CallFailure::stopped())? {
-            (_, _, Ok(())) => imported += 1,
+            (_, _, Ok(killed)) => (imported, tasks_killed) = (imported + 1, tasks_killed + killed),
             (_, _, Err(failure)) if failure.code == Code::PreconditionFailed => skipped += 1,
             (number, key, Err(failure)) => failures.push((number, key, failure)),
         }
@@ -63,6 +68,7 @@ pub(super) async fn import(
         "dry_run": is_dry,
         "imported": imported,
         "skipped": skipped,
+        "tasks_killed": tasks_killed,
         "failed": failures.len(),
     });
     let failures = failures.iter().map(|(number, key, failure)| ImportFailure {
@@ -72,6 +78,7 @@ pub(super) async fn import(
     let report = ImportReport {
         imported,
         skipped,
+        tasks_killed,
         failures: failures.collect(),
     };
     Ok((Extension(About(about)), Json(report)).into_response())

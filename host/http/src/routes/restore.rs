@@ -69,6 +69,7 @@ pub(super) async fn post(
         kept: report.kept,
         deleted: report.deleted,
         failed: report.failures.len() as u64,
+        tasks_killed: report.tasks_killed,
         point_ms: report.point_ms,
     };
     let mut about = json!(summary);

@@ -8,6 +8,7 @@ use axum::extract::Extension;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use granary_api::states::LeftOutTask;
 use granary_core::api::Code;
 use granary_core::id::{GrainKey, GrainName, Seq};
 use granary_runtime::activation::{GrainImage, StateFormat};
@@ -56,7 +57,7 @@ pub(super) async fn route(api: &Api, caller: &Caller, parts: &Parts, body: &mut 
                 let overwrites = Options::read(query, &["overwrite"])?.flag("overwrite")?;
                 let read = body::read(body, large_body(api), &api.body_memory).await?;
                 let image = service.unbundle(&grain.kind, &read.bytes).await?;
-                create(service, &grain, (image, None), overwrites).await
+                create(service, &grain, (image, None, Vec::new()), overwrites).await
             }
             "image" => Err(HttpError::verb("GET, HEAD, PUT", "use GET or PUT for an image")),
             "fork" if parts.method == Method::POST => fork(service, &grain, query).await,
@@ -149,7 +150,29 @@ async fn show(api: &Api, grain: &GrainName, query: &str) -> Result<Response, Htt
         line.pop();
         line.extend(format!(r#","digest":"{digest}"}}"#).bytes());
     }
+    let tasks = left_out(service, grain, &options).await?;
+    if !tasks.is_empty() {
+        line.pop();
+        line.extend(format!(r#","tasks_left_out":{}}}"#, json!(tasks)).bytes());
+    }
     Ok((stamp, keep(api, line).await?).into_response())
+}
+
+/// The tasks that a copy of the grain's current state lacks.
+async fn left_out(
+    service: &HistoryService,
+    grain: &GrainName,
+    options: &Options,
+) -> Result<Vec<LeftOutTask>, HttpError> {
+    if options.moment()?.is_some() {
+        return Ok(Vec::new());
+    }
+    let tasks = service.unfinished_tasks(grain).await?.into_iter();
+    let tasks = tasks.map(|view| LeftOutTask {
+        id: view.id.to_string(),
+        method: view.task.call.method.to_string(),
+    });
+    Ok(tasks.collect())
 }
 
 /// The headers of a JSON response that comes from an image.
@@ -167,23 +190,31 @@ async fn fork(service: &HistoryService, grain: &GrainName, query: &str) -> Resul
     let key = GrainKey::new(options.text("to").unwrap_or_default()).map_err(invalid)?;
     let (fork, overwrites) = (GrainName::new(grain.kind.clone(), key), options.flag("overwrite")?);
     let (image, seq) = existing(service, grain, &options).await?;
-    create(service, &fork, (image, Some(seq)), overwrites).await
+    let tasks = left_out(service, grain, &options).await?;
+    create(service, &fork, (image, Some(seq), tasks), overwrites).await
 }
 
-/// Commits an image, which may be that of another grain's commit `from`.
+/// Commits an image, which may be that of another grain's commit `from`, without its tasks `left_out`.
 async fn create(
     service: &HistoryService,
     grain: &GrainName,
-    (image, from): (GrainImage, Option<Seq>),
+    (image, from, left_out): (GrainImage, Option<Seq>, Vec<LeftOutTask>),
     overwrites: bool,
 ) -> Result<Response, HttpError> {
+    let killed = match overwrites {
+        true => service.doomed_tasks(grain).await,
+        false => 0,
+    };
     let seq = service.replace(grain, image, overwrites).await?;
-    let done = json!({
+    let mut done = json!({
         "type": grain.kind.as_str(),
         "key": grain.key.as_str(),
         "seq": seq.0,
         "from_seq": from.map(|seq| seq.0),
         "overwrite": overwrites,
+        "tasks_killed": killed,
     });
-    Ok((Extension(About(done.clone())), Json(done)).into_response())
+    let about = About(done.clone());
+    done["tasks_left_out"] = json!(left_out);
+    Ok((Extension(about), Json(done)).into_response())
 }

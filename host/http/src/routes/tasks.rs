@@ -217,6 +217,10 @@ fn task(kind: &GrainType, key: &GrainKey, view: &TaskView) -> Task {
         started: format_time(task.created_ms),
         age_ms: ended_ms.unwrap_or_else(wall_millis).saturating_sub(task.created_ms),
         ended: ended_ms.map(format_time),
+        starts: progress
+            .due_ms
+            .filter(|_| view.state == TaskState::Queued)
+            .map(format_time),
         steps: progress.steps,
         wait_count: view.wait_count,
         waits: waits.collect(),

@@ -11,6 +11,8 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::codec::{DecodeError, Reader, put_bytes};
 use granary_core::id::{GrainName, GrainType, RequestId, Seq};
 use granary_core::image::Image;
+use granary_core::system::{SystemWork, TaskRequest, TaskView};
+use granary_protocol::format_level::FormatLevel;
 use granary_runtime::activation::{
     GrainImage, SavedState, StateFormat, load_image, read_image, save_image, upgrade_image,
 };
@@ -71,6 +73,33 @@ impl HistoryService {
         let mut encoded = Vec::new();
         self.upgrade_image(grain, image).await?.encode(&mut encoded);
         self.host.calls.replace(grain, encoded, overwrites).await
+    }
+
+    /// A grain's unfinished tasks. A copy of its state leaves them out, and replacing its state kills them.
+    pub async fn unfinished_tasks(&self, grain: &GrainName) -> Result<Vec<TaskView>, CallFailure> {
+        let current = self.stateful(&grain.kind).await?;
+        if current.contract.tasks.is_none() || self.host.parts.format_level() < FormatLevel::EDITIONS {
+            return Ok(Vec::new());
+        }
+        let (mut all, mut request) = (Vec::<TaskView>::new(), TaskRequest::default());
+        (request.filter.is_unfinished, request.is_brief) = (true, true);
+        loop {
+            let page: Vec<TaskView> = self.host.calls.peek(grain, SystemWork::Tasks(request.clone())).await?;
+            let is_last = page.len() < TaskRequest::PAGE;
+            all.extend(page);
+            match all.last() {
+                Some(last) if !is_last => request.filter.after = last.progress.order,
+                _ => return Ok(all),
+            }
+        }
+    }
+
+    /// How many tasks replacing a grain's state would kill. That is how a damaged grain is repaired, so it must not fail
+    /// because the grain cannot be asked.
+    pub async fn doomed_tasks(&self, grain: &GrainName) -> u64 {
+        let tasks = self.unfinished_tasks(grain).await;
+        let unknown = |failure: &CallFailure| tracing::warn!(%grain, %failure, "cannot count a grain's tasks");
+        tasks.inspect_err(unknown).map_or(0, |tasks| tasks.len() as u64)
     }
 
     /// Packs an image with its module, for a host that has neither.

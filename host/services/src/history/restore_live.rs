@@ -46,6 +46,8 @@ pub struct RestoreReport {
     pub kept: u64,
     /// Grains that did not exist then and were deleted.
     pub deleted: u64,
+    /// Unfinished tasks of the grains that were replaced or deleted.
+    pub tasks_killed: u64,
     /// Grains that are as they were, unless the failure leaves that in doubt.
     pub failures: Vec<(GrainKey, CallFailure)>,
     /// For a type, the time of the recovery point in Unix milliseconds.
@@ -78,7 +80,7 @@ impl HistoryService {
             return Err(CallFailure::before(Code::NotFound, detail));
         }
         let (mut report, kind) = (RestoreReport::default(), (then.is_some(), exists));
-        self.restore_step(Step { grain, then, exists }, options).await?;
+        report.tasks_killed = self.restore_step(Step { grain, then, exists }, options).await?;
         *report.count(kind, options) += 1;
         Ok(report)
     }
@@ -129,7 +131,12 @@ impl HistoryService {
         })
     }
 
-    async fn restore_step(&self, step: Step, options: RestoreOptions) -> Result<(), CallFailure> {
+    /// Returns the number of tasks that it kills.
+    async fn restore_step(&self, step: Step, options: RestoreOptions) -> Result<u64, CallFailure> {
+        let killed = match step.exists && (step.then.is_some() || options.deletes_new) {
+            true => self.doomed_tasks(&step.grain).await,
+            false => 0,
+        };
         let began = Instant::now();
         loop {
             let result = match step.then.clone() {
@@ -142,7 +149,7 @@ impl HistoryService {
                 Err(failure) if failure.code.is_retryable() && began.elapsed() < RETRY_TIME => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                result => return result,
+                result => return result.map(|()| killed),
             }
         }
     }
@@ -161,7 +168,7 @@ impl RestoreReport {
 }
 
 /// A step's key, whether its grain existed and exists, the bytes of its image, and its result.
-type Ended = (GrainKey, (bool, bool), usize, Result<(), CallFailure>);
+type Ended = (GrainKey, (bool, bool), usize, Result<u64, CallFailure>);
 
 /// The steps of a page that are in progress.
 struct Steps<'a> {
@@ -205,7 +212,10 @@ impl Steps<'_> {
         let (key, kind, bytes, result) = ended.expect("a step does not panic");
         self.bytes -= bytes;
         match result {
-            Ok(()) => *self.report.count(kind, self.options) += 1,
+            Ok(killed) => {
+                *self.report.count(kind, self.options) += 1;
+                self.report.tasks_killed += killed;
+            }
             Err(failure) => self.report.failures.push((key, failure)),
         }
         true

@@ -110,6 +110,13 @@ impl Worker {
         reply.as_ref().map_or_else(CallError::code, |_| "ok").to_owned()
     }
 
+    /// Calls any grain, and returns the result or the code of the error.
+    #[task]
+    pub async fn forward(task: Task<Self>, kind: String, key: String, method: String, args: Vec<Value>) -> Value {
+        let reply = task.run(Call::<Value>::new(&kind, &key, &method, &args)).await;
+        reply.unwrap_or_else(|error| error.code().into())
+    }
+
     /// Awaits a worker's `nap`.
     #[task]
     pub async fn child(task: Task<Self>, key: String, ms: u64) -> Result<u32, CallError> {
@@ -197,6 +204,21 @@ impl Worker {
             task.sleep(Duration::ZERO).await?;
         }
         Ok(n)
+    }
+
+    /// Returns 1. End users may not start it.
+    #[cfg(not(feature = "second"))]
+    #[task]
+    pub async fn opened(_task: Task<Self>) -> u32 {
+        VERSION
+    }
+
+    /// Returns 2. End users may start it.
+    #[cfg(feature = "second")]
+    #[task]
+    #[users(key = "sub")]
+    pub async fn opened(_task: Task<Self>) -> u32 {
+        VERSION
     }
 
     /// Exists only in the second revision, and returns 2.
