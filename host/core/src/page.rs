@@ -26,6 +26,9 @@ const GAP: usize = 4;
 /// Bytes that are compared at once.
 const LINE: usize = 64;
 
+/// Most runs are pointers and counters. Up to this length, they are copied without calling `memcpy`.
+const SHORT_RUN: usize = 16;
+
 /// Bytes of a small turn's patch: room for them is made at once, not by doubling from eight.
 const USUAL: usize = 192;
 
@@ -126,24 +129,82 @@ impl Patches {
         Ok(())
     }
 
+    /// Adds the patch from `base` with `patch` laid over it to `after`. If they differ, returns the patch from `base` to
+    /// `after`, as page 0. Only the lines in which either differs from the base are looked at twice.
+    pub fn push_over_patch(&mut self, index: u32, (base, patch): (&Page, &Patches), after: &Page) -> Option<Patches> {
+        let lines = differing_lines(base, after);
+        let has_changed = if patch.is_empty() {
+            self.push_lines(index, Over::Previous, (base, after), lines)
+        } else {
+            let (mut before, mut reader) = (*base, Reader::new(&patch.bytes));
+            let (_, over) = read_header(&mut reader).expect("checked when it was made");
+            let patched_lines = lay(over, &mut reader, &mut before);
+            self.push_lines(index, Over::Previous, (&before, after), lines | patched_lines)
+        };
+        has_changed.then(|| {
+            let mut new = Patches::new();
+            new.push_lines(0, Over::Previous, (base, after), lines);
+            new
+        })
+    }
+
     fn push(&mut self, index: u32, over: Over, before: &Page, after: &Page) -> bool {
-        let mut next = next_difference(before, after, 0);
-        if next.is_none() && over == Over::Previous {
+        self.push_lines(index, over, (before, after), differing_lines(before, after))
+    }
+
+    /// The pages are equal outside of `lines`.
+    fn push_lines(&mut self, index: u32, over: Over, (before, after): (&Page, &Page), mut lines: u64) -> bool {
+        if lines == 0 && over == Over::Previous {
             return false;
         }
+        let start = self.bytes.len();
         self.bytes.reserve(USUAL);
         put_varint(&mut self.bytes, index);
         self.bytes.push(over as u8);
-        let mut written = 0;
-        while let Some(from) = next {
-            let to = run_end(before, after, from);
-            put_varint(&mut self.bytes, (from - written) as u32);
-            put_varint(&mut self.bytes, (to - from) as u32);
-            self.bytes.extend_from_slice(&after[from..to]);
-            (next, written) = (next_difference(before, after, to), to);
+        let (mut run, mut written) = (0..0, 0);
+        while lines != 0 {
+            let line = lines.trailing_zeros() as usize;
+            lines &= lines - 1;
+            let mut bytes = without_gaps(differing_bytes(&before.as_chunks().0[line], &after.as_chunks().0[line]));
+            while bytes != 0 {
+                let first = bytes.trailing_zeros();
+                let (from, len) = (line * LINE + first as usize, (bytes >> first).trailing_ones() as usize);
+                // Clears the lowest run of ones.
+                bytes &= bytes.wrapping_add(1 << first);
+                if run.is_empty() || from - run.end >= GAP {
+                    written = self.put_run(after, run, written);
+                    run = from..from;
+                }
+                run.end = from + len;
+            }
         }
+        if run.is_empty() && over == Over::Previous {
+            self.bytes.truncate(start);
+            return false;
+        }
+        self.put_run(after, run, written);
         self.bytes.extend_from_slice(&[0, 0]);
         true
+    }
+
+    /// `written` is the end of the last run, and so is the result.
+    fn put_run(&mut self, page: &Page, run: Range<usize>, written: usize) -> usize {
+        if run.is_empty() {
+            return written;
+        }
+        put_varint(&mut self.bytes, (run.start - written) as u32);
+        put_varint(&mut self.bytes, run.len() as u32);
+        match page[run.start..]
+            .first_chunk::<SHORT_RUN>()
+            .filter(|_| run.len() <= SHORT_RUN)
+        {
+            Some(chunk) => {
+                self.bytes.extend_from_slice(chunk);
+                self.bytes.truncate(self.bytes.len() - SHORT_RUN + run.len());
+            }
+            None => self.bytes.extend_from_slice(&page[run.clone()]),
+        }
+        run.end
     }
 }
 
@@ -165,16 +226,40 @@ impl<'a> Patch<'a> {
     }
 }
 
-/// Applies the runs of one patch, and leaves `runs` behind them.
-fn lay(over: Over, runs: &mut Reader<'_>, page: &mut Page) {
+/// Applies the runs of one patch, and leaves `runs` behind them. Returns a bit for each line that it has written to.
+fn lay(over: Over, runs: &mut Reader<'_>, page: &mut Page) -> u64 {
+    let (mut at, mut lines) = (0, 0);
     if over == Over::Zeros {
         page.fill(0);
+        lines = u64::MAX;
     }
-    let mut at = 0;
     while let Some((offset, run)) = read_run(runs, at).expect("checked when it was made") {
         at = offset + run.len();
-        page[offset..at].copy_from_slice(run);
+        copy_run(&mut page[offset..at], run);
+        lines |= bits(offset / LINE..at.div_ceil(LINE));
     }
+    lines
+}
+
+/// Two overlapping copies of a fixed size cover any length up to twice that.
+fn copy_run(to: &mut [u8], from: &[u8]) {
+    fn ends<const N: usize>(to: &mut [u8], from: &[u8]) {
+        let last = from.len() - N;
+        to[..N].copy_from_slice(&from[..N]);
+        to[last..last + N].copy_from_slice(&from[last..last + N]);
+    }
+    match from.len() {
+        1 => to[0] = from[0],
+        2..4 => ends::<2>(to, from),
+        4..8 => ends::<4>(to, from),
+        8..=SHORT_RUN => ends::<8>(to, from),
+        _ => to.copy_from_slice(from),
+    }
+}
+
+/// A word with these bits set. The range must not be empty.
+fn bits(range: Range<usize>) -> u64 {
+    u64::MAX >> (64 - range.len()) << range.start
 }
 
 fn read_header(reader: &mut Reader<'_>) -> Result<(u32, Over), DecodeError> {
@@ -201,6 +286,7 @@ fn read_patch<'a>(reader: &mut Reader<'a>) -> Result<Patch<'a>, DecodeError> {
 }
 
 /// The next run behind byte `at` of the page, or `None` at the patch's end.
+#[inline]
 fn read_run<'a>(reader: &mut Reader<'a>, at: usize) -> Result<Option<(usize, &'a [u8])>, DecodeError> {
     let (skip, len): (u32, u32) = (reader.varint()?, reader.varint()?);
     if len == 0 {
@@ -217,27 +303,36 @@ fn read_run<'a>(reader: &mut Reader<'a>, at: usize) -> Result<Option<(usize, &'a
     Ok(Some((offset, reader.take(len as usize)?)))
 }
 
-/// The first byte at or after `at` that differs, looking a cache line at a time: most of a page is equal.
-fn next_difference(before: &Page, after: &Page, at: usize) -> Option<usize> {
-    let aligned = at.next_multiple_of(LINE).min(PAGE_SIZE);
-    if let Some(found) = difference_in(before, after, at..aligned) {
-        return Some(found);
-    }
-    let (before_lines, after_lines) = (before[aligned..].as_chunks().0, after[aligned..].as_chunks().0);
-    let line = before_lines.iter().zip(after_lines).position(|(b, a)| differ(b, a))?;
-    let start = aligned + line * LINE;
-    difference_in(before, after, start..start + LINE)
+/// A bit for each line that differs. Most of a page is equal.
+fn differing_lines(before: &Page, after: &Page) -> u64 {
+    let lines = before.as_chunks().0.iter().zip(after.as_chunks().0).enumerate();
+    lines.fold(0, |all, (line, (before, after))| {
+        all | u64::from(differ(before, after)) << line
+    })
 }
 
-/// The first byte in `range` that differs, looking a word at a time. The range must end at a multiple of eight.
-fn difference_in(before: &Page, after: &Page, range: Range<usize>) -> Option<usize> {
-    let (before, after) = (before.as_chunks::<8>().0, after.as_chunks::<8>().0);
-    let mut wanted = u64::MAX << (range.start % 8 * 8);
-    (range.start / 8..range.end / 8).find_map(|word| {
-        let bits = (u64::from_le_bytes(before[word]) ^ u64::from_le_bytes(after[word])) & wanted;
-        wanted = u64::MAX;
-        (bits != 0).then(|| word * 8 + bits.trailing_zeros() as usize / 8)
+/// A bit for each byte that differs.
+fn differing_bytes(before: &[u8; LINE], after: &[u8; LINE]) -> u64 {
+    const LOW: u64 = u64::from_ne_bytes([0x7f; 8]);
+    // Multiplying by this moves the top bits of all bytes into the top byte.
+    const GATHER: u64 = 0x0002_0408_1020_4081;
+    let words = before
+        .as_chunks::<8>()
+        .0
+        .iter()
+        .zip(after.as_chunks::<8>().0)
+        .enumerate();
+    words.fold(0, |all, (word, (before, after))| {
+        let changed = u64::from_le_bytes(*before) ^ u64::from_le_bytes(*after);
+        let nonzero = (((changed & LOW) + LOW) | changed) & !LOW;
+        all | (nonzero.wrapping_mul(GATHER) >> 56) << (word * 8)
     })
+}
+
+/// Fills the gaps of fewer than [`GAP`] bits, except at the top of the word.
+fn without_gaps(bits: u64) -> u64 {
+    let widened = (0..GAP).fold(0, |all, shift| all | bits << shift);
+    (0..GAP).fold(u64::MAX, |all, shift| all & widened >> shift) | bits
 }
 
 /// Without a branch for each word the compiler makes a few wide instructions of this; a comparison of slices would be a
@@ -247,18 +342,6 @@ fn differ(before: &[u8; LINE], after: &[u8; LINE]) -> bool {
     let words = before.iter().zip(after);
     let differences = words.map(|(b, a)| u64::from_ne_bytes(*b) ^ u64::from_ne_bytes(*a));
     differences.fold(0, |all, one| all | one) != 0
-}
-
-/// The end of the run that starts at `from`: behind its last difference before [`GAP`] equal bytes.
-fn run_end(before: &Page, after: &Page, from: usize) -> usize {
-    let (mut end, mut at) = (from + 1, from + 1);
-    while at < PAGE_SIZE && at - end < GAP {
-        if before[at] != after[at] {
-            end = at + 1;
-        }
-        at += 1;
-    }
-    end
 }
 
 /// Merges patches page by page, without the pages that they lie over.
@@ -317,9 +400,10 @@ impl Overlay {
     }
 
     fn lay(&mut self, offset: usize, run: &[u8]) {
-        self.page[offset..offset + run.len()].copy_from_slice(run);
-        for i in offset..offset + run.len() {
-            self.known[i / 64] |= 1 << (i % 64);
+        let end = offset + run.len();
+        copy_run(&mut self.page[offset..end], run);
+        for word in offset / 64..end.div_ceil(64) {
+            self.known[word] |= bits(offset.saturating_sub(word * 64)..(end - word * 64).min(64));
         }
     }
 
@@ -382,6 +466,52 @@ mod tests {
                 .apply(&mut memory)
                 .unwrap();
             assert!(memory[PAGE_SIZE..] == after);
+        }
+    }
+
+    /// The runs that a comparison byte by byte finds.
+    fn plain_runs(before: &Page, after: &Page) -> Vec<Range<usize>> {
+        let mut runs: Vec<Range<usize>> = Vec::new();
+        for at in (0..PAGE_SIZE).filter(|at| before[*at] != after[*at]) {
+            match runs.last_mut().filter(|run| at - run.end < GAP) {
+                Some(run) => run.end = at + 1,
+                None => runs.push(at..at + 1),
+            }
+        }
+        runs
+    }
+
+    #[test]
+    fn runs_are_those_of_a_plain_comparison_also_over_a_patch() {
+        let mut seed = 3;
+        let mut changed = |mut page: Page| {
+            scribble(&mut page, &mut seed);
+            for _ in 0..noise(&mut seed) % 4 * 300 {
+                page[noise(&mut seed) as usize % PAGE_SIZE] ^= 1 << (noise(&mut seed) % 8);
+            }
+            page
+        };
+        let between = |before: &Page, after: &Page| {
+            let mut patches = Patches::new();
+            patches.push_changes(0, before, after);
+            patches
+        };
+        for round in 0..400 {
+            let base = changed([0; PAGE_SIZE]);
+            let before = changed(base);
+            let after = [base, before, changed(before), changed(base)][round % 4];
+            let patches = between(&before, &after);
+            let runs = patches.iter().flat_map(|patch| patch.runs());
+            assert_eq!(
+                Vec::from_iter(runs.map(|(at, run)| at..at + run.len())),
+                plain_runs(&before, &after)
+            );
+            let mut same = Patches::new();
+            let new = same.push_over_patch(0, (&base, &between(&base, &before)), &after);
+            assert_eq!(
+                (same, new),
+                (patches, (before != after).then(|| between(&base, &after)))
+            );
         }
     }
 

@@ -70,6 +70,17 @@ enum Was {
     Unknown,
 }
 
+impl Was {
+    /// For a page with this difference from the base.
+    fn of(patch: Patches) -> Was {
+        match patch.as_bytes().len() {
+            0 => Was::Base,
+            1..=SHORT => Was::Short(patch),
+            _ => Was::Unknown,
+        }
+    }
+}
+
 impl Tracker {
     /// Follows a memory that now holds `base` with `parts` applied, on which nothing else has run.
     pub fn arm(
@@ -254,34 +265,36 @@ impl Tracker {
     /// Collects one page that may have changed. `at` is its place in `known`, even if it isn't there yet.
     fn collect_page(&mut self, now: &Page, index: u32, at: usize, out: &mut Patches, cold: &mut Vec<u32>) {
         let sees_writes = self.tracking.dirty.sees_writes();
+        let (base, none) = (self.base.page(index), Patches::new());
         if self.known.get(at).is_none_or(|known| known.index != index) {
-            let changed = out.push_changes(index, self.base.page(index), now);
-            if changed || sees_writes {
+            let patch = out.push_over_patch(index, (base, &none), now);
+            if patch.is_some() || sees_writes {
                 let (was, quiet) = (Was::Base, None);
                 self.known.insert(at, Known { index, was, quiet });
-                self.follow(at, now, changed, cold);
+                self.follow(at, now, (patch.is_some(), patch), cold);
             }
             return;
         }
-        let changed = match &self.known[at].was {
-            Was::Base => out.push_changes(index, self.base.page(index), now),
+        let with_patch = |patch: Option<Patches>| (patch.is_some(), patch);
+        let change = match &self.known[at].was {
+            Was::Base => with_patch(out.push_over_patch(index, (base, &none), now)),
             // Memory that was freed and cleared takes a few bytes this way, instead of a run of zeros.
             was @ (Was::Copy(_) | Was::Short(_)) if *now == ZEROS && !self.is(was, index, now) => {
                 out.push_whole(index, now);
-                true
+                (true, None)
             }
-            Was::Copy(copy) => out.push_changes(index, copy, now),
-            Was::Short(patch) => out.push_changes(index, &self.patched(index, patch), now),
+            Was::Copy(copy) => (out.push_changes(index, copy, now), None),
+            Was::Short(patch) => with_patch(out.push_over_patch(index, (base, patch), now)),
             Was::Unknown => {
                 out.push_whole(index, now);
-                true
+                (true, None)
             }
         };
-        self.follow(at, now, changed, cold);
+        self.follow(at, now, change, cold);
     }
 
-    /// Decides how a page that was just collected is followed from here.
-    fn follow(&mut self, at: usize, now: &Page, changed: bool, cold: &mut Vec<u32>) {
+    /// Decides how a page that was just collected is followed from here. `patch` is its difference from the base, if known.
+    fn follow(&mut self, at: usize, now: &Page, (changed, patch): (bool, Option<Patches>), cold: &mut Vec<u32>) {
         let Known { index, quiet, .. } = self.known[at];
         if !changed {
             let quiet = quiet.map_or(0, |quiet| quiet.saturating_add(1));
@@ -297,7 +310,7 @@ impl Tracker {
             self.known[at].quiet = Some(0);
             return;
         }
-        let mut was = self.shorten(index, now);
+        let mut was = patch.map_or_else(|| self.shorten(index, now), Was::of);
         if matches!(was, Was::Unknown) {
             was = self.copy(now).unwrap_or(Was::Unknown);
         }
@@ -332,13 +345,8 @@ impl Tracker {
     /// The page as a difference from the base, if short.
     fn shorten(&self, index: u32, page: &Page) -> Was {
         let mut patch = Patches::new();
-        if !patch.push_changes(0, self.base.page(index), page) {
-            return Was::Base;
-        }
-        if patch.as_bytes().len() > SHORT {
-            return Was::Unknown;
-        }
-        Was::Short(patch)
+        patch.push_changes(0, self.base.page(index), page);
+        Was::of(patch)
     }
 
     fn patched(&self, index: u32, patch: &Patches) -> Page {
