@@ -105,21 +105,28 @@ impl Fork {
 
 /// The tasks that an image of the grain lacks. A host of a release without tasks has no such route.
 fn unfinished_tasks(client: &Client, grain: &Address) -> Result<CopiedTasks, Failure> {
-    let path = format!("/v1/tasks/{}?unfinished=true", grain.segments());
-    let answer = client.answer(Method::GET, &path, Vec::new())?;
-    if answer.code() == "not_found" {
-        return Ok(CopiedTasks::default());
+    let (first, mut copied) = (
+        format!("/v1/tasks/{}?unfinished=true", grain.segments()),
+        CopiedTasks::default(),
+    );
+    let mut next = Some(first.clone());
+    while let Some(path) = next {
+        let answer = client.answer(Method::GET, &path, Vec::new())?;
+        if answer.code() == "not_found" {
+            break;
+        }
+        if !answer.status.is_success() {
+            return Err(answer.refusal());
+        }
+        let TaskPage {
+            tasks, next: cursor, ..
+        } = answer.read()?;
+        let tasks = tasks.into_iter().map(|task| LeftOutTask {
+            id: task.id,
+            method: task.method,
+        });
+        copied.tasks_left_out.extend(tasks);
+        next = cursor.map(|cursor| format!("{first}&cursor={}", segment(&cursor)));
     }
-    if !answer.status.is_success() {
-        return Err(answer.refusal());
-    }
-    let tasks = answer.read::<TaskPage>()?.tasks.into_iter();
-    let tasks = tasks.map(|task| LeftOutTask {
-        id: task.id,
-        method: task.method,
-    });
-    Ok(CopiedTasks {
-        tasks_left_out: tasks.collect(),
-        tasks_killed: 0,
-    })
+    Ok(copied)
 }

@@ -140,6 +140,7 @@ async fn show(api: &Api, grain: &GrainName, query: &str) -> Result<Response, Htt
     let Some((image, seq)) = image(service, grain, &options).await? else {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
+    let tasks = left_out(service, (grain, &image), &options).await?;
     let (stamp, digest) = (stamp(&image, seq), with_digest.then(|| image.digest()));
     let Some(state) = service.save_image(grain, image, format).await? else {
         return Ok(StatusCode::NO_CONTENT.into_response());
@@ -150,7 +151,6 @@ async fn show(api: &Api, grain: &GrainName, query: &str) -> Result<Response, Htt
         line.pop();
         line.extend(format!(r#","digest":"{digest}"}}"#).bytes());
     }
-    let tasks = left_out(service, grain, &options).await?;
     if !tasks.is_empty() {
         line.pop();
         line.extend(format!(r#","tasks_left_out":{}}}"#, json!(tasks)).bytes());
@@ -161,13 +161,13 @@ async fn show(api: &Api, grain: &GrainName, query: &str) -> Result<Response, Htt
 /// The tasks that a copy of the grain's current state lacks.
 async fn left_out(
     service: &HistoryService,
-    grain: &GrainName,
+    (grain, image): (&GrainName, &GrainImage),
     options: &Options,
 ) -> Result<Vec<LeftOutTask>, HttpError> {
     if options.moment()?.is_some() {
         return Ok(Vec::new());
     }
-    let tasks = service.unfinished_tasks(grain).await?.into_iter();
+    let tasks = service.unfinished_tasks(grain, &image.deployment).await?.into_iter();
     let tasks = tasks.map(|view| LeftOutTask {
         id: view.id.to_string(),
         method: view.task.call.method.to_string(),
@@ -190,7 +190,7 @@ async fn fork(service: &HistoryService, grain: &GrainName, query: &str) -> Resul
     let key = GrainKey::new(options.text("to").unwrap_or_default()).map_err(invalid)?;
     let (fork, overwrites) = (GrainName::new(grain.kind.clone(), key), options.flag("overwrite")?);
     let (image, seq) = existing(service, grain, &options).await?;
-    let tasks = left_out(service, grain, &options).await?;
+    let tasks = left_out(service, (grain, &image), &options).await?;
     create(service, &fork, (image, Some(seq), tasks), overwrites).await
 }
 

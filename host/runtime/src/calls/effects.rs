@@ -121,7 +121,7 @@ impl Calls {
         }
     }
 
-    pub(super) async fn send_batch(self: Arc<Self>, delivery: Delivery) -> Option<Receipt> {
+    pub(super) async fn send_batch(&self, delivery: Delivery) -> Option<Receipt> {
         let Delivery {
             shipment,
             sender,
@@ -148,7 +148,7 @@ impl Calls {
         metrics.message_batches.inc();
         metrics.message_retries.inc_by(is_retry.into());
         let (target, batch) = (shipment.target.clone(), shipment.into_batch(sender));
-        let receipt = match stateless.filter(|_| batch.starts_with_call()) {
+        let receipt = match stateless.filter(|_| batch.first_call().is_some()) {
             Some(callee) => Box::pin(self.call_stateless(&callee, batch)).await,
             None => self.system(&target, SystemWork::Deliver(batch)).await,
         };

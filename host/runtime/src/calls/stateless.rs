@@ -1,11 +1,11 @@
 //! Delivers tasks' calls to a stateless type, which has no mailbox and no outbox for the replies.
 //!
-//! The sender's host makes the calls once their step is durable, and hands the replies to the sender itself. Every attempt
-//! has the same ID and arguments, so the grains that the callee writes to recognize a repeat.
+//! The sender's host makes the calls in order once their step is durable, and hands each reply to the sender itself. An attempt
+//! after a crash has the same ID and arguments, so the grains that the callee writes to recognize a repeat.
 
 use std::sync::Arc;
 
-use granary_core::api::{CallFailure, Code};
+use granary_core::api::{CallFailure, Code, Committed};
 use granary_core::id::GrainName;
 use granary_core::identity::Identity;
 use granary_core::message::{Envelope, Once, Principal};
@@ -13,7 +13,7 @@ use granary_core::system::{Batch, Message, Receipt, SystemWork};
 
 use super::Calls;
 use super::effects::TIMEOUT;
-use crate::activation::{CallRouter, by_position};
+use crate::activation::by_position;
 use crate::modules::Deployment;
 
 impl Calls {
@@ -23,40 +23,24 @@ impl Calls {
         current.contract.description.stateless.then_some(current)
     }
 
-    /// Makes the calls at the start of a batch. The receipt covers those whose replies the sender has committed.
-    pub(super) async fn call_stateless(
-        self: &Arc<Self>,
-        callee: &Deployment,
-        batch: Batch,
-    ) -> Result<Receipt, CallFailure> {
-        let calls = batch.messages.iter().take_while(|(_, message)| message.is_awaited());
-        let (mut envelopes, mut refusals) = (Vec::new(), Vec::new());
-        for (number, message) in calls.clone() {
-            let envelope = self.envelope_of(callee, &batch, (*number, message));
-            refusals.push(envelope.map(|envelope| envelopes.push(envelope)).err());
-        }
-        let mut results = self.clone().call_all(envelopes).await.into_iter();
-        let (sender, mut messages) = (batch.sender.grain.clone(), Vec::new());
-        for ((number, message), refusal) in calls.zip(refusals) {
-            let result = match refusal {
-                Some(failure) => Err(failure),
-                None => results.next().ok_or_else(CallFailure::stopped)?.0.result,
-            };
-            match (result, message.reply_to) {
-                // A cycle among the callee's own calls would come up in every attempt.
-                (Err(failure), _) if failure.code.is_retryable() && failure.code != Code::Deadlock => {
-                    match messages.is_empty() {
-                        true => return Err(failure),
-                        false => break,
-                    }
-                }
-                (result, wait) => {
-                    let result = result.map(Box::from).map_err(|failure| failure.for_guest(true).into());
-                    let reply = wait.map(|wait| message.reply((sender.clone(), wait), &result));
-                    messages.extend(reply.map(|reply| (*number, Arc::new(reply))));
-                }
+    /// Makes a batch's first call. The receipt covers it once the sender has committed its reply.
+    pub(super) async fn call_stateless(&self, callee: &Deployment, batch: Batch) -> Result<Receipt, CallFailure> {
+        let Some((number, message, wait)) = batch.first_call() else {
+            return Ok(Receipt::Through(0));
+        };
+        let result = match self.envelope_of(callee, &batch, (number, message)) {
+            Ok(envelope) => self.serve(envelope).await.result,
+            Err(failure) => Err(failure),
+        };
+        let result = match result {
+            // Only a method that has not run is retried. One that has may write something else each time.
+            Err(failure) if failure.code == Code::Overloaded && failure.committed == Committed::No => {
+                return Err(failure);
             }
-        }
+            result => result.map(Box::from).map_err(|failure| failure.for_guest(true).into()),
+        };
+        let sender = batch.sender.grain.clone();
+        let messages = vec![(number, Arc::new(message.reply((sender.clone(), wait), &result)))];
         self.system(&sender, SystemWork::Deliver(Batch { messages, ..batch }))
             .await
     }

@@ -76,9 +76,15 @@ impl HistoryService {
     }
 
     /// A grain's unfinished tasks. A copy of its state leaves them out, and replacing its state kills them.
-    pub async fn unfinished_tasks(&self, grain: &GrainName) -> Result<Vec<TaskView>, CallFailure> {
+    /// `revision` is the one that it runs, as far as that is known.
+    pub async fn unfinished_tasks(
+        &self,
+        grain: &GrainName,
+        revision: &Deployment,
+    ) -> Result<Vec<TaskView>, CallFailure> {
         let current = self.stateful(&grain.kind).await?;
-        if current.contract.tasks.is_none() || self.host.parts.format_level() < FormatLevel::EDITIONS {
+        let has_tasks = current.contract.tasks.or(revision.contract.tasks).is_some();
+        if !has_tasks || self.host.parts.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
         }
         let (mut all, mut request) = (Vec::<TaskView>::new(), TaskRequest::default());
@@ -97,7 +103,7 @@ impl HistoryService {
     /// How many tasks replacing a grain's state would kill. That is how a damaged grain is repaired, so it must not fail
     /// because the grain cannot be asked.
     pub async fn doomed_tasks(&self, grain: &GrainName) -> u64 {
-        let tasks = self.unfinished_tasks(grain).await;
+        let tasks = async { self.unfinished_tasks(grain, &*self.stateful(&grain.kind).await?).await }.await;
         let unknown = |failure: &CallFailure| tracing::warn!(%grain, %failure, "cannot count a grain's tasks");
         tasks.inspect_err(unknown).map_or(0, |tasks| tasks.len() as u64)
     }

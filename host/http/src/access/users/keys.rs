@@ -139,7 +139,8 @@ impl KeySet {
             grain: GrainId([0; 16]),
         };
         let (slot, mut attempts) = (client.slot(&owner, Some(0)).await, Attempts::default());
-        let step = client.send(slot, request.clone(), (&grant, &labels), &mut attempts, |_| {});
+        let ignored = &mut ();
+        let step = client.send(slot, request.clone(), (&grant, &labels), &mut attempts, ignored);
         let keys = match step.await {
             Step::Done(outcome) => match outcome.result {
                 Ok(response) if response.status == 200 => jwks(&response.body),
