@@ -57,7 +57,8 @@ pub use self::encoding::Encoding;
 pub use self::entries::{Counters, DeadLetter, Mark, Message, Schedule, Sender};
 pub use self::events::{Cursor, EVENT_LIMIT, HISTORY_LIMIT, Publication, Run};
 pub use self::fetches::{
-    Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, PendingFetch,
+    Claim, ClaimFetch, Claimed, CompleteFetch, FETCH_LIMIT, Fetch, FetchId, FetchProgress, Part, PartReceipt,
+    PendingFetch,
 };
 pub use self::lanes::{Lanes, Shipment};
 pub use self::ledger::Release;

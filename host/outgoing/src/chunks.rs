@@ -53,11 +53,7 @@ impl Splitter {
         self.secrets.iter().for_each(|secret| mask(&mut self.pending, secret));
         let mut end = self.pending.len();
         if bytes.is_some() {
-            let begun = |secret: &String| {
-                let mut prefixes = (1..secret.len()).rev();
-                prefixes.find(|len| self.pending.ends_with(&secret.as_bytes()[..*len]))
-            };
-            end -= self.secrets.iter().filter_map(begun).max().unwrap_or(0);
+            end -= incomplete_secret(&self.pending, self.secrets.iter());
             end -= incomplete_char(&self.pending[..end]);
         }
         let text = String::from_utf8_lossy(&self.pending[..end]);
@@ -112,6 +108,15 @@ pub(crate) fn mask(bytes: &mut [u8], secret: &str) {
     for at in found {
         bytes[at..at + secret.len()].fill(b'*');
     }
+}
+
+/// How many bytes at the end may be the beginning of a secret.
+pub(crate) fn incomplete_secret<'a>(bytes: &[u8], secrets: impl Iterator<Item = &'a String>) -> usize {
+    let begun = |secret: &String| {
+        let mut prefixes = (1..secret.len()).rev();
+        prefixes.find(|len| bytes.ends_with(&secret.as_bytes()[..*len]))
+    };
+    secrets.filter_map(begun).max().unwrap_or(0)
 }
 
 /// How many bytes at the end may be the beginning of a character.

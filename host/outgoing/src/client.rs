@@ -3,6 +3,7 @@
 //! Redirects are returned to the guest and proxies are never used, because either would bypass the origin check.
 
 mod connection;
+mod parts;
 mod pools;
 mod response;
 #[cfg(test)]
@@ -20,10 +21,10 @@ use hyper::header::{HeaderMap, HeaderValue};
 use tokio::time::{Instant, timeout_at};
 
 use self::connection::guarded_request;
+pub use self::parts::{Part, Receiver};
 use self::pools::{Pools, not_allowed};
 pub use self::response::Response;
 use crate::address;
-use crate::chunks::Chunk;
 use crate::failure::{Failure, FailureCode};
 use crate::limits::{DEFAULT_REQUESTS, Limits, Owner, ResponseMemory, Slot};
 use crate::pending::PendingRequests;
@@ -130,7 +131,7 @@ impl Client {
         self.limits.slot(owner, request_bytes).await
     }
 
-    /// Makes one attempt. If the request asks for it, `on_chunk` gets the chunks of a successful response. Dropping the
+    /// Makes one attempt. If the request asks for it, `receiver` gets the response while it arrives. Dropping the
     /// future closes the connection.
     pub async fn send(
         &self,
@@ -138,7 +139,7 @@ impl Client {
         mut request: Request,
         (grant, labels): (&Grant, &Labels),
         attempts: &mut Attempts,
-        on_chunk: impl FnMut(Chunk),
+        receiver: &mut impl Receiver,
     ) -> Step {
         let headers = match check_literal(&request, grant).and_then(|()| headers(&request, grant, labels)) {
             Ok(headers) => headers,
@@ -158,7 +159,8 @@ impl Client {
             memory: ResponseMemory::default(),
         };
         let result = match timeout_at(attempt.deadline, pool.request(message)).await {
-            Ok(Ok(response)) => attempt.read(response, on_chunk).await,
+            Ok(Ok(response)) if request.is_in_parts() => Box::pin(attempt.read_parts(response, receiver)).await,
+            Ok(Ok(response)) => attempt.read(response, |chunk| receiver.chunk(chunk)).await,
             Ok(Err(error)) if error.is_connect() => Err(not_connected(&request, &error)),
             Ok(Err(error)) => Err(interrupted(&request, &error)),
             Err(_) => Err(timed_out(&request)),
@@ -170,7 +172,7 @@ impl Client {
         let delay = retry::delay(ending, attempts.count, request.is_at_most_once(), jitter);
         // The next attempt gets at least as long as the delay before it; one without time would hide this result.
         let left = attempt.deadline.saturating_duration_since(Instant::now());
-        if let Some(delay) = delay.filter(|delay| *delay < left / 2) {
+        if let Some(delay) = delay.filter(|delay| *delay < left / 2 && !request.is_in_parts()) {
             attempts.elapsed = request.timeout.saturating_sub(left - delay);
             return Step::RetryAfter(delay);
         }

@@ -17,7 +17,7 @@ mod request;
 mod retry;
 
 pub use chunks::Chunk;
-pub use client::{Attempts, Client, ClientConfig, Grant, Labels, Outcome, Response, Step};
+pub use client::{Attempts, Client, ClientConfig, Grant, Labels, Outcome, Part, Receiver, Response, Step};
 pub use failure::{Failure, FailureCode};
 pub use limits::{Owner, ResponseMemory, Slot};
 pub use origin::Origin;

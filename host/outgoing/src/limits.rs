@@ -17,7 +17,7 @@ use granary_core::id::GrainId;
 use granary_core::system::ARGUMENT_LIMIT;
 
 use crate::origin::Origin;
-use crate::request::BODY_LIMIT;
+use crate::request::{BODY_LIMIT, PUBLISHED_LIMIT};
 
 /// Leaves one origin, such as a language model's, room for well over a thousand long responses.
 pub(crate) const DEFAULT_REQUESTS: usize = 4096;
@@ -57,6 +57,8 @@ pub struct Slot<'a> {
     owner: &'a Owner,
     permit: Share,
     request_bytes: usize,
+    /// What the response takes from the reserve.
+    largest_response: usize,
 }
 
 /// Accounts for a result. Keep it for as long as the result, or a callback made from it, is in memory.
@@ -88,6 +90,7 @@ impl Limits {
             owner,
             permit: self.requests.acquire(&owner.origin, &owner.grain, weight).await,
             request_bytes,
+            largest_response: LARGEST_RESPONSE,
         }
     }
 
@@ -123,6 +126,11 @@ impl Slot<'_> {
         self.permit.split_off(self.limits.slot_weight(self.request_bytes))
     }
 
+    /// Allows a response of [`PUBLISHED_LIMIT`] bytes.
+    pub(crate) fn allow_published(&mut self) {
+        self.largest_response = LARGEST_RESPONSE + encoded_len(PUBLISHED_LIMIT - BODY_LIMIT);
+    }
+
     /// Waits until `memory` covers a response of `bytes`, and the callback's arguments, which outlive the slot.
     pub(crate) async fn cover(&self, memory: &mut ResponseMemory, bytes: usize) {
         memory.needed = self.request_bytes + bytes;
@@ -139,7 +147,7 @@ impl Slot<'_> {
                 None => memory.permit = Some(more),
             },
             // Replacing the permit returns the earlier bytes, which lets other responses grow.
-            whole = limits.reserve.acquire(origin, grain, LARGEST_RESPONSE) => {
+            whole = limits.reserve.acquire(origin, grain, self.largest_response) => {
                 (memory.permit, memory.is_from_reserve) = (Some(whole), true);
             }
         }

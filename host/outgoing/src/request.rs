@@ -13,6 +13,8 @@ use crate::origin::{Origin, literal_address, parse_url};
 
 /// The largest request or response body. Both are held in memory, and pass through a commit or the guest's memory.
 pub(crate) const BODY_LIMIT: usize = 4 << 20;
+/// The largest response that is published to a topic. Its callback gets all of it, and a model's events are mostly overhead.
+pub(crate) const PUBLISHED_LIMIT: usize = 16 << 20;
 /// The largest JSON of method, URL and headers. Common servers accept less.
 const HEAD_LIMIT: usize = 64 << 10;
 const DEFAULT_TIMEOUT_MS: u64 = 30_000;
@@ -43,6 +45,7 @@ pub struct Request {
     pub(crate) timeout: Duration,
     at_most_once: bool,
     stream_to: Option<String>,
+    is_in_parts: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -63,6 +66,8 @@ struct Head {
     timeout_ms: Option<u64>,
     at_most_once: Option<bool>,
     stream_to: Option<String>,
+    #[serde(default)]
+    stream: bool,
 }
 
 #[derive(Deserialize)]
@@ -102,7 +107,11 @@ impl Request {
                 "the timeout must be from 1 to {TIMEOUT_LIMIT_MS} ms, not {timeout_ms}"
             ));
         }
+        if head.stream && head.stream_to.is_some() {
+            return Err("`stream` and `stream_to` cannot be combined".to_owned());
+        }
         Ok(Request {
+            is_in_parts: head.stream,
             method: method.ok_or_else(|| format!("the method {:?} is not allowed", head.method))?,
             uri: url.as_str().parse().map_err(|error| format!("invalid URL: {error}"))?,
             origin: Origin::of(&url),
@@ -131,6 +140,11 @@ impl Request {
     /// The topic that gets the response's chunks while they arrive.
     pub fn stream_to(&self) -> Option<&str> {
         self.stream_to.as_deref()
+    }
+
+    /// Whether a task takes the response in parts. It then also does its own retries, and the timeout applies to each part.
+    pub fn is_in_parts(&self) -> bool {
+        self.is_in_parts
     }
 
     /// Whether the request must never be sent again once it may have reached the server.

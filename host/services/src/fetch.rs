@@ -7,6 +7,7 @@
 //! holds a claim (`crate::claims`).
 
 mod formats;
+mod relay;
 mod sender;
 mod waiting;
 

@@ -181,6 +181,10 @@ impl Activation {
                 Some(_) => return false,
                 None => true.to_bytes(),
             },
+            SystemWork::Part(part) => match ledger.answer_part(part) {
+                Some(receipt) => receipt.to_bytes(),
+                None => return false,
+            },
             SystemWork::ReadTopic(topic, cursor) => ledger.read_topic(topic, *cursor).to_bytes(),
             SystemWork::Inspect(after) => (ledger.listing(*after), ledger.details(*after)).to_bytes(),
             SystemWork::Forget(_)
@@ -245,6 +249,7 @@ impl Activation {
                     .expect("otherwise the request has been answered");
                 return self.run_delivery(now, delivery, request, out);
             }
+            SystemWork::Part(part) => Ok(ledger.accept_part(part).to_bytes()),
             SystemWork::Declare(declared) => ledger.declare(declared, exists).map(|is_kept| is_kept.to_bytes()),
             SystemWork::Probe { .. } | SystemWork::List { .. } | SystemWork::Inspect(_) | SystemWork::ReadTopic(..) => {
                 unreachable!("these are always answered at once")

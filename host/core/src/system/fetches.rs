@@ -8,12 +8,14 @@
 //!    that its holder is gone. So one host sends at a time, and an earlier claim shows that the request may have left.
 //! 3. The callback's commit removes the entry, so only the first result is applied. Cancellation and deletion remove it
 //!    too, and a result without an entry does nothing.
+//! 4. A task may take its response in [`Part`]s. Each ends one of its waits, so the task sets the pace. Once a part is
+//!    committed, no other claim is granted, because the rest of another response would not continue the first.
 //!
 //! **Not here:** the request's format and how it is sent (`granary_outgoing`).
 
 use std::sync::Arc;
 
-use super::encoding::{Encoding, fields};
+use super::encoding::{Encoding, fields, variants};
 use super::entries::Message;
 use crate::codec::{DecodeError, Reader};
 use crate::id::HostId;
@@ -69,7 +71,7 @@ fields!(Claim: host, nonce);
 pub struct FetchProgress {
     /// The latest claim.
     pub claim: Claim,
-    /// How often the callback has trapped.
+    /// How often the callback has trapped. A task's request has no callback, and counts its [`Part`]s here.
     pub traps: u32,
 }
 fields!(FetchProgress: claim, traps);
@@ -121,6 +123,39 @@ pub struct CompleteFetch {
     pub callback: Arc<Message>,
 }
 fields!(CompleteFetch: id, callback);
+
+/// The next piece of the response to a task's request. The reply is a [`PartReceipt`]. Only at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The request.
+    pub id: FetchId,
+    /// The claim under which it was sent.
+    pub claim: Claim,
+    /// Counts from 0, and wraps around to 1.
+    pub index: u32,
+    /// The JSON that the task's wait ends with.
+    pub value: Box<[u8]>,
+}
+fields!(Part: id, claim, index, value);
+
+impl Part {
+    /// The index of the part after this one.
+    pub fn next_index(&self) -> u32 {
+        self.index.checked_add(1).unwrap_or(1)
+    }
+}
+
+/// The reply to a [`Part`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartReceipt {
+    /// The part is durable.
+    Taken,
+    /// The task has not asked for it yet.
+    NotYet,
+    /// Nobody will read it.
+    Unwanted,
+}
+variants!(PartReceipt: Taken = "taken", NotYet = "not yet", Unwanted = "unwanted");
 
 impl CompleteFetch {
     /// Bytes that it counts for in a mailbox. A full-size response would otherwise only fit into an empty one, and then

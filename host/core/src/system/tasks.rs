@@ -158,9 +158,11 @@ pub enum WaitKind {
     Task,
     /// The response to an HTTP request.
     Fetch,
+    /// The next part of that response.
+    Body,
 }
 variants!(WaitKind: Sleep = "sleep", Signal = "signal", Condition = "condition", Call = "call", Task = "task",
-    Fetch = "fetch");
+    Fetch = "fetch", Body = "body");
 
 /// A signal that its task has not read yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

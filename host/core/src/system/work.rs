@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::encoding::{Encoding, fields};
 use super::entries::{DeadLetter, Message, Schedule, Sender};
 use super::events::Cursor;
-use super::fetches::{Claim, ClaimFetch, CompleteFetch, PendingFetch};
+use super::fetches::{Claim, ClaimFetch, CompleteFetch, Part, PendingFetch};
 use super::presence::Declaration;
 use super::retries::{Attempted, Retry};
-use super::tasks::TaskRequest;
+use super::tasks::{TaskRequest, WaitId};
 use crate::codec::{DecodeError, Reader};
 use crate::id::{GrainName, Revision};
 
@@ -67,6 +67,8 @@ pub enum SystemWork {
     DropMessages(Option<Arc<str>>),
     /// List or change tasks. Sent only at format level 3.
     Tasks(TaskRequest),
+    /// Hand a task the next part of a response. Replies with a [`PartReceipt`](super::PartReceipt).
+    Part(Part),
 }
 
 /// Which of a grain's dead letters to remove, and what becomes of them.
@@ -112,9 +114,10 @@ pub struct Batch {
 fields!(Batch: sender, clock, ticket, messages);
 
 impl Batch {
-    /// Whether a task waits for the result of the first message.
-    pub fn starts_with_call(&self) -> bool {
-        self.messages.first().is_some_and(|(_, message)| message.is_awaited())
+    /// The first message with its number and its wait, if it is a task's call.
+    pub fn first_call(&self) -> Option<(u64, &Message, WaitId)> {
+        let (number, message) = self.messages.first().filter(|(_, message)| message.is_awaited())?;
+        Some((*number, message, message.reply_to?))
     }
 
     pub(super) fn has_only_replies(&self) -> bool {
@@ -224,6 +227,7 @@ impl SystemWork {
             SystemWork::Deliver(batch) => batch.messages.iter().map(|(_, message)| message.cost()).sum(),
             SystemWork::Post { message, .. } => message.cost(),
             SystemWork::CompleteFetch(complete) => complete.cost(),
+            SystemWork::Part(part) => part.value.len(),
             SystemWork::Forget(marks) => size_of_val(&marks[..]),
             SystemWork::Declare(declared) => size_of_val(&declared.users[..]),
             _ => 0,
@@ -296,6 +300,7 @@ impl Encoding for SystemWork {
             SystemWork::Pause(is_paused) => tagged(out, 13, is_paused),
             SystemWork::DropMessages(method) => tagged(out, 14, method),
             SystemWork::Tasks(request) => tagged(out, 15, request),
+            SystemWork::Part(part) => tagged(out, 16, part),
         }
     }
 
@@ -321,7 +326,8 @@ impl Encoding for SystemWork {
             13 => Encoding::take(reader).map(SystemWork::Pause),
             14 => Encoding::take(reader).map(SystemWork::DropMessages),
             15 => Encoding::take(reader).map(SystemWork::Tasks),
-            _ => Err(reader.error("a system request from 0 to 15")),
+            16 => Encoding::take(reader).map(SystemWork::Part),
+            _ => Err(reader.error("a system request from 0 to 16")),
         }
     }
 }

@@ -13,11 +13,13 @@ use super::{Attempt, interrupted, timed_out};
 use crate::chunks::{Chunk, Splitter, mask};
 use crate::failure::{Failure, FailureCode};
 use crate::limits::encoded_len;
-use crate::request::BODY_LIMIT;
+use crate::request::{BODY_LIMIT, PUBLISHED_LIMIT};
 use crate::retry::Ending;
 
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
+
 /// A complete response.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
@@ -32,14 +34,18 @@ impl Attempt<'_> {
     ) -> Result<Response, (Ending, Failure)> {
         let (request, (head, mut frames)) = (self.request, response.into_parts());
         let is_streamed = request.stream_to().is_some() && head.status.is_success();
+        if is_streamed {
+            self.slot.allow_published();
+        }
+        let limit = if is_streamed { PUBLISHED_LIMIT } else { BODY_LIMIT };
         let secrets = || self.grant.masked().cloned().collect();
-        let mut splitter = is_streamed.then(|| Splitter::new(is_event_stream(&head.headers), secrets()));
+        let mut splitter = is_streamed.then(|| Splitter::new(has_type(&head.headers, EVENT_STREAM), secrets()));
         let mut split = |bytes: Option<&[u8]>| {
             if let Some(splitter) = &mut splitter {
                 splitter.push(bytes, &mut on_chunk);
             }
         };
-        let is_close_delimited = frames.size_hint().exact().is_none() && !is_chunked(&head.headers);
+        let is_close_delimited = is_close_delimited(&head.headers, &frames);
         let header_len = |(name, value): (&HeaderName, &HeaderValue)| name.as_str().len() + value.len();
         let header_bytes: usize = head.headers.iter().map(header_len).sum();
         let (mut body, mut chunk) = (Vec::new(), Bytes::new());
@@ -47,9 +53,9 @@ impl Attempt<'_> {
             // What the server has announced counts too, so that an oversized response fails before it is read.
             let announced = usize::try_from(frames.size_hint().lower()).unwrap_or(usize::MAX);
             let expected = announced.saturating_add(body.len() + chunk.len());
-            if expected > BODY_LIMIT {
+            if expected > limit {
                 let origin = request.origin();
-                let message = format!("the response from {origin} is larger than {BODY_LIMIT} bytes");
+                let message = format!("the response from {origin} is larger than {limit} bytes");
                 return Err((Ending::Permanent, FailureCode::ResponseTooLarge.because(message)));
             }
             // The server is not to blame for this wait, and failing would discard a response that it has produced.
@@ -73,18 +79,21 @@ impl Attempt<'_> {
             };
         }
         split(None);
-        let text = |(name, value): (&HeaderName, &HeaderValue)| {
-            (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
-        };
         Ok(Response {
             status: head.status.as_u16(),
-            headers: head.headers.iter().map(text).collect(),
+            headers: headers_as_text(&head.headers),
             body,
         })
     }
 }
 
 impl Response {
+    /// The usual text for the status. HTTP gives the server's own no meaning.
+    pub fn reason(&self) -> &'static str {
+        let status = hyper::StatusCode::from_u16(self.status).ok();
+        status.and_then(|status| status.canonical_reason()).unwrap_or_default()
+    }
+
     /// Overwrites secrets that the server has echoed, as error messages often do. An encoded copy is not found.
     pub(super) fn masked<'a>(mut self, secrets: impl Iterator<Item = &'a String>) -> Response {
         for secret in secrets {
@@ -98,11 +107,22 @@ impl Response {
     }
 }
 
-fn is_event_stream(headers: &HeaderMap) -> bool {
+pub(super) fn headers_as_text(headers: &HeaderMap) -> Vec<(String, String)> {
+    let text = |(name, value): (&HeaderName, &HeaderValue)| {
+        (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
+    };
+    headers.iter().map(text).collect()
+}
+
+pub(super) fn has_type(headers: &HeaderMap, wanted: &str) -> bool {
     let media_type = headers
         .get(header::CONTENT_TYPE)
         .and_then(|value| value.to_str().ok()?.split(';').next());
-    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case("text/event-stream"))
+    media_type.is_some_and(|media_type| media_type.trim().eq_ignore_ascii_case(wanted))
+}
+
+pub(super) fn is_close_delimited(headers: &HeaderMap, body: &Incoming) -> bool {
+    body.size_hint().exact().is_none() && !is_chunked(headers)
 }
 
 /// RFC 9112, section 6.3: only the final transfer coding frames the body.
@@ -112,7 +132,7 @@ fn is_chunked(headers: &HeaderMap) -> bool {
     last.is_some_and(|coding| coding.trim().eq_ignore_ascii_case("chunked"))
 }
 
-fn is_unexpected_eof(error: &(dyn Error + 'static)) -> bool {
+pub(super) fn is_unexpected_eof(error: &(dyn Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |&error| error.source());
     let io_error = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
     io_error.is_some_and(|error| error.kind() == ErrorKind::UnexpectedEof)

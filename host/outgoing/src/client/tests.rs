@@ -110,7 +110,7 @@ async fn attempt(client: &Client, private: bool, url: &str, mut head: Value, att
         traceparent: Some("00-trace".to_owned()),
     };
     let (slot, grant) = (client.slot(&owner, Some(bytes)).await, Grant { private, secrets });
-    client.send(slot, request, (&grant, &labels), attempts, |_| {}).await
+    client.send(slot, request, (&grant, &labels), attempts, &mut ()).await
 }
 
 async fn send_as(client: &Client, private: bool, url: &str, head: Value) -> Result<Response, Failure> {
@@ -217,6 +217,17 @@ async fn the_timeout_covers_the_head_and_the_body() {
         let failure = send(&Server::start(&[response]).url(), json!({"timeout_ms": 100})).await;
         assert_eq!(failure.unwrap_err().code, FailureCode::Timeout);
     }
+}
+
+#[tokio::test]
+async fn a_published_response_may_be_larger_than_others() {
+    let body = "x".repeat(BODY_LIMIT + 1);
+    let server = Server::start(&[&format!(
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )]);
+    let response = send(&server.url(), json!({"stream_to": "chunks"})).await;
+    assert_eq!(response.unwrap().body.len(), body.len());
 }
 
 #[tokio::test]

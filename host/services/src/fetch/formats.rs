@@ -7,7 +7,7 @@ use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use granary_core::id::GrainId;
 use granary_core::system::{ClaimFetch, FetchId, Message};
-use granary_outgoing::{Chunk, Failure, Response};
+use granary_outgoing::{Chunk, Failure, Part, Response};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -49,6 +49,12 @@ enum FetchResult<'a> {
         headers: &'a [(String, String)],
         #[serde(serialize_with = "as_base64")]
         body: &'a [u8],
+        /// Only for a task.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reason: Option<&'static str>,
+        /// The request's number, if another part follows.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        more: Option<u64>,
     },
     Err {
         code: &'a str,
@@ -56,16 +62,32 @@ enum FetchResult<'a> {
     },
 }
 
+impl FetchResult<'_> {
+    fn of(response: &Response, is_for_task: bool, more: Option<u64>) -> FetchResult<'_> {
+        FetchResult::Ok {
+            status: response.status,
+            headers: &response.headers,
+            body: &response.body,
+            reason: is_for_task.then(|| response.reason()),
+            more,
+        }
+    }
+}
+
+/// The value of the wait that a part ends.
+pub(super) fn part_value(id: FetchId, part: &Part) -> Box<[u8]> {
+    let result = FetchResult::of(&part.response, true, (!part.is_last).then_some(id.number));
+    serde_json::to_vec(&result)
+        .expect("JSON can be written to memory")
+        .into()
+}
+
 /// The callback with the result as its argument `param`, or for a task in place of its arguments. The body
 /// is encoded in place, without an intermediate copy.
 pub(super) fn with_result(callback: Message, param: &str, result: Result<Response, Failure>) -> Message {
     let body_bytes = result.as_ref().map_or(0, |response| response.body.len());
     let result = match &result {
-        Ok(Response { status, headers, body }) => FetchResult::Ok {
-            status: *status,
-            headers,
-            body,
-        },
+        Ok(response) => FetchResult::of(response, callback.reply_to.is_some(), None),
         Err(Failure { code, message }) => FetchResult::Err {
             code: code.as_str(),
             message,

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use granary_base::spans::{OpenSpan, SpanKind};
 use granary_base::telemetry::Metrics;
 use granary_core::api::Code;
-use granary_core::stream::Notice;
-use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message, Publication};
+use granary_core::system::{Claim, ClaimFetch, Claimed, Fetch, Message};
 use granary_outgoing::{Attempts, Failure, FailureCode, Grant, Labels, Outcome, Request, ResponseMemory, Slot, Step};
 
-use super::formats::{chunk_event, idempotency_key, with_result};
+use super::formats::{idempotency_key, with_result};
+use super::relay::Relay;
 use super::{BACKOFF, RETRY_DELAY, Task};
 use crate::claims::Held;
 
@@ -154,25 +154,12 @@ impl<'a> Sender<'a> {
                 traceparent: parent.map(|span| format!("00-{trace}-{:016x}-01", u64::from_be_bytes(span.0))),
             }
         });
-        let topic = Arc::<str>::from(request.stream_to().unwrap_or_default());
-        let mut position = (self.attempts.count() + 1, 0);
-        // The hosts that follow a grain do so at all its replicas, of which this host is one.
-        let on_chunk = |chunk| {
-            let publication = Publication {
-                ephemeral: vec![(topic.clone(), chunk_event(claim, position, chunk))],
-                ..Publication::default()
-            };
-            position.1 += 1;
-            parts
-                .hub
-                .notify(task.owner.grain, &Notice::Published(Arc::new(publication)));
-            task.published.notify_one();
-        };
+        let mut relay = Relay::new(task, claim, &request, self.attempts.count() + 1);
         let _active = ActiveAttempt::begin(&parts.metrics);
         let attempts = &mut self.attempts;
         parts
             .outgoing
-            .send(slot, request, (grant, labels), attempts, on_chunk)
+            .send(slot, request, (grant, labels), attempts, &mut relay)
             .await
     }
 

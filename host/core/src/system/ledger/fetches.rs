@@ -31,12 +31,13 @@ impl Ledger {
 
     /// Records a claim if it may be granted.
     pub(crate) fn claim(&mut self, request: &ClaimFetch) -> Claimed {
-        if self.answer_claim(request).is_none() {
+        if self.answer_claim(request).is_none() && !self.break_off_body(request.id.number) {
             let (number, claim) = (request.id.number, request.claim);
             let traps = self.callback_traps(number);
             self.edit(Edit::FetchProgress(number, Some(FetchProgress { claim, traps })));
         }
-        self.answer_claim(request).expect("a recorded claim is granted")
+        self.answer_claim(request)
+            .expect("the claim is recorded, or the request is gone")
     }
 
     /// The callback to run, unless its request is gone.
@@ -131,11 +132,12 @@ impl Ledger {
     }
 
     pub(super) fn remove_fetch(&mut self, number: u64) {
+        self.fail_body_wait(number);
         self.edit(Edit::Fetch(number, None));
         self.edit(Edit::FetchProgress(number, None));
     }
 
-    fn fetch(&self, id: FetchId) -> Option<&Arc<Fetch>> {
+    pub(super) fn fetch(&self, id: FetchId) -> Option<&Arc<Fetch>> {
         let state = self
             .state
             .as_ref()
@@ -143,7 +145,7 @@ impl Ledger {
         state?.fetches.get(&id.number)
     }
 
-    fn progress(&self, number: u64) -> Option<FetchProgress> {
+    pub(super) fn progress(&self, number: u64) -> Option<FetchProgress> {
         self.state.as_ref()?.fetch_progress.get(&number).copied()
     }
 }

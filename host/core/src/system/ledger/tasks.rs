@@ -1,6 +1,7 @@
 //! The ledger's rules for a task's life: its steps, its end and its expiry. The protocol is described in
 //! [`tasks`](crate::system::tasks).
 
+mod bodies;
 mod controls;
 mod replies;
 
@@ -102,7 +103,8 @@ impl Ledger {
         }
         step.withdrawn.into_iter().for_each(|id| self.withdraw(id, true));
         let last_wait = step.waits.iter().map(|(id, _)| id.number).max().unwrap_or(0);
-        for (id, wait) in step.waits {
+        for (id, mut wait) in step.waits {
+            self.check_body_wait(id, &mut wait);
             self.edit_tasks(TaskEdit::Wait(id, Some(Arc::new(wait))));
         }
         let Some(tasks) = self.tasks() else { return };
@@ -198,6 +200,7 @@ impl Ledger {
         let waits: Vec<WaitId> = tasks.waits_of(id).map(|(id, _)| id).collect();
         let signals: Vec<_> = tasks.signals_of(id).map(|(id, it)| (id, it.name.clone())).collect();
         waits.into_iter().for_each(|wait| self.withdraw(wait, is_killed));
+        self.close_bodies(id);
         if let Some((_, name)) = signals.first() {
             let error = format!("the task has ended with {} unread signals", signals.len());
             self.note(id, EventKind::Unheard, format!("signal {name}").into(), Some(&error));
@@ -293,6 +296,7 @@ impl Ledger {
             for wait in waits.map(|(id, _)| id).collect::<Vec<_>>() {
                 self.withdraw(wait, false);
             }
+            self.close_bodies(id);
             self.unpause(id);
             let due_ms = if point.kind == WaitKind::Sleep {
                 point.number
@@ -374,8 +378,14 @@ impl Ledger {
         if let Some(error) = wait.end.as_ref().and_then(|(_, result)| error_text(result)) {
             self.note(id.task, EventKind::Unheard, label(&wait), Some(&error));
         }
-        let cancels = wait.kind == WaitKind::Fetch && wait.end.is_none() && cancels_request;
-        if cancels {
+        // The rest of a response is of no use without the part that this wait would get, or has got.
+        let is_unwanted = wait.end.is_none() && cancels_request || self.has_parts(wait.number);
+        let cancels = wait.kind == WaitKind::Body || wait.kind == WaitKind::Fetch && is_unwanted;
+        if cancels
+            && self
+                .request_of(wait.number)
+                .is_some_and(|request| request.task == id.task)
+        {
             self.remove_fetch(wait.number);
         }
         if wait.is_passive() || wait.end.is_some() || cancels {
@@ -399,6 +409,10 @@ impl Ledger {
             return;
         };
         let error = wait.end.as_ref().and_then(|(_, result)| error_text(result));
+        if wait.kind == WaitKind::Body && error.is_none() {
+            // The parts of one response would displace all other events.
+            return;
+        }
         let event = TaskEvent {
             kind: EventKind::Waited,
             at_ms,

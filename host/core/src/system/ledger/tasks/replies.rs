@@ -136,6 +136,7 @@ impl Ledger {
             let call = own.and_then(|state| state.outbox.get(number));
             if call.is_some_and(|call| call.reply_to == Some(wait) && call.is_awaited()) {
                 self.edit(Edit::Outbox(*number, None));
+                self.lanes.remove(&[*number].into());
             }
             let invalid = |error| {
                 Err(TaskError::new(
@@ -152,8 +153,7 @@ impl Ledger {
     pub(crate) fn complete_for_task(&mut self, delivery: &Delivery) -> bool {
         match (&delivery.origin, delivery.message.reply_to) {
             (&Origin::Fetch(number), Some(wait)) => {
-                self.remove_fetch(number);
-                self.end_wait(wait, Ok(delivery.message.args.clone()));
+                self.end_response(number, wait, &delivery.message.args);
             }
             (Origin::Message(sender, number), Some(wait)) if delivery.message.is_internal() => {
                 self.cancel_callee(&(sender.grain.clone(), wait));
@@ -176,7 +176,7 @@ impl Ledger {
         outbox.any(|message| message.replies_to().is_some()) && Rule::ReplyBeforeDeletion.holds()
     }
 
-    fn end_wait(&mut self, id: WaitId, result: TaskResult) {
+    pub(super) fn end_wait(&mut self, id: WaitId, result: TaskResult) {
         let Some(wait) = self.wait_of(id).filter(|wait| wait.end.is_none()) else {
             return;
         };

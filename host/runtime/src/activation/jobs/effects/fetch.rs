@@ -8,7 +8,7 @@ use bytes::Bytes;
 use granary_core::api::{CallFailure, Code};
 use granary_core::message::Principal;
 use granary_core::system::Fetch;
-use granary_outgoing::{Failure, Request};
+use granary_outgoing::{Failure, FailureCode, Request};
 use granary_wasm::{GuestFetch, Refusal};
 use serde_json::value::RawValue;
 
@@ -23,7 +23,7 @@ impl Recorder {
         config: &TypeConfig,
         fetch: GuestFetch<'_>,
     ) -> Result<u64, Refusal> {
-        let origin = self.check_request(grain, config, fetch.head, fetch.body)?;
+        let origin = self.check_request(grain, config, (fetch.head, fetch.body), false)?;
         let (_, method) = self.running.method_for(Principal::Grain, fetch.callback)?;
         let bad_arguments = |why| CallFailure::before(Code::BadArguments, format!("`{}`: {why}", fetch.callback));
         let mut args: Vec<&RawValue> = serde_json::from_slice(fetch.args)
@@ -47,11 +47,16 @@ impl Recorder {
         &self,
         grain: &Grain,
         config: &TypeConfig,
-        head: &[u8],
-        body: &[u8],
+        (head, body): (&[u8], &[u8]),
+        is_awaited: bool,
     ) -> Result<Arc<str>, Refusal> {
         self.check_commits()?;
         let request = Request::parse(head, Bytes::copy_from_slice(body)).map_err(refusal)?;
+        if request.is_in_parts() && !is_awaited {
+            return Err(refusal(
+                FailureCode::BadRequest.because("only a task can take a response in parts"),
+            ));
+        }
         request.stream_to().map_or(Ok(()), |topic| self.check_topic(topic))?;
         // The sending host checks again, but only here can the guest's caller be told.
         grain

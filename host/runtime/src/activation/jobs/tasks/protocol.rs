@@ -91,6 +91,9 @@ pub(super) enum What {
         #[serde(default)]
         body: String,
     },
+    Body {
+        request: u64,
+    },
 }
 
 pub(super) fn poll(live: &[TaskId]) -> Vec<u8> {

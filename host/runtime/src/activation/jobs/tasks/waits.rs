@@ -89,6 +89,7 @@ async fn prepare(
     match new.what {
         What::Sleep { until_ms } => (wait.kind, wait.number) = (WaitKind::Sleep, until_ms.min(TIME_LIMIT_MS)),
         What::Condition => {}
+        What::Body { request } => (wait.kind, wait.number) = (WaitKind::Body, request),
         What::Signal { name } => {
             wait.kind = WaitKind::Signal;
             let found = running.contract.method(&name).filter(|(_, method)| method.signal);
@@ -169,7 +170,7 @@ fn fetch(
     let body = body.map_err(|error| TaskError::new(Code::BadRequest.as_str(), format!("invalid body: {error}")))?;
     let origin = calls
         .recorder()?
-        .check_request(&calls.grain, calls.type_config(), head.as_bytes(), &body);
+        .check_request(&calls.grain, calls.type_config(), (head.as_bytes(), &body), true);
     wait.name = origin.map_err(|refusal| TaskError::new(refusal.code, refusal.message))?;
     let callback = Message {
         target: task.target.clone(),

@@ -1,0 +1,152 @@
+//! Reads a response in parts, no faster than its task takes them, and without a limit on the total.
+//!
+//! Each part costs its grain two commits, so what arrives close together becomes one part. A crash after the first part
+//! breaks the response, whereas one before it repeats the request. So that part waits until it has something to say.
+
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use tokio::time::{Instant, timeout_at};
+
+use super::response::{EVENT_STREAM, Response, has_type, headers_as_text, is_close_delimited, is_unexpected_eof};
+use super::{Attempt, interrupted, timed_out};
+use crate::chunks::{incomplete_secret, mask};
+use crate::failure::{Failure, FailureCode};
+use crate::limits::encoded_len;
+use crate::retry::Ending;
+
+/// The largest part of a document, and of an event stream, whose parts take much more CPU time per byte.
+const DOCUMENT_PART: usize = 256 << 10;
+const EVENTS_PART: usize = 32 << 10;
+/// The least time between two parts that are not full.
+const INTERVAL: Duration = Duration::from_millis(25);
+/// How long to wait for the frames behind one that has arrived, which hyper passes on one at a time.
+const LINGER: Duration = Duration::from_millis(1);
+/// How long the first part waits: for the first byte of a stream, and for the last one of a document.
+const FIRST_BYTE_WAIT: Duration = Duration::from_secs(1);
+const DOCUMENT_WAIT: Duration = Duration::from_secs(5);
+
+/// A piece of a response. Only the first has a status and headers.
+#[derive(Clone, Debug)]
+pub struct Part {
+    pub response: Response,
+    pub is_last: bool,
+}
+
+/// Takes a response while it arrives.
+pub trait Receiver: Send {
+    /// For a request that publishes its response.
+    fn chunk(&mut self, _: crate::Chunk) {}
+
+    /// For a request in parts. Returns whether the next one is wanted.
+    fn part(&mut self, _: Part) -> impl Future<Output = bool> + Send {
+        async { false }
+    }
+}
+
+impl Receiver for () {}
+
+impl Attempt<'_> {
+    /// A response that is complete within its first part is returned instead. Otherwise the result has only the status.
+    pub(super) async fn read_parts(
+        &mut self,
+        response: hyper::Response<Incoming>,
+        receiver: &mut impl Receiver,
+    ) -> Result<Response, (Ending, Failure)> {
+        let (request, (head, body)) = (self.request, response.into_parts());
+        let is_events = has_type(&head.headers, EVENT_STREAM);
+        let is_document =
+            !is_events && (body.size_hint().exact().is_some() || has_type(&head.headers, "application/json"));
+        let mut reader = Reader {
+            is_close_delimited: is_close_delimited(&head.headers, &body),
+            body,
+            limit: if is_events { EVENTS_PART } else { DOCUMENT_PART },
+            pending: Vec::new(),
+            ready: 0,
+            has_ended: false,
+        };
+        // What is pending, which may exceed a part by a frame, and the part in its encoded form.
+        let length = reader.body.size_hint().exact().unwrap_or(u64::MAX);
+        let largest = length.min(reader.limit as u64) as usize;
+        self.slot.cover(&mut self.memory, encoded_len(3 * largest)).await;
+        let status = head.status.as_u16();
+        let mut first = Some(headers_as_text(&head.headers));
+        let mut earliest = Instant::now() + if is_document { DOCUMENT_WAIT } else { Duration::ZERO };
+        loop {
+            let latest = first.is_some().then(|| earliest.max(Instant::now() + FIRST_BYTE_WAIT));
+            let body = reader.next(self, earliest, latest).await?;
+            let (is_first, is_last) = (first.is_some(), reader.has_ended && reader.pending.is_empty());
+            let headers = first.take().unwrap_or_default();
+            let response = Response { status, headers, body }.masked(self.grant.masked());
+            if is_first && is_last {
+                return Ok(response);
+            }
+            earliest = Instant::now() + INTERVAL;
+            let part = Part { response, is_last };
+            let unread = |_| {
+                let message = format!("the task has not read the response from {} in time", request.origin());
+                (Ending::Permanent, FailureCode::Timeout.because(message))
+            };
+            let is_wanted = timeout_at(Instant::now() + request.timeout, receiver.part(part)).await;
+            if !is_wanted.map_err(unread)? {
+                // Another host may have taken the request over, so this must not pass for its response.
+                let message = format!("the response from {} was abandoned", request.origin());
+                return Err((Ending::Permanent, FailureCode::Unknown.because(message)));
+            }
+            if is_last {
+                return Ok(Response {
+                    status,
+                    ..Response::default()
+                });
+            }
+        }
+    }
+}
+
+struct Reader {
+    body: Incoming,
+    is_close_delimited: bool,
+    limit: usize,
+    pending: Vec<u8>,
+    /// The pending bytes that cannot be the beginning of a secret.
+    ready: usize,
+    has_ended: bool,
+}
+
+impl Reader {
+    /// Returns a part that is full or the last, or else one with some bytes after `earliest`, or any at `latest`.
+    async fn next(
+        &mut self,
+        attempt: &Attempt<'_>,
+        earliest: Instant,
+        latest: Option<Instant>,
+    ) -> Result<Vec<u8>, (Ending, Failure)> {
+        let (request, mut due) = (attempt.request, None);
+        while !self.has_ended && self.ready < self.limit {
+            if self.ready > 0 {
+                due.get_or_insert_with(|| earliest.max(Instant::now() + LINGER));
+            }
+            let until = due.or(latest);
+            match timeout_at(until.unwrap_or(Instant::now() + request.timeout), self.body.frame()).await {
+                Ok(Some(Ok(frame))) => self.push(attempt, &frame.into_data().unwrap_or_default()),
+                Ok(Some(Err(error))) if !(self.is_close_delimited && is_unexpected_eof(&error)) => {
+                    return Err(interrupted(request, &error));
+                }
+                Ok(_) => (self.has_ended, self.ready) = (true, self.pending.len()),
+                Err(_) if until.is_some() => break,
+                Err(_) => return Err(timed_out(request)),
+            }
+        }
+        let len = self.ready.min(self.limit);
+        self.ready -= len;
+        Ok(self.pending.drain(..len).collect())
+    }
+
+    fn push(&mut self, attempt: &Attempt<'_>, bytes: &[u8]) {
+        self.pending.extend_from_slice(bytes);
+        let unchecked = &mut self.pending[self.ready..];
+        attempt.grant.masked().for_each(|secret| mask(unchecked, secret));
+        self.ready += unchecked.len() - incomplete_secret(unchecked, attempt.grant.masked());
+    }
+}
