@@ -54,6 +54,7 @@ mod signals;
 mod sockets;
 mod starts;
 mod streams;
+mod task_fetches;
 mod tasks;
 mod testkit;
 mod time_travel;

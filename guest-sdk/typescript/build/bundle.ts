@@ -10,16 +10,17 @@ import { type Anchors, type Positions, positionTable, type SourceMap } from './p
 import { TSCONFIG } from './tsconfig.ts';
 
 const URL_PACKAGE = 'core-js-pure';
+const STREAMS_PACKAGE = 'web-streams-polyfill';
 const ALTERNATIVES: Record<string, string> = {
   buffer: 'use `Uint8Array`, or install the npm package `buffer`',
   crypto: 'use the global `crypto` for random values, and a pure JavaScript package for hashes',
   events: 'install the npm package `events`, or use a `topic` for clients',
   fs: 'keep data in fields, which are durable',
-  http: 'use `ctx.fetch`',
-  https: 'use `ctx.fetch`',
-  net: 'use `ctx.fetch`',
+  http: 'use `fetch` in a task',
+  https: 'use `fetch` in a task',
+  net: 'use `fetch` in a task',
   process: 'use `ctx.config` for settings',
-  timers: 'use `ctx.schedule`',
+  timers: 'use `setTimeout` in a task, or `ctx.schedule`',
   url: 'use the global `URL`',
   util: 'use the globals `TextEncoder`, `TextDecoder` and `structuredClone`',
 };
@@ -41,7 +42,8 @@ export interface Selection {
 export function bundler(typescript: API, script: string, sdk: string): (selection: Selection) => Promise<Bundle> {
   const runtime = path.join(sdk, 'src');
   const isRuntime = (file: string) => path.resolve(file).startsWith(runtime + path.sep);
-  const preludes = ['web/globals.ts', ...urlPrelude(runtime)];
+  const streams = isInstalled(runtime, STREAMS_PACKAGE) ? 'web/streams.ts' : 'web/no-streams.ts';
+  const preludes = ['web/globals.ts', ...urlPrelude(runtime), streams];
   return async (selection) => {
     const { text, map } = await run(typescript, script, runtime, preludes, selection);
     const sources = map.sources.map((file) => (isRuntime(file) || file === '<stdin>' ? '' : file));
@@ -49,10 +51,14 @@ export function bundler(typescript: API, script: string, sdk: string): (selectio
   };
 }
 
+function isInstalled(runtime: string, name: string): boolean {
+  const directories = createRequire(path.join(runtime, 'web/url.ts')).resolve.paths(name) ?? [];
+  return directories.some((directory) => fs.existsSync(path.join(directory, name)));
+}
+
 /** A project that has removed the package still builds, without the two classes. */
 function urlPrelude(runtime: string): string[] {
-  const directories = createRequire(path.join(runtime, 'web/url.ts')).resolve.paths(URL_PACKAGE) ?? [];
-  if (directories.some((directory) => fs.existsSync(path.join(directory, URL_PACKAGE)))) return ['web/url.ts'];
+  if (isInstalled(runtime, URL_PACKAGE)) return ['web/url.ts'];
   console.error(`warning: \`URL\` and \`URLSearchParams\` are missing: run \`npm install --save-dev ${URL_PACKAGE}\``);
   return [];
 }
@@ -163,10 +169,14 @@ function readText(file: string): string {
 const builtins: Plugin = {
   name: 'granary-builtins',
   setup(build) {
-    const explain = (module: string) => {
+    const explain = (module: string, importer = '') => {
+      const name = /.*\/node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(importer)?.[1];
+      const subject = name
+        ? `the package \`${name}\` imports the Node.js module \`${module}\`, which`
+        : `the Node.js module \`${module}\``;
       const alternative =
         ALTERNATIVES[module.replace(/^node:|\/.*/g, '')] ?? 'use a package that also runs in browsers';
-      return `the Node.js module \`${module}\` is not available in a grain: ${alternative}`;
+      return `${subject} is not available in a grain: ${alternative}`;
     };
     build.onResolve({ filter: /^(node:)?[a-z][a-z0-9_/]*$/ }, async ({ path: module, pluginData, ...from }) => {
       if (!isBuiltin(module) || pluginData === 'probe') return undefined;
@@ -176,7 +186,7 @@ const builtins: Plugin = {
       if (found.errors.length === 0 && !found.external) return undefined;
       // Packages often try to load such a module and fall back, so for them the error waits until they do.
       const isLazy = kind !== 'import-statement' && importer.includes('/node_modules/');
-      return isLazy ? { path: module, namespace: 'builtin' } : { errors: [{ text: explain(module) }] };
+      return isLazy ? { path: module, namespace: 'builtin' } : { errors: [{ text: explain(module, importer) }] };
     });
     build.onLoad({ filter: /./, namespace: 'builtin' }, ({ path: module }) => ({
       contents: `throw new Error(${JSON.stringify(explain(module))}); module.exports = {};`,

@@ -22,8 +22,14 @@ import { alternativeTo, explainAbsence } from '../src/web/alternatives.ts';
 /** What the `es*` libraries declare in vain. */
 const ABSENT_BUILTINS = ['Atomics', 'Intl', 'Temporal'];
 const LEGACY_REGEXP = /^(\$.|input|lastMatch|lastParen|leftContext|rightContext)$/;
+const WEB_GLOBALS = `AbortController AbortSignal Blob ByteLengthQueuingStrategy CountQueuingStrategy CustomEvent Event
+  EventTarget fetch File FormData Headers ReadableByteStreamController ReadableStream ReadableStreamBYOBReader
+  ReadableStreamBYOBRequest ReadableStreamDefaultController ReadableStreamDefaultReader Request Response setInterval
+  setTimeout TextDecoderStream TextEncoderStream TransformStream TransformStreamDefaultController WritableStream
+  WritableStreamDefaultController WritableStreamDefaultWriter`;
 /** The globals of src/types/grain, with their members where the other platforms have more. */
 const PLATFORM: Record<string, string[] | true> = {
+  ...Object.fromEntries(WEB_GLOBALS.split(/\s+/).map((name) => [name, true as const])),
   atob: true,
   btoa: true,
   clearInterval: true,

@@ -4,8 +4,10 @@
 import {
   isCallExpression,
   isDecorator,
+  isIdentifier,
   isPropertyAccessExpression,
   isStringLiteral,
+  isTypeReferenceNode,
   type Node,
   SyntaxKind,
 } from 'typescript/ast';
@@ -14,6 +16,7 @@ import { declarationOf } from './schemas.ts';
 import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts';
 
 const WAITS = ['sleep', 'signal', 'until', 'request', 'shield'];
+const GLOBAL_WAITS = ['fetch', 'setInterval', 'setTimeout'];
 /** Their code may run in a task that the method only hands it to. */
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -25,17 +28,26 @@ const FUNCTIONS = [
 ];
 
 export function checkWaits(origins: Origins, name: string, method: Node): void {
-  const wait = descendants(method, ({ kind }) => !FUNCTIONS.includes(kind))
+  const callees = descendants(method, ({ kind }) => !FUNCTIONS.includes(kind))
     .filter(isCallExpression)
-    .map(({ expression }) => expression)
-    .filter(isPropertyAccessExpression)
-    .find((callee) => WAITS.includes(callee.name.text) && origins.sdkFunction(callee) === callee.name.text);
-  if (!wait) return;
-  if (mayHave(origins, method, 'task')) return;
+    .map(({ expression }) => expression);
+  const wait = callees.find((callee) => nameOfWait(origins, callee));
+  if (!wait || mayHave(origins, method, 'task')) return;
   throw new Error(
-    `${positionOf(wait)}: \`ctx.${wait.name.text}\` works only in a task: mark \`${name}\` with \`@task\`, ` +
+    `${positionOf(wait)}: \`${nameOfWait(origins, wait)}\` works only in a task: mark \`${name}\` with \`@task\`, ` +
       'or make it private if only tasks call it',
   );
+}
+
+function nameOfWait(origins: Origins, callee: Node): string | undefined {
+  if (isPropertyAccessExpression(callee)) {
+    const { text } = callee.name;
+    return WAITS.includes(text) && origins.sdkFunction(callee) === text ? `ctx.${text}` : undefined;
+  }
+  if (!isIdentifier(callee) || !GLOBAL_WAITS.includes(callee.text)) return undefined;
+  // A project with other platforms' types may have such a call in code that never runs, and still builds.
+  const declarations = origins.resolve(callee)?.declarations ?? [];
+  return declarations.some(({ path }) => path.includes('/types/grain/')) ? callee.text : undefined;
 }
 
 export function checkSignals(origins: Origins, members: readonly TsSymbol[]): void {
@@ -57,9 +69,13 @@ export function checkSignals(origins: Origins, members: readonly TsSymbol[]): vo
       );
     }
     const [typeNode] = call.typeArguments ?? [];
-    const [expected, sent] = [typeNode && checker.getTypeFromTypeNode(typeNode), signalType(origins, method)];
-    if (!expected || !sent || expected.flags & TypeFlags.TypeParameter || checker.isTypeAssignableTo(sent, expected))
-      continue;
+    const isGeneric = (node: Node) =>
+      isTypeReferenceNode(node) && checker.getTypeFromTypeNode(node)?.flags === TypeFlags.TypeParameter;
+    if (!typeNode || [typeNode, ...descendants(typeNode)].some(isGeneric)) continue;
+    const [expected, sent] = [checker.getTypeFromTypeNode(typeNode), signalType(origins, method)];
+    if (!expected || !sent || expected.flags & TypeFlags.Void) continue;
+    // A narrower type is a cast, which the method's own checks may justify.
+    if (checker.isTypeAssignableTo(sent, expected) || checker.isTypeAssignableTo(expected, sent)) continue;
     const [is, isNot] = [sent, expected].map((type) => checker.typeToString(type));
     throw new Error(`${positionOf(call)}: the value of the signal \`${name.text}\` is \`${is}\`, not \`${isNot}\``);
   }

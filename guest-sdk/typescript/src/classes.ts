@@ -52,6 +52,9 @@ export function nameClasses(
   fields: Record<string, string[]>,
 ): void {
   for (const [file, name, type] of declared) {
+    // The bundler renames a class if the SDK or a package has one of that name. A static member is writable or a getter.
+    if (Object.getOwnPropertyDescriptor(type, 'name')?.writable === false)
+      Object.defineProperty(type, 'name', { value: name });
     const isUnique = !classByName.has(name) && declared.filter((other) => other[1] === name).length === 1;
     const names = isUnique ? [`${file}:${name}`, name] : [`${file}:${name}`];
     const named = { name: isUnique ? name : `${file}:${name}`, type };

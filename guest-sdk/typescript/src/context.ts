@@ -7,6 +7,7 @@ import { accepted } from './errors.ts';
 import { encodeRequest, type FetchOptions, type FetchResult } from './fetch.ts';
 import { writeArguments } from './output.ts';
 import { call, parameterNames } from './runtime/calls.ts';
+import { decodeArguments } from './runtime/description.ts';
 import { host } from './runtime/host.ts';
 import { currentTask, requireTask, runAs } from './runtime/tasks.ts';
 import { awaitCall, awaitCondition, awaitResponse, awaitSignal, awaitTime } from './runtime/waits.ts';
@@ -131,7 +132,8 @@ function restartOf({ restartWith }: RestartOptions): string | undefined {
   if (!Array.isArray(restartWith)) throw new TypeError("`restartWith` must be an array of the method's arguments");
   const json = writeArguments(restartWith, 'restartWith', project.edition, () => undefined);
   // Otherwise the mistake would show only at the next deploy.
-  const args = currentTask()?.decodeArguments(json);
+  const method = currentTask()?.method;
+  const args = method && decodeArguments(method, json);
   if (typeof args === 'string') throw new TypeError(`\`restartWith\` does not fit the task's method: ${args}`);
   return json;
 }
@@ -233,15 +235,15 @@ export const ctx = {
     return {
       id: task.id,
       get isCancelled() {
-        return task.cancels > 0;
+        return task.isCancelled === true;
       },
     };
   },
 
   /** In a task, waits for a number of milliseconds or until a date. Even zero ends the step, which commits it. */
-  sleep(time: number | Date, options: RestartOptions = {}): Promise<void> {
+  sleep(time: number | Date, options?: RestartOptions): Promise<void> {
     const untilMs = time instanceof Date ? milliseconds(time, 'time') : timeAfter(time, 'time');
-    return awaitTime(untilMs, restartOf(options));
+    return awaitTime(untilMs, options && restartOf(options));
   },
 
   /** In a task, waits for the next value of the `@signal` method with this name. Values that come early are queued. */

@@ -29,6 +29,7 @@ export {
 } from './decorators.ts';
 export { CallError, CancelledError, EffectError, GrainError, TimeoutError } from './errors.ts';
 export { type FetchOptions, FetchResult } from './fetch.ts';
+export { secret } from './secret.ts';
 export { type Topic, topic } from './topic.ts';
 
 // The optional properties let the build tell these types apart, while any number or bigint can be assigned to them.

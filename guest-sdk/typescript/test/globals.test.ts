@@ -18,8 +18,6 @@ const modules = build({
 const host = new TestHost(modules);
 const grain = host.grain<{ run(code: string): unknown; host(link: string): string }>('a', 'a');
 
-/** They only throw an error that names the alternative. */
-const STUBS = ['fetch', 'setInterval', 'setTimeout'];
 /** TypeScript's libraries declare these, and the build refuses them. */
 const REFUSED = ['Atomics', 'Intl'];
 
@@ -50,7 +48,7 @@ test('a new project declares exactly the globals of the engine, and no member th
   const declared = declaredGlobals();
   for (const name of REFUSED) assert.ok(declared.delete(name));
   const real = (await grain.run('return Object.getOwnPropertyNames(globalThis)')) as string[];
-  const usable = real.filter((name) => !name.startsWith('__') && !STUBS.includes(name));
+  const usable = real.filter((name) => !name.startsWith('__'));
   assert.deepEqual([...new Set([...declared.keys(), 'undefined'])].sort(), usable.sort());
 
   const paths = [...declared].flatMap(([name, members]) => members.map((member) => `${name}.${member}`.split('.')));
@@ -75,15 +73,18 @@ test('a global exists however the source spells it', async () => {
 
 test('a new project refuses absent globals, and an older one builds with warnings', () => {
   const method = (body: string) => `export default class A {\n a(): void { ${body} } }`;
-  const unknown = method("new Headers(); crypto.subtle; setTimeout(() => {}); process.env; Buffer.from('');");
+  const unknown = method("new WebSocket(''); crypto.subtle; setImmediate(() => {}); process.env; Buffer.from('');");
   assert.throws(
     () => build({ 'a.ts': unknown, 'tsconfig.json': tsconfig }),
-    /Cannot find name 'Headers'[\s\S]*`crypto.subtle` is not[\s\S]*`ctx.schedule[\s\S]*`ctx.config`[\s\S]*`Buffer` is not/,
+    /Cannot find name 'WebSocket'[\s\S]*`crypto.subtle` is not[\s\S]*`setTimeout`[\s\S]*`ctx.config`[\s\S]*`Buffer` is not/,
   );
   assert.throws(
     () => build({ 'a.ts': method(`void [${REFUSED}, RegExp.$1];`), 'tsconfig.json': tsconfig }),
     /a.ts:2: `Atomics` is not available in a grain\na.ts:2: `Intl` is not.*\na.ts:2: `RegExp.\$1` is not/,
   );
+
+  const waiting = method("void fetch('https://a.test/'); setTimeout(() => {});");
+  assert.throws(() => build({ 'a.ts': waiting, 'tsconfig.json': tsconfig }), /a.ts:2: `fetch` works only in a task/);
 
   const options = { ...JSON.parse(tsconfig).compilerOptions, lib: ['es2024', 'webworker'], types: ['node'] };
   const older = JSON.stringify({ compilerOptions: { ...options, typeRoots: undefined } });
@@ -91,8 +92,9 @@ test('a new project refuses absent globals, and an older one builds with warning
     return typeof navigator === 'object' ? navigator.language : { name: location }.name;
   }`;
   const { output } = buildWithOutput({ 'a.ts': `${unknown}\n${harmless}`, 'tsconfig.json': older });
+  build({ 'a.ts': waiting, 'tsconfig.json': older });
   const warned = [...output.matchAll(/^warning: a.ts:\d+: `(.*?)`/gm)].map((match) => match[1]);
-  assert.deepEqual(warned, ['Headers', 'crypto.subtle', 'setTimeout', 'process', 'Buffer']);
+  assert.deepEqual(warned, ['WebSocket', 'crypto.subtle', 'setImmediate', 'process', 'Buffer']);
 });
 
 test('`structuredClone` transfers buffers as in Node.js', async () => {

@@ -247,6 +247,33 @@ test('code that has lost a race takes no signal until it is awaited again', () =
   }
 });
 
+test('a loop that races a helper gives each signal to the current round, and its losers end with the task', () => {
+  const guest = new Guest();
+  const helper = 'async (n) => { try { return [n, await ctx.signal("word")] } finally { note(n) } }';
+  const round = 'await Promise.race([helper(n), ctx.sleep(1)])';
+  guest.start('a', `const helper = ${helper}; for (let n = 0; ; n++) { const got = ${round}; if (got) return got }`);
+  const second = guest.step('a', [value(2), value(1, 'early')]);
+  assert.deepEqual([second.withdrawn, kinds(second)], [[1], ['3 signal', '4 sleep']]);
+  assert.deepEqual(guest.step('a', [value(3, 'yes')]).outcome, { value: '[1,"yes"]' });
+  assert.deepEqual(guest.notes, [1, 0]);
+});
+
+test('a loser that is only polled still gets its signal, with a warning', () => {
+  const guest = new Guest();
+  const poll = 'while (await Promise.race([p, "no"]) === "no") await ctx.sleep(1); return p';
+  guest.start('a', `const p = (async () => await ctx.signal("word"))(); ${poll}`);
+  assert.deepEqual(guest.step('a', [value(1, 'yes'), value(2)]).outcome, { value: '"yes"' });
+  assert.match(`${guest.world.logs}`, /`word` has gone to code that has lost a race/);
+});
+
+test('a race of calls that has lost another race is still decided by its first reply', () => {
+  const guest = new Guest();
+  const inner = `Promise.race([${CALL}, ${CALL}]).then((first) => note(first))`;
+  guest.start('a', `await Promise.race([${inner}, ctx.sleep(1)]); await ctx.sleep(1)`);
+  guest.step('a', [value(3), value(2, 'second'), value(1, 'first')]);
+  assert.deepEqual(guest.notes, ['second']);
+});
+
 test('code that nobody has raced, or that somebody else awaits, keeps waiting for its signal', () => {
   const helper = 'const listener = (async () => note(await ctx.signal("word")))()';
   for (const race of ['Promise.race([timer])', 'listener.then(() => {}), Promise.race([listener, timer])']) {
@@ -295,7 +322,7 @@ test('a cancellation waits for a call, reaches the next wait, and is delivered o
   guest.start('b', compensating(`await ${CALL}`));
   assert.deepEqual(kinds(guest.step('b', [failure(1, 'trap')], 1)), ['2 sleep']);
   assert.deepEqual(guest.notes, [true, 'cancelled', 'cancelled']);
-  assert.equal(guest.step('b', [], 2).outcome?.error?.code, 'cancelled');
+  assert.deepEqual(guest.step('b', [], 1), { ready: [], waits: [], withdrawn: [] });
 });
 
 test('a call that fails while a cancellation is pending rejects with the cancellation', () => {

@@ -303,4 +303,8 @@ test('the build refuses tasks and waits where they cannot work', () => {
   const waiting = (wait: string) => `@signal card(_token: string) {} @task async run() { await ctx.signal${wait}; }`;
   refuses('{}', waiting('("cart")'), /a.ts:2: there is no signal `cart`/);
   refuses('{}', waiting('<number>("card")'), /a.ts:2: the value of the signal `card` is `string`, not `number`/);
+  const members = `@signal put(_values: T[]) {} @signal go(_task: string) {}
+    @task async run() { await ctx.signal<T[]>('put'); await ctx.signal<void>('go'); await ctx.signal<'y'>('go'); }`;
+  const imports = "import { ctx, grain, signal, task } from 'granary-sdk';";
+  build({ 'a.ts': `${imports} class Base<T> { ${members} } @grain export class A extends Base<string> {}` }, '2');
 });

@@ -63,7 +63,9 @@ impl New {
     fn files(&self, name: &str) -> Result<Vec<File>, Failure> {
         let unavailable = || {
             Failure::Usage(match self.template {
-                Template::Chat => "this --template is available in TypeScript only: add --lang typescript".to_owned(),
+                Template::Chat | Template::Agent => {
+                    "this --template is available in TypeScript only: add --lang typescript".to_owned()
+                }
                 _ => "this --template is available in Rust only: use counter or bank".to_owned(),
             })
         };

@@ -5,7 +5,7 @@
 
 import { CancelledError } from '../errors.ts';
 import { host } from './host.ts';
-import { losers, relays, resumeWaits } from './losers.ts';
+import { losers, relays } from './losers.ts';
 import { currentTask, runAs } from './tasks.ts';
 
 type Executor<T> = ConstructorParameters<typeof Promise<T>>[0];
@@ -15,43 +15,51 @@ interface Listener {
   hear(isFulfilled: boolean, result: unknown): void;
 }
 
+interface Progress {
+  isSettled: boolean;
+  isAwaited: boolean;
+}
+
 /** Counts those who wait for a promise. Its work stops when the last one leaves, and starts again for the next. */
-export class Demand {
+export abstract class Demand {
   #holders = 0;
   #isStopped = false;
 
-  /** The work has started already. Derived promises share `progress` with their origin. */
-  constructor(
-    readonly progress: { isSettled: boolean; isAwaited: boolean },
-    readonly start: () => void,
-    readonly stop: () => void,
-  ) {}
-
-  get isHeld(): boolean {
-    return this.#holders > 0 && !this.progress.isSettled;
-  }
+  /** Derived promises share this with their origin. */
+  abstract readonly progress: Progress;
+  /** The work has started already when the first holder comes. */
+  abstract start(): void;
+  abstract stop(): void;
 
   hold(): void {
-    // This throws outside a task, and must then leave the work stopped.
-    if (this.#isStopped && !this.progress.isSettled) this.start();
-    this.#isStopped = false;
+    this.resume();
     this.#holders++;
   }
 
-  /** Stops the work although it has holders, and returns a function that starts it again. */
-  suspend(): () => void {
-    this.#isStopped = true;
-    this.stop();
-    return () => {
-      this.hold();
-      this.#holders--;
-    };
+  release(): void {
+    if (--this.#holders === 0 && !this.progress.isSettled) this.suspend();
   }
 
-  release(): void {
-    if (--this.#holders > 0 || this.progress.isSettled) return;
+  /** Stops the work, even if it has holders. */
+  suspend(): void {
     this.#isStopped = true;
     this.stop();
+  }
+
+  resume(): void {
+    // This throws outside a task, and must then leave the work stopped.
+    if (this.#isStopped && !this.progress.isSettled) this.start();
+    this.#isStopped = false;
+  }
+}
+
+class DerivedDemand extends Demand {
+  constructor(
+    readonly progress: Progress,
+    readonly start: () => void,
+    readonly stop: () => void,
+  ) {
+    super();
   }
 }
 
@@ -85,7 +93,7 @@ export class Withdrawable<T> extends Promise<T> {
     origin.hold();
     // This is how `await` calls it. Nothing can race the result, so the hold is final.
     if (typeof onFulfilled === 'function' && host.kindOf(onFulfilled) === 'PromiseResolveFunction') return derived;
-    const demand = new Demand(
+    const demand = new DerivedDemand(
       origin.progress,
       () => origin.hold(),
       () => origin.release(),
@@ -128,6 +136,11 @@ function race(values: unknown[], needsValue: boolean): Promise<unknown> {
       if (!isDecisive && errors.set(index, result).size < values.length) return;
       progress.isSettled = true;
       stop();
+      for (const { member, listener } of members) {
+        listeners.get(member)?.delete(listener);
+        losers.add(member);
+      }
+      if (task) task.hasLosers = true;
       // They are part of a cycle, which would stay until the next collection.
       members.length = 0;
       const all = () => values.map((_, at) => errors.get(at));
@@ -136,24 +149,27 @@ function race(values: unknown[], needsValue: boolean): Promise<unknown> {
     };
     return { member, listener: { race: promise, hear }, demand: Withdrawable.demandOf(member) };
   });
+  let isRunning = false;
   const start = () => {
+    isRunning = true;
     for (const { member, listener, demand } of members) {
-      resumeWaits(member);
       listen(member, listener);
       if (demand) demand.progress.isAwaited = true;
       demand?.hold();
     }
   };
+  // Other members run on when this race loses an outer one, and may still decide it.
   const stop = () => {
-    for (const { member, listener, demand } of members) {
+    for (const { member, listener, demand } of isRunning ? members : []) {
+      if (!demand) continue;
       listeners.get(member)?.delete(listener);
-      demand?.release();
+      demand.release();
       losers.add(member);
-      if (task) task.hasLosers ||= !demand || demand.isHeld;
     }
+    isRunning = false;
   };
   start();
-  return new Withdrawable((pass, fail) => void promise.then(pass, fail), new Demand(progress, start, stop));
+  return new Withdrawable((pass, fail) => void promise.then(pass, fail), new DerivedDemand(progress, start, stop));
 }
 
 /** Only a type with tasks does this. Outside a task, a race without a withdrawable promise stays the engine's own. */

@@ -3,6 +3,7 @@
 import { CancelledError, outcomeOf } from '../errors.ts';
 import { abort, describeThrown } from './abort.ts';
 import { host, LOG_ERROR, LOG_INFO, LOG_WARN } from './host.ts';
+import { asOutcome } from './library-errors.ts';
 import { currentTask, step, type Task, tasks, trackCancellation } from './tasks.ts';
 
 /** An endless task that ignores its failures would otherwise fill the memory with them. */
@@ -23,7 +24,7 @@ export function trackRejection(promise: unknown, reason: unknown, isHandled: boo
   if (reason instanceof CancelledError && (tasks.size > 0 || host.owner() !== 0)) return;
   const task = currentTask();
   if (host.owner() !== 0 && (!task || task.hasEnded)) return;
-  if (!task || (task === step.task && !outcomeOf(reason))) {
+  if (!task || (task === step.task && !outcomeOf(asOutcome(task, reason)))) {
     ofTurn ??= new Map();
     ofTurn.set(promise, reason);
     return;

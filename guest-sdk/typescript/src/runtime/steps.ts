@@ -11,7 +11,8 @@ import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
 import { BAD_ARGUMENTS, type Fault, UNKNOWN_METHOD } from './faults.ts';
 import { host, LOG_WARN } from './host.ts';
-import { suspendLosers } from './losers.ts';
+import { asOutcome } from './library-errors.ts';
+import { warnIfAbandoned, yieldSignals } from './losers.ts';
 import { replaceRaces } from './races.ts';
 import { abortIfRejected, logRejections, warnOfRejections } from './rejections.ts';
 import { endedError, runAs, step, Task, tasks, type Wait } from './tasks.ts';
@@ -51,23 +52,25 @@ export function prepareTasks(prototype: Grain, { methods }: Signatures, prepared
 }
 
 export function stepOrPoll(grain: Grain, json: string): string | Fault {
-  const [request]: [Request] = JSON.parse(json);
+  const request: Request = JSON.parse(json)[0];
   let task = forgetOthers(request);
   if (!request.task) return JSON.stringify({ ready: findReady() });
-  let run: (() => void) | undefined;
+  let args: unknown[] | string | undefined;
   if (typeof request.method === 'string') {
     const method = taskMethods.get(request.method);
     if (!method) return [UNKNOWN_METHOD, `no task method \`${request.method}\``];
-    const args = decodeArguments(method, request.args ?? '[]');
+    args = decodeArguments(method, request.args ?? '[]');
     if (typeof args === 'string') return [BAD_ARGUMENTS, args];
-    const started = new Task(request.task, decodeArguments.bind(undefined, method));
-    run = () => start(started, grain, method, args);
-    task = started;
+    task = new Task(request.task, method);
   }
   if (!task) return host.abort(`Uncaught Error: the task ${request.task} is not in this grain's memory`);
   step.task = task;
   host.setOwner(task.owner);
-  advance(task, request, run);
+  const isCancelled = Boolean(request.cancels) && !task.isCancelled;
+  if (isCancelled) task.isCancelled = task.isCancelPending = true;
+  if (args) start(task, grain, args as unknown[]);
+  advance(task, request.results ?? []);
+  if (isCancelled && !task.outcome) cancel(task);
   // Already here, so that a step which traps logs nothing about the task's end.
   abortIfRejected();
   const waits = takeNewWaits(task);
@@ -76,38 +79,60 @@ export function stepOrPoll(grain: Grain, json: string): string | Fault {
   host.setOwner(0);
   step.task = undefined;
   abortIfRejected();
-  const { withdrawn, outcome } = task;
-  task.withdrawn = [];
-  task.isReady = false;
-  return JSON.stringify({ ready: findReady(task), waits, withdrawn, outcome });
+  const { withdrawn = '', outcome } = task;
+  task.withdrawn = undefined;
+  if (task.isReady || task.hasHeardServer) task.isReady = task.hasHeardServer = false;
+  const ready = findReady(task);
+  const rest = outcome ? `,"outcome":${JSON.stringify(outcome)}` : '';
+  return `{"ready":${ready.length > 0 ? JSON.stringify(ready) : '[]'},"waits":[${waits}],"withdrawn":[${withdrawn}]${rest}}`;
 }
 
 /** Forgets the tasks that are not live, and returns the one to run. */
-function forgetOthers({ live, task: id }: Request): Task | undefined {
+function forgetOthers({ live = [], task: id }: Request): Task | undefined {
   if (tasks.size === 0) return undefined;
-  const kept = new Set(live);
+  // Every live task is in this memory, so there are others only if it has more.
+  const kept = tasks.size > live.length ? new Set(live) : undefined;
   let found: Task | undefined;
   for (const task of tasks.values()) {
-    if (!kept.has(task.id)) {
-      tasks.delete(task.owner);
-      runAs(task.owner, () => failAll(task));
-    } else if (task.id === id) found = task;
+    if (kept && !kept.has(task.id)) forget(task);
+    else if (task.id === id) found = task;
   }
   return found;
 }
 
-function start(task: Task, grain: Grain, { name, hasPlainResult }: Method, args: unknown[]): void {
-  const finish = (outcome: () => object) => {
-    try {
-      task.outcome = outcome();
-    } catch (error) {
-      abort(error);
-    }
-  };
-  new Promise((resolve) => resolve(grain[name]?.(...args))).then(
-    (value) => finish(() => ({ value: writeOutput(value, hasPlainResult, 'the result', name) })),
-    (error) => finish(() => ({ error: describeFailure(error, name) })),
-  );
+function forget(task: Task): void {
+  tasks.delete(task.owner);
+  runAs(task.owner, () => failAll(task));
+}
+
+function start(task: Task, grain: Grain, args: unknown[]): void {
+  let result: Promise<unknown>;
+  try {
+    result = Promise.resolve(grain[task.method.name]?.(...args));
+  } catch (error) {
+    result = Promise.reject(error);
+  }
+  result.then(succeed, fail);
+}
+
+// These two are reactions of a task, so they run in its steps. Closures would stay in its memory for as long as it waits.
+
+function succeed(value: unknown): void {
+  const task = step.task as Task;
+  try {
+    task.outcome = { value: writeOutput(value, task.method.hasPlainResult, 'the result', task.method.name) };
+  } catch (error) {
+    abort(error);
+  }
+}
+
+function fail(thrown: unknown): void {
+  const task = step.task as Task;
+  try {
+    task.outcome = { error: describeFailure(asOutcome(task, thrown), task.method.name) };
+  } catch (error) {
+    abort(error);
+  }
 }
 
 /** Throws an error that is not a task's outcome. */
@@ -123,19 +148,16 @@ function describeFailure(thrown: unknown, method: string): object {
   return { code: error.code, message, error: value };
 }
 
-function advance(task: Task, { results, cancels }: Request, run: (() => void) | undefined): void {
-  const isCancelled = (cancels ?? 0) > task.cancels;
-  if (isCancelled) {
-    task.cancels = cancels ?? 0;
-    task.isCancelPending = true;
-  }
-  run?.();
+function advance(task: Task, results: Result[]): void {
   runUntilIdle(task);
-  for (const result of results ?? []) {
+  for (const result of results) {
     if (task.outcome) return;
     if (handOver(task, result)) runUntilIdle(task);
   }
-  if (!isCancelled || task.outcome) return;
+}
+
+function cancel(task: Task): void {
+  task.failSuspended(() => new CancelledError());
   for (const [number, wait] of [...task.waits]) {
     // A newer wait is one of the compensation, since the cancellation has been delivered if there is any.
     if (number > task.lastReported || wait.request.kind === 'call' || wait.isShielded) continue;
@@ -153,6 +175,7 @@ function handOver(task: Task, { wait: number, value, error }: Result): boolean {
   const wait = task.waits.get(number);
   if (!wait) return false;
   task.remove(number);
+  if (wait.signal && !error) warnIfAbandoned(task, wait.signal);
   if (!error) wait.succeed(value ?? 'null');
   else if (wait.request.kind !== 'call') wait.fail(new EffectError(error.code, error.message));
   else {
@@ -172,8 +195,7 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 
 function runUntilIdle(task: Task): void {
   do drain();
-  while (!task.outcome && (dropOrphanedJobs() || endCondition(task)));
-  if (!task.outcome) suspendLosers(task);
+  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
 }
 
 /** Returns whether there were any jobs of tasks that have ended or been forgotten. */
@@ -188,7 +210,7 @@ function dropOrphanedJobs(): boolean {
 
 /** Ends one condition at most, since the code that it wakes may make the next one false. */
 function endCondition(task: Task): boolean {
-  if (task.conditions.size === 0) return false;
+  if (!task.conditions?.size) return false;
   for (const [number, condition] of task.conditions) {
     const wait = task.waits.get(number) as Wait;
     const verdict = evaluate(task, condition);
@@ -215,14 +237,16 @@ function evaluate(task: Task, condition: () => unknown): boolean | { error: unkn
   }
 }
 
-function takeNewWaits(task: Task): object[] {
-  const waits: object[] = [];
+/** As the items of a JSON array. */
+function takeNewWaits(task: Task): string {
+  let waits = '';
   for (let number = task.lastReported + 1; number <= task.lastWait; number++) {
     const wait = task.waits.get(number);
     if (!wait || (task.outcome && !outlivesTask(wait.request))) continue;
     // An upgrade may now end this run of the task without another step.
     if (wait.request.restart !== undefined) logRejections(task);
-    waits.push({ wait: number, ...wait.request, shielded: wait.isShielded || undefined });
+    const head = `${waits && ','}{"wait":${number},${wait.isShielded ? '"shielded":true,' : ''}`;
+    waits += head + JSON.stringify(wait.request).slice(1);
   }
   if (!task.outcome) task.lastReported = task.lastWait;
   return waits;
@@ -234,14 +258,30 @@ function outlivesTask({ kind }: { kind: string }): boolean {
 
 /** Lets the code that a task leaves behind fail, so that other tasks which share its promises do not hang. */
 function end(task: Task): void {
-  const isWaiting = task.waits.size > 0;
-  if (isWaiting && task.outcome && 'value' in task.outcome) {
-    const kinds = [...new Set([...task.waits.values()].map(({ request }) => request.kind))].join(', ');
+  if (task.waits.size === 0 && !task.suspended?.size) {
+    logRejections(task);
+    task.hasEnded = true;
+    tasks.delete(task.owner);
+    return;
+  }
+  const awaited = [...task.waits.values()].filter(({ isTimer }) => !isTimer);
+  if (awaited.length > 0 && task.outcome && 'value' in task.outcome) {
+    const kinds = [...new Set(awaited.map(({ request }) => request.kind))].join(', ');
     host.log(LOG_WARN, `Task ${task.id} has returned with pending waits (${kinds}). The code after them does not run.`);
   }
+  const hasTimers = awaited.length < task.waits.size;
   failAll(task);
-  if (isWaiting) drain();
+  drain();
   tasks.delete(task.owner);
+  if (hasTimers) warnOfDroppedTimers(task);
+}
+
+/** A shared batcher or rate limiter sets its timer in whichever task uses it first. */
+function warnOfDroppedTimers(ended: Task): void {
+  const woken = new Set(host.jobOwners());
+  const stuck = [...tasks.values()].find((task) => task.waits.size === 0 && !task.isReady && !woken.has(task.owner));
+  if (!stuck) return;
+  host.log(LOG_WARN, `Task ${stuck.id} awaits other code, perhaps a timer that has ended with task ${ended.id}.`);
 }
 
 function failAll(task: Task): void {
@@ -253,6 +293,7 @@ function failAll(task: Task): void {
     wait.fail(endedError());
   }
   task.waits.clear();
+  task.failSuspended(endedError);
 }
 
 /** `stepped` has just run, and is idle. */
@@ -264,7 +305,7 @@ function findReady(stepped?: Task): string[] {
   for (const task of tasks.values()) {
     if (task === stepped) continue;
     task.isReady ||= woken.has(task.owner);
-    for (const condition of task.conditions.values()) task.isReady ||= Boolean(evaluate(task, condition));
+    for (const condition of task.conditions?.values() ?? []) task.isReady ||= Boolean(evaluate(task, condition));
     if (task.isReady) ready.push(task.id);
   }
   return ready;

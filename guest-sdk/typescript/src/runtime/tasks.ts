@@ -1,6 +1,7 @@
 // The tasks that are suspended in this memory, and what each waits for. steps.ts runs them.
 
 import { CancelledError } from '../errors.ts';
+import type { Method } from './description.ts';
 import { host } from './host.ts';
 
 /**
@@ -16,6 +17,7 @@ export type WaitRequest = { restart?: string | undefined } & (
   | { kind: 'condition' }
   | { kind: 'call'; type: string; key: string; method: string; args: string }
   | { kind: 'fetch'; head: string; body: string }
+  | { kind: 'body'; request: number }
 );
 
 export interface Wait {
@@ -23,6 +25,8 @@ export interface Wait {
   isShielded: boolean;
   condition?: (() => unknown) | undefined;
   signal?: SignalWait | undefined;
+  /** Libraries leave timers behind, so those deserve no warning. */
+  isTimer?: boolean;
   /** For a promise that can tell an `await` from a `then` that would only pass its error on. */
   progress?: { isAwaited: boolean };
   /** Takes the JSON of the result. */
@@ -32,9 +36,12 @@ export interface Wait {
 
 /** What losers.ts needs of a wait for a signal. */
 export interface SignalWait {
-  promise(): Promise<unknown>;
-  /** Withdraws it with its timeout, and returns a function that begins both again. */
-  suspend(): () => void;
+  readonly name: string;
+  readonly promise: Promise<unknown> | undefined;
+  fail(error: unknown): void;
+  /** Withdraws it with its timeout. */
+  suspend(): void;
+  resume(): void;
 }
 
 /** By their owners. */
@@ -51,29 +58,36 @@ export class Task {
   /** Never reused, since a reaction can outlive its task. The next odd number owns the task's shielded code. */
   readonly owner: number;
   readonly waits = new Map<number, Wait>();
-  /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
-  readonly conditions = new Map<number, () => unknown>();
-  /** Likewise. */
-  readonly signals = new Map<number, SignalWait>();
   /** The waits that the host knows and has to forget. */
-  withdrawn: number[] = [];
+  withdrawn: number[] | undefined;
   lastWait = 0;
   /** The host knows the waits up to this number. */
   lastReported = 0;
-  cancels = 0;
-  isCancelPending = false;
-  /** Whether it needs a step even if it has no jobs. */
-  isReady = false;
-  hasEnded = false;
-  /** Whether one of its races has left code behind that may still be waiting. */
-  hasLosers = false;
   outcome: object | undefined;
-  #refusals = 0;
+
+  // Most tasks never set these, and each property costs its step time and log bytes.
+  /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
+  declare conditions?: Map<number, () => unknown>;
+  /** Likewise. */
+  declare signals?: Map<number, SignalWait>;
+  /** The waits of losers, which the host does not know at present, oldest first. Each has whether it was replaced. */
+  declare suspended?: Map<SignalWait, boolean>;
+  declare isCancelled?: boolean;
+  declare isCancelPending?: boolean;
+  /** Whether it needs a step even if it has no jobs. */
+  declare isReady?: boolean;
+  declare hasEnded?: boolean;
+  /** Whether one of its races has left code behind that may still be waiting. */
+  declare hasLosers?: boolean;
+  /** Whether this step has got a result of `fetch`, which another attempt would get too. */
+  declare hasHeardServer?: boolean;
+  /** The requests that the cancellation has failed, by their fingerprints. */
+  declare refusedRequests?: Set<string>;
+  declare refusals?: number;
 
   constructor(
     readonly id: string,
-    /** Returns the arguments for the task's method, or what is wrong with them. */
-    readonly decodeArguments: (json: string) => unknown[] | string,
+    readonly method: Method,
   ) {
     lastOwner += 2;
     this.owner = lastOwner;
@@ -83,13 +97,14 @@ export class Task {
   /** Returns the wait's number, unless it has failed at once. */
   begin(wait: Wait): number | undefined {
     if (this.hasEnded) {
-      if (this.#refusals++ < REFUSALS_AFTER_END) wait.fail(endedError());
+      this.refusals = (this.refusals ?? 0) + 1;
+      if (this.refusals <= REFUSALS_AFTER_END) wait.fail(endedError());
     } else if (this.isCancelPending && !wait.isShielded) {
       this.interrupt(wait, new CancelledError());
     } else {
       this.waits.set(++this.lastWait, wait);
-      if (wait.condition) this.conditions.set(this.lastWait, wait.condition);
-      if (wait.signal) this.signals.set(this.lastWait, wait.signal);
+      if (wait.condition) this.conditions = (this.conditions ?? new Map()).set(this.lastWait, wait.condition);
+      if (wait.signal) this.signals = (this.signals ?? new Map()).set(this.lastWait, wait.signal);
       return this.lastWait;
     }
     return undefined;
@@ -104,15 +119,22 @@ export class Task {
     if (interruption.isAwaited) this.isCancelPending = false;
   }
 
+  failSuspended(error: () => CancelledError): void {
+    if (!this.suspended) return;
+    for (const wait of this.suspended.keys()) wait.fail(error());
+    this.suspended.clear();
+  }
+
   /** Returns whether the wait was pending. */
   remove(number: number): boolean {
-    this.conditions.delete(number);
-    this.signals.delete(number);
+    this.conditions?.delete(number);
+    this.signals?.delete(number);
     return this.waits.delete(number);
   }
 
   withdraw(number: number): void {
     if (!this.remove(number) || number > this.lastReported) return;
+    this.withdrawn ??= [];
     this.withdrawn.push(number);
     // Another turn has decided a race, and only a step can tell the host.
     if (step.task !== this) this.isReady = true;

@@ -7,36 +7,25 @@ import type { Decoder } from '../schema.ts';
 import { decodeResult } from './calls.ts';
 import { host } from './host.ts';
 import { Demand, Withdrawable } from './races.ts';
-import { isShielded, requireTask, type Task, type WaitRequest } from './tasks.ts';
+import { isShielded, requireTask, type SignalWait, type Task, type Wait, type WaitRequest } from './tasks.ts';
 
 /** For the values of this type's signals, by name. */
 export const signalDecoders = new Map<string, Decoder>();
 
-/** One of the waits of a promise. `finish` returns the promise's value, or throws its error. */
-interface Alternative<T> {
-  request: WaitRequest;
-  condition?: () => unknown;
-  finish(value: string): T;
-}
-
 export function awaitCall(type: string, key: string, method: string, args: string): Promise<unknown> {
-  const request = { kind: 'call', type, key: key.toWellFormed(), method, args } as const;
-  return awaitReply('`ctx.grain`', request, (value) => decodeResult(`${type}/${method}`, value));
+  return new Reply({ kind: 'call', type, key: key.toWellFormed(), method, args }).begin('`ctx.grain`');
 }
 
 export function awaitResponse(head: string, body: Uint8Array): Promise<FetchResult> {
-  const request = { kind: 'fetch', head, body: toBase64(body) } as const;
-  return awaitReply('`ctx.request`', request, (value) => new FetchResult(JSON.parse(value)));
+  return new Reply({ kind: 'fetch', head, body: toBase64(body) }).begin('`ctx.request`') as Promise<FetchResult>;
 }
 
 export function awaitTime(untilMs: number, restart: string | undefined): Promise<void> {
-  return awaitFirst('`ctx.sleep`', [{ request: { kind: 'sleep', until_ms: untilMs, restart }, finish() {} }]);
+  return new Passive({ kind: 'sleep', until_ms: untilMs, restart }).begin() as Promise<void>;
 }
 
 export function awaitSignal(name: string, untilMs: number | undefined, restart: string | undefined): Promise<unknown> {
-  const request = { kind: 'signal', name: name.toWellFormed(), restart } as const;
-  const finish = (value: string) => decodeSignal(name, value);
-  return awaitFirst('`ctx.signal`', [{ request, finish }, ...timeout(`the signal \`${name}\``, untilMs, restart)]);
+  return new Passive({ kind: 'signal', name: name.toWellFormed(), restart }, untilMs).begin();
 }
 
 export function awaitCondition(
@@ -44,16 +33,129 @@ export function awaitCondition(
   untilMs: number | undefined,
   restart: string | undefined,
 ): Promise<void> {
-  const holds = { request: { kind: 'condition', restart }, condition, finish() {} } as const;
-  return awaitFirst('`ctx.until`', [holds, ...timeout('a condition', untilMs, restart)]);
+  return new Passive({ kind: 'condition', restart }, untilMs, condition).begin() as Promise<void>;
 }
 
-function timeout(what: string, untilMs: number | undefined, restart: string | undefined): Alternative<never>[] {
-  if (untilMs === undefined) return [];
-  const finish = () => {
-    throw new TimeoutError(`timed out waiting for ${what}`);
+type Settle = (result: unknown) => void;
+
+// The waits are classes, since closures would take several times the memory, and each step logs what it has changed.
+
+/** Calls and requests take effect whether or not they win a race, so they are never withdrawn for losing one. */
+class Reply implements Wait {
+  readonly isShielded = isShielded();
+  declare resolve: Settle;
+  declare fail: Settle;
+
+  constructor(readonly request: WaitRequest) {}
+
+  begin(what: string): Promise<unknown> {
+    const task = requireTask(what);
+    const promise = new Promise((resolve, reject) => {
+      this.resolve = resolve;
+      this.fail = reject;
+    });
+    task.begin(this);
+    return promise;
+  }
+
+  succeed(value: string): void {
+    const { request } = this;
+    const isCall = request.kind === 'call';
+    this.resolve(
+      isCall ? decodeResult(`${request.type}/${request.method}`, value) : new FetchResult(JSON.parse(value)),
+    );
+  }
+}
+
+const NAMES: Record<string, string> = { sleep: '`ctx.sleep`', signal: '`ctx.signal`', condition: '`ctx.until`' };
+
+/** A sleep, a signal or a condition. If it loses a race it is withdrawn, and whoever awaits it next begins it again. */
+class Passive extends Demand implements Wait, SignalWait {
+  isSettled = false;
+  isAwaited = false;
+  isShielded = false;
+  declare task: Task;
+  /** Those of the wait and of its timeout, while the task has them. */
+  declare number: number | undefined;
+  declare timeout: number | undefined;
+  // These three are part of cycles, which would stay until the next collection if they were not cleared.
+  declare promise: Promise<unknown> | undefined;
+  declare resolve: Settle | undefined;
+  declare reject: Settle | undefined;
+  declare untilMs: number | undefined;
+  declare condition: (() => unknown) | undefined;
+
+  constructor(
+    readonly request: WaitRequest,
+    untilMs?: number,
+    condition?: () => unknown,
+  ) {
+    super();
+    if (untilMs !== undefined) this.untilMs = untilMs;
+    if (condition) this.condition = condition;
+  }
+
+  get progress(): this {
+    return this;
+  }
+  get signal(): this | undefined {
+    return this.request.kind === 'signal' ? this : undefined;
+  }
+  get name(): string {
+    return this.request.kind === 'signal' ? this.request.name : '';
+  }
+
+  begin(): Promise<unknown> {
+    const promise = new Withdrawable((resolve, reject) => {
+      this.resolve = resolve;
+      this.reject = reject;
+    }, this);
+    this.promise = promise;
+    this.start();
+    return promise;
+  }
+
+  start(): void {
+    this.task = requireTask(NAMES[this.request.kind] as string);
+    this.isShielded ||= isShielded();
+    this.number = this.task.begin(this);
+    if (this.number !== undefined && this.untilMs !== undefined)
+      this.timeout = this.task.begin(timeoutOf(this, this.untilMs));
+  }
+
+  stop(): void {
+    if (this.number !== undefined) this.task.withdraw(this.number);
+    if (this.timeout !== undefined) this.task.withdraw(this.timeout);
+  }
+
+  succeed(value: string): void {
+    const { resolve } = this;
+    this.settle();
+    resolve?.(this.request.kind === 'signal' ? decodeSignal(this.name, value) : undefined);
+  }
+
+  fail(error: unknown): void {
+    const { reject } = this;
+    this.settle();
+    reject?.(error);
+  }
+
+  settle(): void {
+    this.isSettled = true;
+    this.promise = this.resolve = this.reject = undefined;
+    this.stop();
+  }
+}
+
+function timeoutOf(wait: Passive, untilMs: number): Wait {
+  const what = wait.signal ? `the signal \`${wait.name}\`` : 'a condition';
+  return {
+    request: { kind: 'sleep', until_ms: untilMs, restart: wait.request.restart },
+    isShielded: wait.isShielded,
+    progress: wait,
+    succeed: () => wait.fail(new TimeoutError(`timed out waiting for ${what}`)),
+    fail: (error) => wait.fail(error),
   };
-  return [{ request: { kind: 'sleep', until_ms: untilMs, restart }, finish }];
 }
 
 function decodeSignal(name: string, value: string): unknown {
@@ -63,59 +165,4 @@ function decodeSignal(name: string, value: string): unknown {
     // The value may have been queued by another revision. A trap would not make it fit.
     return host.parseExactly(value);
   }
-}
-
-/** Calls and requests take effect whether or not they win a race, so they are never withdrawn for losing one. */
-function awaitReply<T>(what: string, request: WaitRequest, decode: (value: string) => T): Promise<T> {
-  const task = requireTask(what);
-  return new Promise((resolve, fail) => {
-    task.begin({ request, isShielded: isShielded(), succeed: (value) => resolve(decode(value)), fail });
-  });
-}
-
-/** Ends with the first of its waits. If it loses a race they are withdrawn, and whoever awaits it next begins them again. */
-function awaitFirst<T>(what: string, alternatives: Alternative<T>[]): Promise<T> {
-  let task: Task = requireTask(what);
-  const wasShielded = isShielded();
-  const progress = { isSettled: false, isAwaited: false };
-  const numbers: number[] = [];
-  let resolvers: [resolve: (value: T) => void, reject: (error: unknown) => void] | undefined;
-  const stop = () => {
-    while (numbers.length > 0) task.withdraw(numbers.shift() as number);
-  };
-  const settle = (finish: () => T) => {
-    const taken = resolvers;
-    // They are part of a cycle, which would stay until the next collection.
-    resolvers = undefined;
-    progress.isSettled = true;
-    stop();
-    try {
-      taken?.[0](finish());
-    } catch (error) {
-      taken?.[1](error);
-    }
-  };
-  const fail = (error: unknown) =>
-    settle(() => {
-      throw error;
-    });
-  const start = () => {
-    task = requireTask(what);
-    for (const { request, condition, finish } of alternatives) {
-      const succeed = (value: string) => settle(() => finish(value));
-      const signal =
-        request.kind === 'signal' ? { promise: () => promise, suspend: () => demand.suspend() } : undefined;
-      const wait = { request, condition, signal, isShielded: wasShielded || isShielded(), progress, succeed, fail };
-      const number = task.begin(wait);
-      if (number === undefined) return;
-      numbers.push(number);
-    }
-  };
-  const executor = (...functions: NonNullable<typeof resolvers>) => {
-    resolvers = functions;
-  };
-  const demand: Demand = new Demand(progress, start, stop);
-  const promise: Promise<T> = new Withdrawable<T>(executor, demand);
-  start();
-  return promise;
 }

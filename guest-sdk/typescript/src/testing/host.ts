@@ -13,11 +13,11 @@ import { CallRecord, nameOf } from './attempt.ts';
 import type { Delivery, FailedDelivery } from './deliveries.ts';
 import type { InjectedFault } from './faults.ts';
 import { parseExactly } from './json.ts';
-import { type PendingRequest, pendingRequest } from './requests.ts';
+import { type BodyWriter, type PendingRequest, pendingRequest } from './requests.ts';
 import type { Task, TaskStatus } from './task.ts';
 import { type Call, type Failure, type Grain, World } from './world.ts';
 
-export type { FailedDelivery, InjectedFault, PendingRequest, TaskStatus };
+export type { BodyWriter, FailedDelivery, InjectedFault, PendingRequest, TaskStatus };
 
 type GrainType<T = object> = Class<T> | string;
 
@@ -160,10 +160,14 @@ export class TestHost {
 
   /** The unanswered HTTP requests of all grains. */
   requests(): PendingRequest[] {
-    const ofTasks = this.#world.tasks.requests().map(({ request, key, end }) =>
-      pendingRequest(request, key, (outcome) => {
-        end(stringify(outcome));
-        this.advance(0);
+    const andRun = (deliver: (json: string) => void) => (outcome: unknown) => {
+      deliver(stringify(outcome));
+      this.advance(0);
+    };
+    const ofTasks = this.#world.tasks.requests().map(({ request, key, end, task }) =>
+      pendingRequest(request, key, andRun(end), () => {
+        const body = this.#world.tasks.bodies.open(task);
+        return { number: body.number, isClosed: () => body.isClosed, push: andRun((json) => body.push(json)) };
       }),
     );
     return [...[...this.#world.grains.values()].flatMap((grain) => this.#requestsOf(grain)), ...ofTasks];

@@ -133,8 +133,11 @@ function effect(name: string, args: Arguments, world: World, turn: Turn): boolea
       fetches.set(world.nextFetchId, fetch);
       return world.nextFetchId++;
     }
-    case 'http.cancel':
-      return fetches.delete(BigInt(args.number()));
+    case 'http.cancel': {
+      const number = args.number();
+      world.tasks.bodies.find(number)?.close();
+      return fetches.delete(BigInt(number));
+    }
     default: {
       const topic = args.text();
       if (!revision.description.topics?.some(({ name }) => name === topic)) {

@@ -100,7 +100,7 @@ export class Task {
     const waits = [...this.waits.values()];
     const [point] = waits.filter(({ restart }) => restart !== undefined).sort((a, b) => endOf(a) - endOf(b));
     if (!point || this.cancels > 0) return undefined;
-    const fits = (wait: Wait) => wait.kind !== 'call' && wait.kind !== 'fetch' && endOf(wait) >= endOf(point);
+    const fits = (wait: Wait) => !['call', 'fetch', 'body'].includes(wait.kind) && endOf(wait) >= endOf(point);
     return waits.every(fits) ? point : undefined;
   }
 

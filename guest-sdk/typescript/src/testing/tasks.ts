@@ -1,6 +1,7 @@
 // The host's side of docs/reference/task-protocol.md in virtual time: steps, polls, cancellation and upgrades.
 
 import type { Caller } from '../context.ts';
+import { Bodies } from './bodies.ts';
 import { durationMs, TRAPS } from './deliveries.ts';
 import { CRASHED, type InjectedFault } from './faults.ts';
 import { type Instance, Trap } from './instance.ts';
@@ -24,6 +25,7 @@ interface Due {
 
 export class Tasks {
   crashesAtEveryAwait = false;
+  readonly bodies = new Bodies();
   #all = new Map<string, Task>();
   #byGrain = new Map<Grain, Task[]>();
   #unfinished = new Set<Task>();
@@ -136,11 +138,11 @@ export class Tasks {
     for (const task of this.#unfinishedOf(grain)) task.restart();
   }
 
-  requests(): { request: Pick<Fetch, 'head' | 'body'>; key: string; end(outcome: string): void }[] {
+  requests(): { request: Pick<Fetch, 'head' | 'body'>; key: string; task: Task; end(outcome: string): void }[] {
     return [...this.#fetches].flatMap(([wait, task]) => {
       const request = { head: JSON.parse(wait.head), body: Buffer.from(wait.body, 'base64') };
       const end = (outcome: string) => void (this.#fetches.delete(wait) && task.endWait(wait, outcome));
-      const sent = { request, key: `${task.id}-${wait.step}-${wait.wait}`, end };
+      const sent = { request, key: `${task.id}-${wait.step}-${wait.wait}`, task, end };
       return this.crashesAtEveryAwait && !request.head.at_most_once ? [sent, sent] : [sent];
     });
   }
@@ -239,6 +241,9 @@ export class Tasks {
     for (const [wait, owner] of this.#fetches) {
       if (owner === task && withdrawn.includes(wait.wait)) this.#fetches.delete(wait);
     }
+    for (const wait of withdrawn.map((number) => task.waits.get(number))) {
+      if (wait?.kind === 'body') this.bodies.find(wait.request)?.close();
+    }
     commit(withdrawn);
     this.#wake(reply);
     for (const wait of waits) this.#begin(task, { ...wait, since: this.world.now, step: task.steps });
@@ -251,6 +256,7 @@ export class Tasks {
     const { type, key, revision } = task.grain;
     task.waits.set(wait.wait, wait);
     if (wait.kind === 'fetch') this.#fetches.set(wait, task);
+    if (wait.kind === 'body') this.bodies.find(wait.request)?.deliver();
     if (wait.kind === 'signal' && !revision.description.methods.some((m) => m.signal && m.name === wait.name)) {
       task.endWait(wait, { code: 'unknown_method', message: `\`${type}\` has no signal \`${wait.name}\`` });
     }

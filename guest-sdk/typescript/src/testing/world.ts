@@ -57,7 +57,7 @@ export interface Scheduled {
 }
 
 export interface Fetch {
-  head: { method: string; url: string; headers: { name: string; value: string; secret?: string }[] };
+  head: { method: string; url: string; headers: { name: string; value: string; secret?: string }[]; stream?: boolean };
   body: Uint8Array;
   callback: string;
   args: string;

@@ -1,10 +1,7 @@
 // What to use instead of the globals that scripts for Node.js or browsers expect, for errors of the build and of turns.
 
 const ALTERNATIVES: Record<string, string> = {
-  setTimeout: 'use `ctx.schedule(Type, name, { after })`, which survives restarts',
-  setInterval: 'use `ctx.schedule(Type, name, { every })`, which survives restarts',
-  fetch: 'use `ctx.fetch(Type, url)` with a `@callback` method',
-  Headers: 'pass `headers` to `ctx.fetch` as a plain object',
+  setImmediate: 'use `setTimeout` in a task, or `queueMicrotask`',
   process: 'use `ctx.config` for settings',
   Buffer: 'use `Uint8Array`, `TextEncoder` and `TextDecoder`',
   WebSocket: 'clients subscribe to a `topic`',

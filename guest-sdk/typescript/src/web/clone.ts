@@ -2,8 +2,15 @@
 
 import { define, TYPED_ARRAY } from '../runtime/fields.ts';
 import { host } from '../runtime/host.ts';
+import { Blob } from './blob.ts';
+import { Body } from './body.ts';
+import { Event, EventTarget } from './events.ts';
+import { FormData } from './form-data.ts';
+import { Headers } from './headers.ts';
 
 const ERRORS = [EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError];
+/** Their state is private, so a copy would be an empty object. */
+const OPAQUE = [Body, Event, EventTarget, FormData, Headers];
 
 export function structuredClone<T>(value: T, options?: { transfer?: Iterable<ArrayBuffer> } | null): T {
   const transferred = [...(options?.transfer ?? [])];
@@ -26,6 +33,9 @@ function refuse(what: string): never {
 function clone(value: unknown, copies: Map<object, object>): unknown {
   if (typeof value === 'function' || typeof value === 'symbol') refuse(`a ${typeof value}`);
   if (typeof value !== 'object' || value === null) return value;
+  // It cannot be changed, so it can stand for its copy.
+  if (value instanceof Blob) return value;
+  if (OPAQUE.some((type) => value instanceof type)) refuse(`a ${Reflect.get(value, Symbol.toStringTag)}`);
   const known = copies.get(value);
   if (known) return known;
   const kind = host.kindOf(value);

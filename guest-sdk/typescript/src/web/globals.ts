@@ -1,21 +1,24 @@
-// Installs the web APIs that the engine lacks, and errors for those that a grain cannot have.
+// Installs the web APIs that the engine lacks.
 
 import { formatUuid } from '../context.ts';
 import { prepare } from '../runtime/handler.ts';
 import { host } from '../runtime/host.ts';
-import { explainAbsence } from './alternatives.ts';
+import { AbortController, AbortSignal } from './abort.ts';
+import { Blob, File } from './blob.ts';
 import { structuredClone } from './clone.ts';
 import { console } from './console.ts';
 import { TextDecoder, TextEncoder } from './encoding.ts';
+import { CustomEvent, Event, EventTarget } from './events.ts';
+import { fetch } from './fetch.ts';
+import { FormData } from './form-data.ts';
+import { Headers } from './headers.ts';
+import { expose, exposeClasses } from './idl.ts';
 import { guardLocales } from './locales.ts';
+import { Request } from './request.ts';
+import { Response } from './response.ts';
+import { clearTimer, setInterval, setTimeout } from './timers.ts';
 
 const RANDOM_BYTES_LIMIT = 65536;
-
-function unavailable(name: string): () => never {
-  return () => {
-    throw new Error(explainAbsence(name));
-  };
-}
 
 const crypto = {
   getRandomValues<T extends ArrayBufferView>(array: T): T {
@@ -38,7 +41,7 @@ const crypto = {
   },
 };
 
-const globals = {
+expose({
   self: globalThis,
   console,
   crypto,
@@ -47,16 +50,14 @@ const globals = {
   TextEncoder,
   // The engine's own uses the monotonic clock, which differs between the hosts that a grain lives on.
   performance: { timeOrigin: 0, now: () => Date.now() },
-  setTimeout: unavailable('setTimeout'),
-  setInterval: unavailable('setInterval'),
-  clearTimeout() {},
-  clearInterval() {},
-  fetch: unavailable('fetch'),
-};
-
-for (const [name, value] of Object.entries(globals)) {
-  Object.defineProperty(globalThis, name, { value, writable: true, configurable: true });
-}
+  setTimeout,
+  setInterval,
+  clearTimeout: clearTimer,
+  clearInterval: clearTimer,
+  fetch,
+});
+exposeClasses({ AbortController, AbortSignal, CustomEvent, Event, EventTarget });
+exposeClasses({ Blob, File, FormData, Headers, Request, Response });
 Math.random = host.random;
 guardLocales();
 prepare();

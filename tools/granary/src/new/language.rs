@@ -61,7 +61,10 @@ fn script_files(template: &str, example: &str, name: &str) -> Option<Vec<File>> 
     embedded::below(template).next()?;
     // A template's further types have its name as a prefix.
     let (old, new) = (format!("name: '{example}"), format!("name: '{name}"));
-    let own = embedded::below(template).chain(embedded::below("guest-sdk/typescript/templates/project"));
+    // A template with packages of its own has its own manifest.
+    let is_replaced = |path: &str| embedded::below(template).any(|(own, _)| own == path);
+    let shared = embedded::below("guest-sdk/typescript/templates/project").filter(|(path, _)| !is_replaced(path));
+    let own = embedded::below(template).chain(shared);
     let mut files: Vec<File> = own
         .map(|(path, text)| File::new(path, text.replace(&old, &new)))
         .collect();

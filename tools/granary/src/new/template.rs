@@ -23,6 +23,8 @@ pub(super) enum Template {
     Shop,
     /// A durable task that waits for a signal, with one grain per run
     Workflow,
+    /// An assistant on the `ai` package that streams its answers and waits for approvals (TypeScript only)
+    Agent,
 }
 
 /// A file of the new crate.
@@ -45,7 +47,7 @@ impl Template {
     /// The grain types of a crate of this name.
     pub(super) fn types(self, name: &str) -> Vec<String> {
         match self {
-            Template::Counter | Template::Bank | Template::Chat => vec![name.to_owned()],
+            Template::Counter | Template::Bank | Template::Chat | Template::Agent => vec![name.to_owned()],
             Template::Checkout => vec![format!("{name}-stock"), format!("{name}-order")],
             Template::Presence => vec![format!("{name}-player"), format!("{name}-session")],
             Template::Shop => vec![format!("{name}-order"), format!("{name}-stock")],
@@ -70,7 +72,7 @@ impl Template {
                 let names = vec![("name = \"bank\"", format!("name = \"{name}\""))];
                 crate_of("", "examples/bank", &names, manifest(name, &quoted))
             }
-            Template::Chat => return None,
+            Template::Chat | Template::Agent => return None,
             Template::Checkout => checkout(name, &quoted),
             Template::Presence => presence(name, &quoted),
             Template::Shop => {

@@ -3,6 +3,8 @@
 
 /// <reference lib="es2026" />
 /// <reference lib="esnext.disposable" />
+/// <reference path="./fetch.d.ts" />
+/// <reference path="./streams.d.ts" />
 
 declare var self: typeof globalThis;
 
@@ -14,9 +16,13 @@ declare function btoa(data: string): string;
 declare function queueMicrotask(callback: () => void): void;
 /** A deep copy. The buffers in `transfer` are detached. */
 declare function structuredClone<T>(value: T, options?: { transfer?: ArrayBuffer[] }): T;
-/** Does nothing, since a grain has schedules instead of timers. */
+/** Works only in a task, where it is a durable sleep. */
+declare function setTimeout<A extends unknown[]>(callback: (...args: A) => void, ms?: number, ...args: A): number;
+/** For `new Promise((resolve) => setTimeout(resolve, ms))`. */
+declare function setTimeout(callback: (value: undefined) => void, ms?: number): number;
+/** Works only in a task, and ends with it. */
+declare function setInterval<A extends unknown[]>(callback: (...args: A) => void, ms?: number, ...args: A): number;
 declare function clearTimeout(id?: unknown): void;
-/** Does nothing, since a grain has schedules instead of timers. */
 declare function clearInterval(id?: unknown): void;
 
 /** Each call writes at most one record to the grain's log. */

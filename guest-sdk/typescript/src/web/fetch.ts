@@ -1,0 +1,104 @@
+// The standard `fetch`, for tasks: redirects, and the request as the host takes it.
+//
+// **Not here:** waiting for the response and its body (exchange.ts).
+
+import { EffectError } from '../errors.ts';
+import { fromBase64, toBase64 } from '../json.ts';
+import { host } from '../runtime/host.ts';
+import { isShielded, requireTask } from '../runtime/tasks.ts';
+import { encodeHeader, hasPlaceholder, refusePlaceholder } from '../secret.ts';
+import { Content, contentIn, isForm } from './body.ts';
+import { Exchange, type Part } from './exchange.ts';
+import { frozenHeaders } from './headers.ts';
+import { type Init, Request, sourceSignal } from './request.ts';
+import { REDIRECTS, type Response, responseOf, WITHOUT_BODY } from './response.ts';
+
+const REDIRECT_LIMIT = 20;
+/** Of each end of a body. */
+const FINGERPRINT_BYTES = 512;
+/** As in Node.js. It applies to the response's head, to each part of its body, and to the task's reading them. */
+const IDLE_TIMEOUT_MS = 300_000;
+/** The host sets these itself, and cannot decompress a response. */
+const OMITTED =
+  /^(accept-encoding|connection|content-length|expect|host|keep-alive|te|trailer|transfer-encoding|upgrade)$/;
+const OF_BODY = /^content-(encoding|language|location|type)$/;
+const OF_ORIGIN = /^(authorization|cookie|proxy-authorization)$/;
+
+interface Outgoing {
+  url: URL;
+  method: string;
+  headers: [string, string][];
+  body: Uint8Array | undefined;
+}
+
+export async function fetch(input: unknown, init?: Init): Promise<Response> {
+  const task = requireTask('`fetch`');
+  const request = new Request(input, init);
+  const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
+  signal?.throwIfAborted();
+  if (request.integrity) throw new TypeError('`fetch` does not support the option `integrity`');
+  const headers = [...request.headers].filter(([name]) => !OMITTED.test(name));
+  if (!request.headers.has('accept')) headers.push(['accept', '*/*']);
+  let next: Outgoing = {
+    url: new URL(request.url),
+    method: request.method,
+    headers,
+    body: content ? await content.read() : undefined,
+  };
+  if (next.body && isForm(request.headers)) refusePlaceholder(host.decodeUtf8(next.body, false) ?? '', 'a form');
+  for (let redirects = 0; ; redirects++) {
+    next.url.hash = '';
+    const exchange = new Exchange(task, fingerprint(next), signal, wasShielded);
+    const part = await exchange.send(encodeHead(next), next.body ? toBase64(next.body) : '');
+    const received = frozenHeaders(part.headers);
+    const location = REDIRECTS.includes(part.status) && request.redirect !== 'manual' && received.get('location');
+    if (typeof location !== 'string') {
+      const hasBody = next.method !== 'HEAD' && !WITHOUT_BODY.includes(part.status);
+      const head = { status: part.status, statusText: part.reason, url: next.url.href, redirected: redirects > 0 };
+      return responseOf({ ...head, type: 'basic' }, received, hasBody ? bodyOf(exchange, part) : null);
+    }
+    exchange.close();
+    if (request.redirect === 'error') throw exchange.failure(badRedirect("the option `redirect` is 'error'"));
+    if (redirects === REDIRECT_LIMIT) throw exchange.failure(badRedirect(`it follows ${REDIRECT_LIMIT} others`));
+    const url = URL.parse(location, next.url);
+    if (!url) throw exchange.failure(badRedirect('its location is not a URL'));
+    next = redirected(next, part.status, url);
+  }
+}
+
+/** Tells a retry from a compensation, which may well go to the same URL. Multipart bodies get a new boundary each time. */
+function fingerprint({ url, method, headers, body }: Outgoing): string {
+  const isMultipart = headers.some(([name, value]) => name === 'content-type' && value.startsWith('multipart/'));
+  if (!body || isMultipart) return `${method} ${url}`;
+  const ends = [body.subarray(0, FINGERPRINT_BYTES), body.subarray(FINGERPRINT_BYTES).subarray(-FINGERPRINT_BYTES)];
+  return `${method} ${url} ${body.length} ${ends.map((bytes) => toBase64(bytes))}`;
+}
+
+function encodeHead({ url, method, headers }: Outgoing): string {
+  refusePlaceholder(url.href, 'a URL');
+  const head = { method, url: url.href, headers: headers.map(encodeHeader), timeout_ms: IDLE_TIMEOUT_MS, stream: true };
+  return JSON.stringify(head);
+}
+
+function bodyOf(exchange: Exchange, part: Part): Content {
+  const first = fromBase64(part.body);
+  return new Content(part.more === undefined ? first : exchange.stream(first));
+}
+
+/** The host checks the new origin like any other. */
+function redirected({ url: from, method, headers, body }: Outgoing, status: number, url: URL): Outgoing {
+  const becomesGet = status === 303 ? method !== 'GET' && method !== 'HEAD' : status < 303 && method === 'POST';
+  const isKept = ([name, value]: [string, string]) =>
+    !(becomesGet && OF_BODY.test(name)) &&
+    (url.origin === from.origin || !(OF_ORIGIN.test(name) || hasPlaceholder(value)));
+  return {
+    url,
+    method: becomesGet ? 'GET' : method,
+    headers: headers.filter(isKept),
+    body: becomesGet ? undefined : body,
+  };
+}
+
+function badRedirect(why: string): EffectError {
+  return new EffectError('bad_reply', `cannot follow a redirect: ${why}`);
+}

@@ -1,0 +1,142 @@
+// `Request`. The options that only browsers act on are checked and kept, as in Node.js.
+
+import { AbortSignal } from './abort.ts';
+import { Body, Content, contentIn, setParts } from './body.ts';
+import { cloneHeaders, Headers, TOKEN } from './headers.ts';
+import { byteString, dictionary, oneOf, requireArguments } from './idl.ts';
+
+/** The values of each option, with the default first. */
+const CHOICES = {
+  cache: ['default', 'no-store', 'reload', 'no-cache', 'force-cache', 'only-if-cached'],
+  credentials: ['same-origin', 'omit', 'include'],
+  duplex: ['half'],
+  mode: ['cors', 'same-origin', 'no-cors'],
+  redirect: ['follow', 'error', 'manual'],
+  referrerPolicy: [
+    '',
+    ...['no-referrer', 'no-referrer-when-downgrade', 'same-origin', 'origin', 'strict-origin'],
+    ...['origin-when-cross-origin', 'strict-origin-when-cross-origin', 'unsafe-url'],
+  ],
+};
+
+type Choices = Partial<Record<keyof typeof CHOICES, string>>;
+export type Init = Choices & {
+  body?: unknown;
+  headers?: unknown;
+  integrity?: string;
+  keepalive?: boolean;
+  method?: string;
+  signal?: AbortSignal | null;
+};
+
+/** The signal that a request follows. Its own would stay registered with that one, so it is made only on demand. */
+export let sourceSignal: (request: Request) => AbortSignal | undefined;
+
+export class Request extends Body {
+  readonly #url: string;
+  readonly #method: string;
+  readonly #options: Choices & { integrity?: string; keepalive?: boolean };
+  readonly #source: AbortSignal | undefined;
+  #signal: AbortSignal | undefined;
+
+  static {
+    sourceSignal = (request) => request.#source;
+  }
+
+  constructor(...args: [input: unknown, init?: Init]) {
+    super();
+    requireArguments(args, 1, 'Request');
+    const [input, init] = [args[0], dictionary(args[1])];
+    const base = input instanceof Request ? input : undefined;
+    this.#url = base ? base.#url : parseUrl(`${input}`);
+    this.#method = init.method === undefined ? (base ? base.#method : 'GET') : parseMethod(init.method);
+    this.#options = base ? { ...base.#options } : {};
+    for (const name of Object.keys(CHOICES) as (keyof Choices)[]) {
+      if (init[name] !== undefined) this.#options[name] = oneOf(init[name], CHOICES[name], name);
+    }
+    if (init.integrity !== undefined) this.#options.integrity = `${init.integrity}`;
+    if (init.keepalive !== undefined) this.#options.keepalive = !!init.keepalive;
+    this.#source = init.signal === undefined && base ? base.#source : (init.signal ?? undefined);
+    if (this.#source !== undefined && !(this.#source instanceof AbortSignal)) {
+      throw new TypeError('`signal` must be an AbortSignal');
+    }
+
+    const headers = new Headers(init.headers === undefined ? base?.headers : init.headers);
+    const [own, inherited] = [Content.from(init.body, headers), base ? contentIn(base) : null];
+    if ((own || inherited) && ['GET', 'HEAD'].includes(this.#method)) {
+      throw new TypeError(`a ${this.#method} request cannot have a body`);
+    }
+    if (own?.isReplayable === false && init.duplex === undefined) {
+      throw new TypeError("a stream as the body needs the option `duplex: 'half'`");
+    }
+    setParts(this, headers, own ?? inherited?.take() ?? null);
+  }
+
+  get url(): string {
+    return this.#url;
+  }
+  get method(): string {
+    return this.#method;
+  }
+  get cache(): string {
+    return this.#choice('cache');
+  }
+  get credentials(): string {
+    return this.#choice('credentials');
+  }
+  get duplex(): string {
+    return this.#choice('duplex');
+  }
+  get mode(): string {
+    return this.#choice('mode');
+  }
+  get redirect(): string {
+    return this.#choice('redirect');
+  }
+  get referrerPolicy(): string {
+    return this.#choice('referrerPolicy');
+  }
+  get integrity(): string {
+    return this.#options.integrity ?? '';
+  }
+  get keepalive(): boolean {
+    return this.#options.keepalive ?? false;
+  }
+  get destination(): string {
+    return '';
+  }
+  get referrer(): string {
+    return 'about:client';
+  }
+
+  get signal(): AbortSignal {
+    this.#signal ??= AbortSignal.any(this.#source ? [this.#source] : []);
+    return this.#signal;
+  }
+
+  clone(): Request {
+    const content = contentIn(this)?.clone() ?? null;
+    const copy = new Request(this.#url, { ...this.#options, method: this.#method, signal: this.#source });
+    setParts(copy, cloneHeaders(this.headers), content);
+    return copy;
+  }
+
+  #choice(name: keyof Choices): string {
+    return this.#options[name] ?? (CHOICES[name][0] as string);
+  }
+}
+
+function parseUrl(text: string): string {
+  const url = URL.parse(text);
+  if (!url) throw new TypeError(`invalid URL ${JSON.stringify(text.slice(0, 200))}: it must be absolute`);
+  if (url.username || url.password) throw new TypeError("a request's URL cannot contain credentials");
+  return url.href;
+}
+
+function parseMethod(given: unknown): string {
+  const method = byteString(given);
+  if (!TOKEN.test(method) || /^(connect|trace|track)$/i.test(method)) {
+    throw new TypeError(`the method ${JSON.stringify(method)} is not allowed`);
+  }
+  return /^(delete|get|head|options|post|put)$/i.test(method) ? method.toUpperCase() : method;
+}

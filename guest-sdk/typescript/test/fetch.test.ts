@@ -1,0 +1,213 @@
+// The standard `fetch` and timers in a task, on the test host.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type PendingRequest, TestHost } from 'granary-sdk/testing';
+import type { Scripted } from './guests/scripted.ts';
+import { build, source } from './project.ts';
+
+const modules = build({ 'scripted.ts': source('test/guests/scripted.ts') }, '2');
+const URL = '"https://a.test/x"';
+const READ = 'for await (const text of response.body.pipeThrough(new TextDecoderStream())) note(text)';
+
+async function start(code: string, isCrashing = false) {
+  const host = new TestHost(modules);
+  if (isCrashing) host.crashAtEveryAwait();
+  const grain = host.grain<Scripted>('scripted', 'a');
+  const task = await host.start<Scripted>('scripted', 'a').run(code);
+  const next = (): PendingRequest => host.requests()[0] ?? assert.fail('no request is pending');
+  return { host, grain, task, next, notes: () => grain.look('return this.notes') };
+}
+
+test('a request has its method, headers and body, and any status is a response', async () => {
+  const init =
+    '{ method: "post", headers: { "Content-Length": "1", authorization: "Bearer " + secret("key") }, body: "é" }';
+  const { task, next } = await start(
+    `const r = await fetch(${URL} + "#f", ${init}); return [r.status, r.statusText, r.url, r.headers.get("A"), await r.json()]`,
+    true,
+  );
+  const { method, url, headers, body } = next();
+  const type = 'text/plain;charset=UTF-8';
+  assert.deepEqual(
+    [method, url, headers, body],
+    ['POST', 'https://a.test/x', { accept: '*/*', authorization: 'Bearer <secret key>', 'content-type': type }, 'é'],
+  );
+  next().respond({ status: 429, headers: { a: 'b' }, json: [1] });
+  assert.deepEqual(await task.result(), [429, 'Too Many Requests', 'https://a.test/x', 'b', [1]]);
+});
+
+test('a body is read while it arrives, and a lost connection is an error in its stream', async () => {
+  for (const isBroken of [false, true]) {
+    const { task, next, notes } = await start(`const response = await fetch(${URL}); ${READ}; return "whole"`, true);
+    const body = next().stream();
+    body.write(Uint8Array.of(97, 0xc3));
+    assert.deepEqual([await notes(), task.status().waits[0]?.kind], [['a'], 'body']);
+    body.write(Uint8Array.of(0xa9));
+    if (isBroken) body.fail();
+    else body.end();
+    assert.deepEqual(
+      [await task.result().catch(({ code }) => code), await notes()],
+      [isBroken ? 'connect_failed' : 'whole', ['a', 'é']],
+    );
+  }
+});
+
+test('cancelling or aborting a body closes its connection', async () => {
+  for (const stop of [
+    'await response.body.cancel()',
+    'for await (const _ of response.body) break',
+    'controller.abort(); note(await response.text().catch(({ name }) => name))',
+    'setTimeout(() => controller.abort(), 1); note(await response.text().catch(({ name }) => name))',
+  ]) {
+    const begin = `const controller = new AbortController(), response = await fetch(${URL}, { signal: controller.signal })`;
+    const { host, task, next, notes } = await start(`${begin}; ${stop}; await ctx.sleep(1000)`);
+    const body = next().stream();
+    body.write('a');
+    host.advance(1);
+    assert.deepEqual([body.isClosed, task.status().waits.map(({ kind }) => kind)], [true, ['sleep']], stop);
+    assert.deepEqual(await notes(), stop.includes('abort') ? ['AbortError'] : []);
+  }
+});
+
+test('a timeout withdraws its request', async () => {
+  const { host, task } = await start(`await fetch(${URL}, { signal: AbortSignal.timeout(50) })`);
+  await assert.rejects(task.result(), { code: 'deadline' });
+  assert.deepEqual(host.requests(), []);
+});
+
+test('an endless body cannot be read as a whole', async () => {
+  const { task, next } = await start(`await (await fetch(${URL})).text()`);
+  const body = next().stream();
+  for (let parts = 0; parts < 20 && !body.isClosed; parts++) body.write(new Uint8Array(1 << 20));
+  await assert.rejects(task.result(), /read `body` as a stream/);
+});
+
+test('redirects are followed, and another origin gets neither credentials nor secrets', async () => {
+  const init = '{ method: "POST", body: "b", headers: { authorization: "own", "x-api-key": secret("key"), a: "b" } }';
+  const { task, next } = await start(`const r = await fetch(${URL}, ${init}); return [r.url, r.redirected]`);
+  next().respond({ status: 307, headers: { location: '/y' } });
+  assert.deepEqual(
+    [next().url, next().method, next().body, next().headers['x-api-key']],
+    ['https://a.test/y', 'POST', 'b', '<secret key>'],
+  );
+  next().respond({ status: 302, headers: { location: 'https://b.test/' } });
+  assert.deepEqual([next().method, next().body, next().headers], ['GET', '', { a: 'b', accept: '*/*' }]);
+  next().respond({});
+  assert.deepEqual(await task.result(), ['https://b.test/', true]);
+
+  for (const [redirect, hops, expected] of [
+    ['manual', 1, 301],
+    ['error', 1, 'bad_reply'],
+    ['follow', 21, 'bad_reply'],
+  ] as const) {
+    const { task, next } = await start(`return (await fetch(${URL}, { redirect: "${redirect}" })).status`);
+    for (let hop = 0; hop < hops; hop++) next().respond({ status: 301, headers: { location: '/x' } });
+    assert.equal(await task.result().catch(({ code }) => code), expected);
+  }
+});
+
+test('a placeholder that the host would not replace is refused', async () => {
+  for (const args of [
+    `${URL} + "?key=" + key`,
+    `${URL}, { headers: { "x-user": key } }`,
+    `${URL}, { headers: { authorization: key + " x" } }`,
+    `${URL}, { headers: { authorization: "Basic " + btoa(key + ":") } }`,
+    `${URL}, { method: "POST", body: new URLSearchParams({ key }) }`,
+  ]) {
+    const { task } = await start(`const key = secret("key"); return fetch(${args}).catch(({ message }) => message)`);
+    assert.match(`${await task.result()}`, /a secret cannot be sent in/, args);
+  }
+});
+
+test("a library's error about a response ends the task, and a bug still traps", async () => {
+  const { task, next } = await start(`await fetch(${URL}); throw new (class ApiError extends Error {})("401")`);
+  next().respond({ status: 401 });
+  await assert.rejects(task.result(), { code: 'bad_reply', message: /401/ });
+  const buggy = await start(`(await fetch(${URL})).absent()`);
+  assert.throws(() => buggy.next().respond({}), /was rolled back.*TypeError/);
+});
+
+test('a cancellation waits for a request, and fails the next one with its retries, but not the compensation', async () => {
+  const retrying = `async () => { for (let n = 0; ; n++) try { return await fetch(${URL}) } catch (cause) {
+    if (n === 2) throw new Error("gave up"); await new Promise((resolve) => setTimeout(resolve, 10)) } }`;
+  const code = `const get = ${retrying}; try { for (;;) note((await get()).status) }
+    catch (error) { await fetch("https://a.test/undo"); throw error }`;
+  const { host, task, next, notes } = await start(code);
+  task.cancel();
+  next().respond({ status: 201 });
+  host.advance(100);
+  assert.deepEqual([await notes(), host.requests().map(({ url }) => url)], [[201], ['https://a.test/undo']]);
+  next().respond({});
+  await assert.rejects(task.result(), { code: 'cancelled' });
+});
+
+test('a compensation may go to the URL of the request that was cancelled', async () => {
+  const post = (body: string) => `await fetch(${URL}, { method: "POST", body: "${body}" })`;
+  const { task, next } = await start(`try { for (;;) ${post('pay')} } catch (error) { ${post('ref')}; throw error }`);
+  task.cancel();
+  next().respond({});
+  assert.equal(next().body, 'ref');
+});
+
+test('a request that fails before it is awaited does not trap', async () => {
+  const { task, next } = await start(`const early = fetch(${URL}); await ctx.sleep(5); await early`);
+  next().fail('connect_failed');
+  await assert.rejects(task.result(), { code: 'connect_failed' });
+});
+
+test('a response that cannot be parsed ends the task', async () => {
+  for (const method of ['json', 'formData']) {
+    const { task, next } = await start(`await (await fetch(${URL})).${method}()`);
+    next().respond({ status: 502, body: '<html>' });
+    await assert.rejects(task.result(), { code: 'bad_reply', message: /cannot parse the response/ });
+  }
+});
+
+test('a long-lived signal does not keep the signals that were combined with it', async () => {
+  const code = `const stop = new AbortController(); const weak = new WeakRef(AbortSignal.any([stop.signal]));
+    const [kept, other] = [new AbortController(), new AbortController()];
+    const late = AbortSignal.any([other.signal, kept.signal]); kept.abort(1); other.abort(2);
+    await ctx.sleep(1); return [weak.deref() === undefined, stop.signal.aborted, late.reason]`;
+  assert.deepEqual(await (await start(code)).task.result(), [true, false, 1]);
+});
+
+test("a task that awaits another's timer is named when that one ends", async () => {
+  const { host, task } = await start(
+    'shared.timer = new Promise((resolve) => setTimeout(resolve, 1000)); await ctx.sleep(1)',
+  );
+  await host.start<Scripted>('scripted', 'a').run('await shared.timer');
+  await task.result();
+  assert.match(JSON.stringify(host.logs), /perhaps a timer that has ended/);
+});
+
+test("a project's class keeps a name that the SDK has too", async () => {
+  const script = `import { grain } from 'granary-sdk'; class Event {}
+    @grain export class Named { name(): string { return new Event().constructor.name; } }`;
+  const host = new TestHost(build({ 'named.ts': script }, '2'));
+  assert.equal(await host.grain<{ name(): string }>('named', 'a').name(), 'Event');
+});
+
+test('a cancellation interrupts the reading of a body', async () => {
+  const { task, next } = await start(`const response = await fetch(${URL}); ${READ}`);
+  const body = next().stream();
+  task.cancel();
+  await assert.rejects(task.result(), { code: 'cancelled' });
+  assert.ok(body.isClosed);
+});
+
+test('timers may last for months, cost nothing if cleared at once, and end with their task', async () => {
+  const code = `clearTimeout(setTimeout(note, 1)); setInterval(note, 2 ** 32, "tick");
+    await new Promise((resolve) => setTimeout(resolve, 2 ** 33 + 1))`;
+  const { host, task, notes } = await start(code, true);
+  assert.equal(task.status().waits.length, 2);
+  await task.result();
+  host.advance(2 ** 34);
+  assert.deepEqual([await notes(), host.logs], [['tick', 'tick'], []]);
+});
+
+test('outside a task, they say to use one', async () => {
+  const { grain } = await start('');
+  for (const code of [`await fetch(${URL})`, 'setTimeout(note)', 'setInterval(note)', 'AbortSignal.timeout(1)']) {
+    await assert.rejects(grain.write(code), /works only in a task: mark the method with `@task`/);
+  }
+});
