@@ -20,10 +20,16 @@ export class Host {
     host.folder = mkdtempSync(join(tmpdir(), 'granary-browser-'));
     const listener = flags.includes('--alone') ? [] : ['--cluster-listen', `127.0.0.1:${await freePort()}`];
     const own = ['--listen', '127.0.0.1:0', ...listener, '--data', host.folder];
-    host.child = spawn(GRANARY, ['up', ...own, ...flags], { stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, GRANARY_LOG: 'error,granary::guest=off' } });
-    host.ended = new Promise((end) => { host.child.once('exit', end); });
-    host.url = await ready(host);
+    host.flags = [...own, ...flags];
+    await host.startAgain();
     return host;
+  }
+
+  /** Starts the process on the host's directory. Its URL changes. */
+  async startAgain() {
+    this.child = spawn(GRANARY, ['up', ...this.flags], { stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, GRANARY_LOG: 'error,granary::guest=off' } });
+    this.ended = new Promise((end) => { this.child.once('exit', end); });
+    this.url = await ready(this);
   }
 
   /** Runs the command line against the host. */

@@ -69,6 +69,8 @@ fn user_paths() -> Vec<Part> {
         let (name, script) = (format!("sdk-{language}"), format!("tests/languages/run {language}"));
         parts.push(Part::script(&name, "the SDK's templates on a live host", script));
     }
+    let summary = "npm packages in tasks, across kills";
+    parts.push(Part::script("libraries", summary, "tests/libraries/run".to_owned()));
     for language in ["rust", "ts"] {
         let (name, script) = (format!("tutorial-{language}"), format!("tests/tutorial/run {language}"));
         parts.push(Part::script(&name, "the tutorial's commands and their output", script));

@@ -1,0 +1,66 @@
+// Each package's own way to stream an answer with a tool, or to charge a card. The tools wait for a signal.
+
+import Anthropic from '@anthropic-ai/sdk';
+import { ctx, grain, read, secret, signal, task } from 'granary-sdk';
+import OpenAI from 'openai';
+import Stripe from 'stripe';
+import { visit } from './routes.ts';
+
+const apiKey = secret('api-key');
+const QUESTION = { role: 'user', content: 'Refund order 17' } as const;
+const PARAMETERS = { type: 'object' as const, properties: { order: { type: 'string' } } };
+
+@grain({ name: 'libraries' })
+export class Libraries {
+  private text = '';
+
+  @task
+  async openai(origin: string): Promise<string> {
+    const client = new OpenAI({ apiKey, baseURL: `${origin}/v1` });
+    const refund = { name: 'refund', description: '', parameters: PARAMETERS, function: () => ctx.signal('decide') };
+    const runner = client.chat.completions
+      .runTools({ model: 'mock', stream: true, messages: [QUESTION], tools: [{ type: 'function', function: refund }] })
+      .on('content', (delta) => {
+        this.text += delta;
+      });
+    return (await runner.finalContent()) ?? '';
+  }
+
+  @task
+  async anthropic(origin: string): Promise<string> {
+    const client = new Anthropic({ apiKey, baseURL: origin });
+    const messages: Anthropic.MessageParam[] = [QUESTION];
+    for (;;) {
+      const { content } = await client.messages
+        .stream({ model: 'mock', max_tokens: 100, messages, tools: [{ name: 'refund', input_schema: PARAMETERS }] })
+        .on('text', (delta) => {
+          this.text += delta;
+        })
+        .finalMessage();
+      const use = content.find((block) => block.type === 'tool_use');
+      if (!use) return this.text;
+      const result = { type: 'tool_result', tool_use_id: use.id, content: await ctx.signal<string>('decide') } as const;
+      messages.push({ role: 'assistant', content }, { role: 'user', content: [result] });
+    }
+  }
+
+  @task
+  async stripe(origin: string): Promise<string> {
+    const { hostname, port } = new URL(origin);
+    const client = new Stripe(apiKey, { host: hostname, port, protocol: 'http' });
+    return (await client.paymentIntents.create({ amount: 500, currency: 'eur' })).id;
+  }
+
+  @task
+  async hono(): Promise<unknown> {
+    return await visit();
+  }
+
+  @signal
+  decide(_verdict: string): void {}
+
+  @read
+  written(): string {
+    return this.text;
+  }
+}

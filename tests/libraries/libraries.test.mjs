@@ -1,0 +1,120 @@
+// The real packages in tasks on a live host, which is killed while they wait. `run` builds the project.
+
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, beforeEach, test } from 'node:test';
+
+import { Host, until } from '../dashboard/hosts.mjs';
+import { KEY, Servers, WORDS } from './servers.mjs';
+
+const inProject = (path) => join(process.env.PROJECT, path);
+const servers = new Servers();
+let host;
+
+before(async () => {
+  await servers.start();
+  const [hostKey, apiKey] = ['host.key', 'api.key'].map(inProject);
+  writeFileSync(hostKey, randomBytes(32).toString('hex'), { mode: 0o600 });
+  writeFileSync(apiKey, KEY);
+  host = await Host.start('--alone', '--secret-key-file', hostKey);
+  for (const type of ['agent', 'libraries']) {
+    host.deploy(inProject(`.granary/modules/${type}.wasm`));
+    host.granary('origin', 'allow', type, servers.origin, '--private');
+    host.granary('secret', 'set', type, 'api-key', '--origin', servers.origin, '--file', apiKey);
+  }
+  host.granary('config', 'set', 'agent', 'base-url', `${servers.origin}/v1`);
+});
+
+beforeEach(() => Object.assign(servers, { keys: [], plan: [] }));
+
+after(async () => {
+  await host?.end();
+  servers.stop();
+});
+
+function start(grain, method, argument) {
+  const id = host.granary('call', grain, method, argument, '--detach').trim();
+  const view = () => host.get(`/v1/tasks/${grain}/${id}`);
+  const waitsFor = (kind) =>
+    until(async () => {
+      const { waits, error } = await view();
+      assert.equal(error, null);
+      return waits.some((wait) => wait.kind === kind);
+    });
+  return { id, waitsFor, result: () => host.get(`/v1/tasks/${grain}/${id}/result`) };
+}
+
+async function crash() {
+  await host.kill();
+  await host.startAgain();
+}
+
+const ofLibrary = (method) => ({
+  type: 'libraries',
+  start: (grain) => start(grain, method, `origin=${servers.origin}`),
+  approve: (grain) => host.call(grain, 'decide', ['refunded']),
+  written: (grain) => host.call(grain, 'written'),
+});
+const MODELS = {
+  openai: ofLibrary('openai'),
+  '@anthropic-ai/sdk': ofLibrary('anthropic'),
+  ai: {
+    type: 'agent',
+    start: (grain) => start(grain, 'ask', 'question=Refund order 17'),
+    approve: (grain, task) => host.call(grain, 'decide', [true, task.id]),
+    written: async (grain) => (await host.call(grain, 'conversation')).turns[0].answer,
+  },
+};
+
+for (const [name, model] of Object.entries(MODELS)) {
+  const grainFor = (key) => `${model.type}/${key}-${name.replace(/\W/g, '')}`;
+
+  test(`${name} streams and calls a tool, across a kill during a request and one during the tool`, async () => {
+    servers.plan = ['hold', undefined, 429];
+    const grain = grainFor('whole');
+    const task = model.start(grain);
+    await until(() => servers.keys.length === 1);
+    await crash();
+    await task.waitsFor('signal');
+    assert.equal(servers.keys[0], servers.keys[1]);
+    await crash();
+    await model.approve(grain, task);
+    assert.deepEqual([await task.result(), await model.written(grain)], [WORDS.join(''), WORDS.join('')]);
+    assert.equal(servers.keys.length, 4, 'the package has repeated the refused request');
+  });
+
+  test(`${name} gets an error, and no second answer, after a kill in mid-answer`, async () => {
+    servers.plan = [undefined, 'stall'];
+    const [grain, beginning] = [grainFor('broken'), WORDS.slice(0, 3).join('')];
+    const task = model.start(grain);
+    await task.waitsFor('signal');
+    await model.approve(grain, task);
+    await until(async () => (await model.written(grain)) === beginning);
+    await crash();
+    assert.match((await task.result()).detail, /the rest of the response is lost/);
+    assert.deepEqual([await model.written(grain), servers.keys.length], [beginning, 2]);
+  });
+
+  test(`${name} fails its task with a refusal, which does not show the key`, async () => {
+    servers.plan = [400];
+    const { code, detail } = await model.start(grainFor('refused')).result();
+    assert.equal(code, 'bad_reply');
+    assert.match(detail, /refused \*{18}/);
+  });
+}
+
+test('stripe creates one charge across a kill', async () => {
+  servers.plan = ['hold'];
+  const task = start('libraries/charge', 'stripe', `origin=${servers.origin}`);
+  await until(() => servers.keys.length === 1);
+  await crash();
+  assert.equal(await task.result(), 'pi_0');
+  assert.deepEqual([servers.keys.length, [...servers.charges.values()]], [2, [{ id: 'pi_0', body: 'amount=500&currency=eur' }]]);
+});
+
+test('Hono and zod give the same results as in Node.js', async () => {
+  const { visit } = await import(inProject('src/routes.ts'));
+  assert.deepEqual(await host.call('libraries/web', 'hono'), await visit());
+});
