@@ -57,7 +57,8 @@ fn calls(server: &Server) -> Outcome<f64> {
 
 /// Returns a host whose workflows have all made their call and sleep, and the seconds that this took.
 fn start(count: usize) -> Outcome<(Server, f64)> {
-    let server = Server::granary_with(&["job", "worker"], &["--max-resident", "5000", "--idle-timeout", "5s"])?;
+    // A start returns before its workflow's call, so the limit needs room for a backlog of those.
+    let server = Server::granary_with(&["job", "worker"], &["--max-resident", "50000", "--idle-timeout", "5s"])?;
     let launch = Call {
         method: "launch",
         body: |key, _| {
