@@ -111,7 +111,10 @@ test('stripe creates one charge across a kill', async () => {
   await until(() => servers.keys.length === 1);
   await crash();
   assert.equal(await task.result(), 'pi_0');
-  assert.deepEqual([servers.keys.length, [...servers.charges.values()]], [2, [{ id: 'pi_0', body: 'amount=500&currency=eur' }]]);
+  assert.deepEqual(
+    [servers.keys.length, [...servers.charges.values()]],
+    [2, [{ id: 'pi_0', body: 'amount=500&currency=eur' }]],
+  );
 });
 
 test('Hono and zod give the same results as in Node.js', async () => {

@@ -53,7 +53,8 @@ export class Servers {
 
   async #serve(request, response) {
     const [body, { headers, url }, treatment] = [await text(request), request, this.plan.shift()];
-    const json = (status, value) => response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(value));
+    const json = (status, value) =>
+      response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(value));
     const key = headers['idempotency-key'];
     this.keys.push(key);
     if (headers.authorization !== `Bearer ${KEY}` && headers['x-api-key'] !== KEY) return json(401, {});
