@@ -165,11 +165,12 @@ export function isShielded(): boolean {
 }
 
 /** The task that may begin a wait now. */
-export function requireTask(what: string): Task {
+export function requireTask(what: string, alternative?: string): Task {
   const task = currentTask();
   if (task && task === step.task) return task;
   if (task) throw new Error(`a condition of \`ctx.until\` cannot use ${what}: it may only read the state`);
-  throw new Error(`${what} works only in a task: mark the method with \`@task\``);
+  const advice = alternative ? `, or use ${alternative}` : '';
+  throw new Error(`${what} works only in a task: mark the method with \`@task\`${advice}`);
 }
 
 /** The promise reactions that `run` registers belong to `owner`. */

@@ -32,7 +32,7 @@ interface Outgoing {
 }
 
 export async function fetch(input: unknown, init?: Init): Promise<Response> {
-  const task = requireTask('`fetch`');
+  const task = requireTask('`fetch`', '`ctx.fetch` with a `@callback` method');
   const request = new Request(input, init);
   const [signal, content, wasShielded] = [sourceSignal(request), contentIn(request), isShielded()];
   signal?.throwIfAborted();

@@ -11,7 +11,7 @@ const timers = new Map<number, { task: Task; wait: number }>();
 let lastId = 0;
 
 export function startTimer(what: string, callback: () => unknown, delayMs: number, repeats: boolean): number {
-  const task = requireTask(what);
+  const task = requireTask(what, '`ctx.schedule`');
   const [id, owner] = [++lastId, task.owner + Number(isShielded())];
   const arm = () => {
     const request = { kind: 'sleep', until_ms: Math.min(Date.now() + delayMs, Number.MAX_SAFE_INTEGER) } as const;
