@@ -195,7 +195,10 @@ impl Checkpointer {
             for grain in now {
                 give_way();
                 let written_or_lost = match self.write_grain(grain, &gathered, durable, &mut chunk) {
-                    Err(StorageError::Corrupt(cause)) => self.write_damaged(grain, &cause, segments, &mut chunk),
+                    Err(StorageError::Corrupt(cause)) => {
+                        self.sources().record_damage(grain, &cause, durable);
+                        self.write_damaged(grain, segments, &mut chunk)
+                    }
                     written => written,
                 };
                 match written_or_lost {

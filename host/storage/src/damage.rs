@@ -35,6 +35,15 @@ struct Known {
     listener: Option<Listener>,
 }
 
+impl Known {
+    /// Under the lock, so that the listener hears the changes of one grain in their order.
+    fn tell(&self, grain: &GrainName, is_damaged: bool) {
+        if let Some(listener) = &self.listener {
+            listener(grain, is_damaged);
+        }
+    }
+}
+
 impl Damage {
     /// Whether the grain's stored state cannot be read.
     pub fn has(&self, grain: &GrainName) -> bool {
@@ -90,27 +99,34 @@ impl Damage {
         self.repaired.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn set_grain(&self, grain: &GrainName, cause: Option<&str>) {
-        if cause.is_none() && self.count() == 0 {
+    /// `is_replaced` is asked under the lock, so a replacement is either seen by it or clears the grain afterwards.
+    pub(crate) fn add_grain(&self, grain: &GrainName, cause: &str, is_replaced: impl FnOnce() -> bool) {
+        let mut known = self.lock();
+        if known.grains.len() >= GRAIN_LIMIT || known.grains.contains_key(grain) {
+            return;
+        }
+        // Early, because `clear_grain` skips the lock while the count is zero.
+        self.count.store(known.grains.len() + 1, Ordering::Release);
+        if is_replaced() {
+            self.count.store(known.grains.len(), Ordering::Release);
+            return;
+        }
+        tracing::error!(%grain, cause, "a grain's stored state is damaged");
+        known.grains.insert(grain.clone(), false);
+        self.found.fetch_add(1, Ordering::Relaxed);
+        known.tell(grain, true);
+    }
+
+    pub(crate) fn clear_grain(&self, grain: &GrainName) {
+        if self.count() == 0 {
             return;
         }
         let mut known = self.lock();
-        match cause {
-            Some(cause) if known.grains.len() < GRAIN_LIMIT && !known.grains.contains_key(grain) => {
-                tracing::error!(%grain, cause, "a grain's stored state is damaged");
-                known.grains.insert(grain.clone(), false);
-                self.found.fetch_add(1, Ordering::Relaxed);
-            }
-            None if known.grains.remove(grain).is_some() => {
-                tracing::info!(%grain, "a damaged grain was repaired or replaced");
-                self.repaired.fetch_add(1, Ordering::Relaxed);
-            }
-            _ => return,
-        }
-        self.count.store(known.grains.len(), Ordering::Release);
-        // Under the lock, so that the listener hears the changes of one grain in their order.
-        if let Some(listener) = &known.listener {
-            listener(grain, cause.is_some());
+        if known.grains.remove(grain).is_some() {
+            tracing::info!(%grain, "a damaged grain was repaired or replaced");
+            self.repaired.fetch_add(1, Ordering::Relaxed);
+            self.count.store(known.grains.len(), Ordering::Release);
+            known.tell(grain, false);
         }
     }
 

@@ -70,13 +70,29 @@ impl Sources<'_> {
 
     /// A grain's state with all commits. Records whether it could be read.
     pub(crate) fn load(&self, grain: &GrainName) -> Result<Option<Stored>, StorageError> {
-        let loaded = self.assemble(grain, Lsn(u64::MAX));
-        match &loaded {
-            Ok(_) => self.damage.set_grain(grain, None),
-            Err(StorageError::Corrupt(cause)) => self.damage.set_grain(grain, Some(cause)),
-            Err(_) => {}
+        let mut loaded = self.assemble(grain, Lsn(u64::MAX));
+        if matches!(loaded, Err(StorageError::Corrupt(_))) {
+            // A restore or a repair may overtake the read. Only a second read pays for noticing that.
+            let record = || self.heads.value(&grain_key(Table::Grain, grain)).ok().flatten();
+            let last = self.index.entries(grain).last().map_or(Lsn(0), |it| it.position.lsn);
+            let before = record();
+            loaded = self.assemble(grain, Lsn(u64::MAX));
+            if let Err(StorageError::Corrupt(cause)) = &loaded
+                && record() == before
+            {
+                self.record_damage(grain, cause, last);
+            }
         }
-        Ok(loaded?.stored)
+        let stored = loaded?.stored;
+        self.damage.clear_grain(grain);
+        Ok(stored)
+    }
+
+    /// Records that a grain's state with the commits up to `upto` cannot be read, unless a later one has replaced it.
+    pub(crate) fn record_damage(&self, grain: &GrainName, cause: &str, upto: Lsn) {
+        let replaces = |entry: &Entry| entry.position.lsn > upto && (entry.whole || entry.deletes);
+        self.damage
+            .add_grain(grain, cause, || self.index.entries(grain).iter().any(replaces));
     }
 
     /// The hash that a commit in the log names as its predecessor's; `None` if its segment was freed.
@@ -236,8 +252,8 @@ impl Sources<'_> {
             }
             match (grain_in_key(key), HeadValue::decode(value)) {
                 (Some(grain), Ok(value)) => {
-                    if value.is_lost() && !self.index.entries(&grain).iter().any(|it| it.whole || it.deletes) {
-                        self.damage.set_grain(&grain, Some(LOST));
+                    if value.is_lost() {
+                        self.record_damage(&grain, LOST, Lsn(0));
                     }
                     // Indexed grains come later, with their newest commits.
                     if self.index.head(&grain).is_none() {

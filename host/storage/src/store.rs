@@ -239,7 +239,7 @@ impl Storage for SledStorage {
         let long = pushed.expect("it was checked, and nobody else appends to this grain");
         self.due.appended(commit);
         if whole || entry.deletes {
-            self.damage().set_grain(&commit.grain, None);
+            self.damage().clear_grain(&commit.grain);
         }
         if entry.deletes || entry.vacates {
             self.checkpointer.grain_deleted();

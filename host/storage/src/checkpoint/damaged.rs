@@ -25,15 +25,13 @@ use crate::{StorageError, Stored, StoredHead};
 const READ_FAULT_LIMIT: Duration = Duration::from_secs(60);
 
 impl Checkpointer {
-    /// Records the damage, and gives up the grain's commits if one of them is in the `freed` segments.
+    /// Gives up a damaged grain's commits if one of them is in the `freed` segments.
     pub(super) fn write_damaged(
         &self,
         grain: &GrainName,
-        cause: &str,
         freed: &[Incarnation],
         chunk: &mut Chunk,
     ) -> Result<(), StorageError> {
-        self.disk.damage.set_grain(grain, Some(cause));
         let Some((head, entries)) = self.index.chain(grain) else {
             return Ok(());
         };

@@ -28,16 +28,7 @@ fn grow(storage: &SledStorage, key: &str, mut head: Option<Head>, count: u64) ->
     head.unwrap()
 }
 
-#[test]
-fn a_damaged_image_neither_pins_the_log_nor_passes_for_an_older_state() {
-    let (disk, name) = (Disk::new(), grain("a"));
-    let storage = disk.open_with(small_config());
-    let head = grow(&storage, "a", None, 200);
-    storage.close();
-    drop(storage);
-    let storage = disk.open_with(small_config());
-    let head = grow(&storage, "a", Some(head), 1);
-    let good = storage.load(&name).unwrap().unwrap();
+fn damage_images(disk: &Disk) {
     for file in disk.files.list("images").unwrap() {
         let path = format!("images/{file}");
         let mut bytes = disk.files.bytes(&path);
@@ -49,6 +40,19 @@ fn a_damaged_image_neither_pins_the_log_nor_passes_for_an_older_state() {
             .for_each(|byte| *byte ^= 1);
         disk.files.set_bytes(&path, &bytes);
     }
+}
+
+#[test]
+fn a_damaged_image_neither_pins_the_log_nor_passes_for_an_older_state() {
+    let (disk, name) = (Disk::new(), grain("a"));
+    let storage = disk.open_with(small_config());
+    let head = grow(&storage, "a", None, 200);
+    storage.close();
+    drop(storage);
+    let storage = disk.open_with(small_config());
+    let head = grow(&storage, "a", Some(head), 1);
+    let good = storage.load(&name).unwrap().unwrap();
+    damage_images(&disk);
     storage.scrub(&mut || true).unwrap();
     assert_eq!(storage.damage().grains(10), std::slice::from_ref(&name));
 
@@ -64,6 +68,30 @@ fn a_damaged_image_neither_pins_the_log_nor_passes_for_an_older_state() {
     storage.repair(&name, state.into());
     until("the grain is repaired", || storage.damage().count() == 0);
     assert!(memory(&storage.load(&name).unwrap().unwrap()) == memory(&good));
+}
+
+#[test]
+fn a_read_that_a_deletion_overtakes_leaves_no_damage_behind() {
+    for _ in 0..20 {
+        let (disk, name) = (Disk::new(), grain("a"));
+        let storage = disk.open_with(small_config());
+        let head = grow(&storage, "a", None, 200);
+        storage.close();
+        drop(storage);
+        damage_images(&disk);
+        let storage = disk.open_with(small_config());
+        std::thread::scope(|scope| {
+            // Ends with the read that was in progress at the deletion.
+            scope.spawn(|| {
+                while storage.head(&name).unwrap().is_some_and(|it| it.exists()) {
+                    drop(storage.load(&name));
+                }
+            });
+            until("the damage is found", || storage.damage().has(&name));
+            append(&storage, &commit(&name, Some(&head), CommitChange::Delete));
+        });
+        assert_eq!(storage.damage().count(), 0);
+    }
 }
 
 #[test]
