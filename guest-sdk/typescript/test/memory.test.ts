@@ -12,6 +12,8 @@ const modules = build({
   'a.js': 'export default class A { run(code = "") { return new Function(code).call(this); } }',
 });
 const unlimited = fs.readFileSync(`${modules}/a.wasm`);
+/** Leaves about 2 MiB beside 9 MiB of data. The module's size follows that of its base image, which is in the memory too. */
+const TIGHT = unlimited.length + (10 << 20);
 
 /** A grain whose memory has a maximum, so that growing beyond it fails as on a host. */
 function limitedTo(bytes: number): (code: string) => unknown {
@@ -47,7 +49,7 @@ const KINDS = [
 
 test('a grain that is almost full of data survives garbage of any kind and size', () => {
   for (const kind of KINDS) {
-    const run = limitedTo(12 << 20);
+    const run = limitedTo(TIGHT);
     run('this.data = new Uint8Array(9 << 20).fill(7); this.list = Array.from({ length: 1000 }, (_, id) => ({ id }))');
     const litter = (n: number) => `{ const n = ${n}, cycle = { data: ${kind} }; cycle.cycle = cycle; }`;
     for (let round = 0; round < 24; round++) run(`const round = ${round}; ${litter(round % 4 ? 100_000 : 600_000)}`);
@@ -58,7 +60,7 @@ test('a grain that is almost full of data survives garbage of any kind and size'
 });
 
 test('data that has become garbage makes room for new data and for arguments', () => {
-  const run = limitedTo(12 << 20);
+  const run = limitedTo(TIGHT);
   const replace = 'this.data = null; this.data = { bytes: new Uint8Array(9 << 20) }; this.data.self = this.data;';
   for (let round = 0; round < 3; round++) run(replace);
   run('this.data = null');
