@@ -1,7 +1,7 @@
 //! Keeps the files in the cluster's directory sound, and this host from voting with an outdated one.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use granary_storage::Damage;
 
@@ -12,6 +12,8 @@ use crate::persistence::journal;
 
 /// How much this host forgets of the others' acknowledgements if it crashes. Each write is a sync.
 const LIVES_INTERVAL: Duration = Duration::from_secs(2);
+
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl ClusterMember {
     /// Ends the process if a reachable peer knows that the data directory is outdated. Call it before taking part.
@@ -28,14 +30,27 @@ impl ClusterMember {
         if self.handle.link().is_some() {
             return Ok(());
         }
-        let mut repaired = self.quic.verify_files()?;
+        let repaired = |name: &str| damage.file_repaired(&format!("cluster/{name}"));
+        self.quic.verify_files()?.into_iter().for_each(repaired);
         if self.members.get().is_some() && journal::is_damaged(&self.folder) {
-            self.handle.counts().is_journal_damaged.store(true, Ordering::Relaxed);
-            repaired.push(journal::NAME);
+            self.rewrite_journal()?;
+            repaired(journal::NAME);
         }
-        repaired
-            .iter()
-            .for_each(|name| damage.file_repaired(&format!("cluster/{name}")));
+        Ok(())
+    }
+
+    /// Returns once the new journal is in place: until then, a restart would still find the damage.
+    fn rewrite_journal(&self) -> Result<(), MemberError> {
+        self.handle.counts().is_journal_damaged.store(true, Ordering::Relaxed);
+        let began = Instant::now();
+        while journal::is_damaged(&self.folder) {
+            if began.elapsed() > REWRITE_TIMEOUT {
+                let cause = std::io::Error::other("it is damaged and has not been rewritten yet");
+                return Err(MemberError::File(self.folder.join(journal::NAME), cause));
+            }
+            // Each check reads the whole file.
+            std::thread::sleep(Duration::from_millis(10) + began.elapsed() / 4);
+        }
         Ok(())
     }
 
