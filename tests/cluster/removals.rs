@@ -119,6 +119,25 @@ fn a_dead_host_is_removed_by_a_command_and_the_last_host_recovers_its_cluster() 
 }
 
 #[test]
+fn hosts_that_were_given_up_follow_the_recovered_one_when_they_start_again() {
+    let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
+    cluster.hosts[1..].iter_mut().for_each(Host::kill);
+    until_down(&cluster.hosts[0], 2);
+    cli::granary(&cluster.hosts[0], &["recover", "--yes"]).ok();
+    let add = |host: &Host| {
+        let reply = || Some(host.client().call("counter/k0/add", "[1]")).filter(|reply| reply.status == 200);
+        wait::until("the grain is served", reply).integer()
+    };
+    assert_eq!(add(&cluster.hosts[0]), 1);
+    cluster.hosts[1..].iter_mut().for_each(Host::start_again);
+    assert_eq!([2, 1, 0].map(|at| add(&cluster.hosts[at])), [2, 3, 4]);
+    cluster.settle();
+    for host in &cluster.hosts {
+        assert_eq!(host.metric("granary_cluster_conflicting_hosts"), Some(0.0));
+    }
+}
+
+#[test]
 fn two_hosts_that_were_each_recovered_alone_report_the_split_when_they_meet() {
     let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
     let ids = [1, 0].map(|at| cluster.id(at));

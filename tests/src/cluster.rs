@@ -174,7 +174,16 @@ impl Cluster {
 
     /// Waits until every host that runs sees all that run in the configuration, and all slots served.
     pub fn settle(&self) {
-        wait::until("the configuration has all hosts", || self.is_settled().then_some(()));
+        let deadline = std::time::Instant::now() + wait::PATIENCE;
+        let views = || Vec::from_iter(self.running().map(|host| host.view().to_string())).join("\n");
+        while !self.is_settled() {
+            assert!(
+                std::time::Instant::now() < deadline,
+                "the cluster has not settled:\n{}",
+                views()
+            );
+            std::thread::sleep(wait::PAUSE);
+        }
     }
 
     /// Whether [`Cluster::settle`] would return at once.

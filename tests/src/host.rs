@@ -460,7 +460,8 @@ impl Drop for Host {
             let log = self.log();
             let lines: Vec<&str> = log.lines().collect();
             let shown = &lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..];
-            println!("--- the end of the host's log\n{}\n---", shown.join("\n"));
+            // After the panic's message, so that a truncated report still has that.
+            eprintln!("--- the end of the host's log\n{}\n---", shown.join("\n"));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// How long anything may take on a slow, busy machine before a test gives up.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(5);
+pub(crate) const PAUSE: Duration = Duration::from_millis(5);
 
 /// Asks until `ask` has an answer. `what` completes the sentence "waited in vain until ...".
 pub fn until<T>(what: &str, ask: impl FnMut() -> Option<T>) -> T {
