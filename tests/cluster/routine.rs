@@ -3,7 +3,7 @@
 use granary_tests::bucket::text;
 use granary_tests::recovery::{archive, next_point};
 use granary_tests::secrets::{self, Key};
-use granary_tests::{Cluster, Host, wait};
+use granary_tests::{Cluster, Host, cli, wait};
 
 fn restart(host: &mut Host) {
     assert!(host.stop().success());
@@ -63,4 +63,11 @@ fn every_host_can_read_every_secret_throughout_a_rotation_of_the_key() {
     cluster.hosts[0].set_flag("--previous-secret-key-file", new.flags()[1]);
     restart(&mut cluster.hosts[0]);
     assert!(is_readable(&cluster));
+
+    let host = &mut cluster.hosts[0];
+    host.set_flag("--secret-key-file", old.flags()[1]);
+    host.set_flag("--previous-secret-key-file", old.flags()[1]);
+    restart(host);
+    let status = cli::granary(host, &["status"]);
+    assert!(status.ok().contains("secrets 3 cannot be decrypted"), "{status:?}");
 }

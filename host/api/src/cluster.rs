@@ -18,6 +18,8 @@ responses! {
         /// Null on a host of an earlier release.
         pub disk: Option<Disk>,
         pub clock: Option<Clock>,
+        /// Secrets that the host has no key for.
+        pub secrets_without_key: Option<usize>,
         pub paused: Option<Paused>,
         pub archive: Option<Archive>,
         /// Absent with embedded storage.

@@ -43,6 +43,7 @@ impl Status {
                 host(&view),
                 view.disk.iter().flat_map(disk).collect(),
                 view.clock.iter().filter_map(clock).collect(),
+                secrets(&view).into_iter().collect(),
             ]
             .concat(),
             view.database.as_ref().map(database).unwrap_or_default(),
@@ -117,6 +118,13 @@ fn disk(disk: &Disk) -> Vec<String> {
             .map(|module| format!("damaged module {module}")),
     );
     lines
+}
+
+fn secrets(view: &HostStatus) -> Option<String> {
+    let count = view.secrets_without_key.filter(|count| *count > 0)?;
+    Some(format!(
+        "secrets {count} cannot be decrypted, so requests that need them fail: check --secret-key-file"
+    ))
 }
 
 /// A line only if something is wrong.

@@ -49,6 +49,7 @@ pub(crate) async fn view(State(api): Shared, RawQuery(query): RawQuery) -> Respo
         memory: api.services.inspect.memory(),
         disk: Some(disk(&api.services)),
         clock: Some(clock(&api.services)),
+        secrets_without_key: Some(api.services.parts().configs.secrets_without_key()),
         ..HostStatus::default()
     };
     super::backup::add_status(&api, &mut shown);
