@@ -23,7 +23,7 @@ import { isScriptFile, Origins, STANDARD_LIBRARY } from './sources.ts';
 import { checkStatements } from './statements.ts';
 import { ThrownErrors } from './thrown.ts';
 import { TSCONFIG } from './tsconfig.ts';
-import { checkSignals, checkWaits } from './waits.ts';
+import { checkConditions, checkSignals, checkWaits } from './waits.ts';
 
 export interface Declarations {
   program: Program;
@@ -109,6 +109,7 @@ function readClass(types: Types, symbol: TsSymbol): Omit<Signatures, 'exported'>
   const methods = members.filter(isCallable).map((method) => readMethod(types, method));
   if (methods.length === 0) throw new Error(`the class \`${symbol.name}\` has no public methods`);
   checkSignals(types.origins, members);
+  checkConditions(types.origins, members);
   const topics = checker.getTypeOfSymbol(symbol).getProperties();
   return {
     doc: checker.getDocumentationCommentOfSymbol(symbol),

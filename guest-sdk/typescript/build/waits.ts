@@ -1,10 +1,17 @@
-// Refuses waits in the bodies of ordinary methods, and waits in a grain's class that do not fit their signal. Those in
-// other functions fail only when they run.
+// Refuses waits in the bodies of ordinary methods, and waits in a grain's class that do not fit their signal or whose
+// condition changes the state. Those in other functions are not checked.
 
 import {
+  type CallExpression,
+  isBinaryExpression,
   isCallExpression,
   isDecorator,
+  isDeleteExpression,
+  isElementAccessExpression,
   isIdentifier,
+  isNonNullExpression,
+  isPostfixUnaryExpression,
+  isPrefixUnaryExpression,
   isPropertyAccessExpression,
   isStringLiteral,
   isTypeReferenceNode,
@@ -17,6 +24,8 @@ import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts
 
 const WAITS = ['sleep', 'signal', 'until', 'request', 'shield'];
 const GLOBAL_WAITS = ['fetch', 'setInterval', 'setTimeout'];
+const COLLECTIONS = ['Array', 'Map', 'Set'];
+const MUTATORS = ['add', 'clear', 'delete', 'pop', 'push', 'set', 'shift', 'splice', 'unshift'];
 /** Their code may run in a task that the method only hands it to. */
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -50,15 +59,52 @@ function nameOfWait(origins: Origins, callee: Node): string | undefined {
   return declarations.some(({ path }) => path.includes('/types/grain/')) ? callee.text : undefined;
 }
 
-export function checkSignals(origins: Origins, members: readonly TsSymbol[]): void {
-  const { checker } = origins;
-  const calls = members
+function callsOf(origins: Origins, members: readonly TsSymbol[], wait: string): CallExpression[] {
+  return members
     .flatMap((member) => declarationOf(member) ?? [])
     .flatMap((node) => descendants(node))
     .filter(isCallExpression)
-    .filter(({ expression }) => isPropertyAccessExpression(expression) && expression.name.text === 'signal')
-    .filter((call) => origins.sdkFunction(call) === 'signal');
-  for (const call of calls) {
+    .filter(({ expression }) => isPropertyAccessExpression(expression) && expression.name.text === wait)
+    .filter((call) => origins.sdkFunction(call) === wait);
+}
+
+/** A condition runs any number of times, and in other callers' turns, so `this.queue.shift()` there would lose items. */
+export function checkConditions(origins: Origins, members: readonly TsSymbol[]): void {
+  for (const call of callsOf(origins, members, 'until')) {
+    const [condition] = call.arguments;
+    const change = condition && descendants(condition).find((node) => isOfThis(changedBy(origins, node)));
+    if (!change) continue;
+    throw new Error(
+      `${positionOf(change)}: the condition of \`ctx.until\` changes the state: test it there, and change it after the await`,
+    );
+  }
+}
+
+function changedBy(origins: Origins, node: Node): Node | undefined {
+  if (isBinaryExpression(node)) {
+    const { kind } = node.operatorToken;
+    return kind >= SyntaxKind.FirstAssignment && kind <= SyntaxKind.LastAssignment ? node.left : undefined;
+  }
+  if (isPrefixUnaryExpression(node) || isPostfixUnaryExpression(node)) {
+    return [SyntaxKind.PlusPlusToken, SyntaxKind.MinusMinusToken].includes(node.operator) ? node.operand : undefined;
+  }
+  if (isDeleteExpression(node)) return node.expression;
+  if (!isCallExpression(node) || !isPropertyAccessExpression(node.expression)) return undefined;
+  const { name, expression } = node.expression;
+  if (!MUTATORS.includes(name.text)) return undefined;
+  const owner = origins.checker.getTypeAtLocation(expression).getNonNullableType().getSymbol()?.name;
+  return COLLECTIONS.includes(owner ?? '') ? expression : undefined;
+}
+
+function isOfThis(node: Node | undefined): boolean {
+  if (!node) return false;
+  const isPart = isPropertyAccessExpression(node) || isElementAccessExpression(node) || isNonNullExpression(node);
+  return isPart ? isOfThis(node.expression) : node.kind === SyntaxKind.ThisKeyword;
+}
+
+export function checkSignals(origins: Origins, members: readonly TsSymbol[]): void {
+  const { checker } = origins;
+  for (const call of callsOf(origins, members, 'signal')) {
     const [name] = call.arguments;
     // A former name is a string in a decorator, which only the running code knows.
     if (!name || !isStringLiteral(name) || members.some((member) => isRenamed(origins, member))) continue;

@@ -355,6 +355,41 @@ test('a wait that nothing awaits does not absorb a cancellation, which is still 
   assert.deepEqual([late.waits, late.outcome?.error?.code], [[], 'cancelled']);
 });
 
+test('a cancellation that only background code has caught still reaches the function', () => {
+  const background = [
+    'ctx.sleep(99).catch(() => {})',
+    'ctx.request("https://a.test/").catch(() => {})',
+    'Promise.all([ctx.sleep(99)]).catch(() => {})',
+    '(async () => { try { await ctx.signal("word") } catch {} })()',
+  ];
+  for (const code of background) {
+    for (const next of [CALL, 'ctx.sleep(5)', 'ctx.signal("word", { timeoutMs: 5 })']) {
+      const guest = new Guest();
+      guest.start(
+        'a',
+        `${code}; await ${CALL}; try { await ${next} } catch (error) { note(error.code); await ${CALL} }`,
+      );
+      guest.step('a', [], 1);
+      const { waits } = guest.step('a', [value(2)], 1);
+      assert.deepEqual([waits.map(({ kind }) => kind), guest.notes], [['call'], ['cancelled']], `${code}, ${next}`);
+    }
+  }
+});
+
+test('a helper in the background compensates undisturbed, and passes the cancellation on', () => {
+  for (const order of [
+    [2, 3],
+    [3, 2],
+  ]) {
+    const guest = new Guest();
+    const helper = `(async () => { try { await ctx.sleep(99) } catch (error) { await ${CALL}; note('undone'); throw error } })()`;
+    guest.start('a', `const h = ${helper}; await ${CALL}; try { await h } catch { await ${CALL} }`);
+    assert.deepEqual(kinds(guest.step('a', [], 1)), ['3 call']);
+    const replies = order.map((wait) => kinds(guest.step('a', [value(wait)], 1)));
+    assert.deepEqual([replies, guest.notes], [[[], ['4 call']], ['undone']]);
+  }
+});
+
 test('a cancellation that one awaiter gets is not delivered again', () => {
   for (const awaited of ['held', 'held.then(note)', 'Promise.race([held])', 'Promise.all([held, ctx.sleep(1)])']) {
     const guest = new Guest();

@@ -303,7 +303,12 @@ test('the build refuses tasks and waits where they cannot work', () => {
   const waiting = (wait: string) => `@signal card(_token: string) {} @task async run() { await ctx.signal${wait}; }`;
   refuses('{}', waiting('("cart")'), /a.ts:2: there is no signal `cart`/);
   refuses('{}', waiting('<number>("card")'), /a.ts:2: the value of the signal `card` is `string`, not `number`/);
-  const members = `@signal put(_values: T[]) {} @signal go(_task: string) {}
+  const until = (code: string) =>
+    `queue: string[] = []; n = 0; @task async run() { await ctx.until(() => !!(${code})); }`;
+  for (const change of ['this.queue.shift()', '(this.n = 1)', 'this.n++ > 3']) {
+    refuses('{}', until(change), /a.ts:2: the condition of `ctx.until` changes the state/);
+  }
+  const members = `@signal put(_values: T[]) {} @signal go(_task: string) {} ${until('[...this.queue].pop() && !this.n').replace('run', 'wait')}
     @task async run() { await ctx.signal<T[]>('put'); await ctx.signal<void>('go'); await ctx.signal<'y'>('go'); }`;
   const imports = "import { ctx, grain, signal, task } from 'granary-sdk';";
   build({ 'a.ts': `${imports} class Base<T> { ${members} } @grain export class A extends Base<string> {}` }, '2');

@@ -6,7 +6,7 @@
 import { host, LOG_WARN } from './host.ts';
 import type { SignalWait, Task } from './tasks.ts';
 
-type Pending = Promise<unknown>;
+export type Pending = Promise<unknown>;
 
 /** A chain of awaits that is longer than this counts as wanted. */
 const LONGEST_CHAIN = 256;
@@ -60,10 +60,23 @@ function isUnwanted({ promise }: SignalWait): boolean {
 function isAbandoned(promise: Pending, seen = new Set<Pending>()): boolean {
   if (seen.has(promise)) return true;
   if (seen.add(promise).size > LONGEST_CHAIN) return false;
-  const dependents = host.dependents(promise).flatMap((next) => {
+  const dependents = dependentsOf(promise);
+  if (dependents.length === 0) return losers.has(promise);
+  return dependents.every((next) => next !== null && isAbandoned(next, seen));
+}
+
+/** The promise and all that depends on it, if that is known. */
+export function downstream(promise: Pending): Set<Pending> | undefined {
+  const found = new Set([promise]);
+  for (const each of found) {
+    for (const next of dependentsOf(each)) if (next === null || found.add(next).size > LONGEST_CHAIN) return undefined;
+  }
+  return found;
+}
+
+function dependentsOf(promise: Pending): (Pending | null)[] {
+  return host.dependents(promise).flatMap((next) => {
     const races = next && relays.get(next);
     return races ? Array.from(races, ({ race }) => race) : [next];
   });
-  if (dependents.length === 0) return losers.has(promise);
-  return dependents.every((next) => next !== null && isAbandoned(next, seen));
 }

@@ -6,6 +6,7 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
 import { abort } from './abort.ts';
+import { bystandersOf, cancelAgain, isAwaitedBy } from './bystanders.ts';
 import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
@@ -106,13 +107,12 @@ function forget(task: Task): void {
 }
 
 function start(task: Task, grain: Grain, args: unknown[]): void {
-  let result: Promise<unknown>;
   try {
-    result = Promise.resolve(grain[task.method.name]?.(...args));
+    task.promise = Promise.resolve(grain[task.method.name]?.(...args));
   } catch (error) {
-    result = Promise.reject(error);
+    task.promise = Promise.reject(error);
   }
-  result.then(succeed, fail);
+  task.promise.then(succeed, fail);
 }
 
 // These two are reactions of a task, so they run in its steps. Closures would stay in its memory for as long as it waits.
@@ -158,13 +158,22 @@ function advance(task: Task, results: Result[]): void {
 
 function cancel(task: Task): void {
   task.failSuspended(() => new CancelledError());
-  for (const [number, wait] of [...task.waits]) {
-    // A newer wait is one of the compensation, since the cancellation has been delivered if there is any.
-    if (number > task.lastReported || wait.request.kind === 'call' || wait.isShielded) continue;
+  // A newer wait is one of the compensation, since the cancellation has been delivered if there is any.
+  const earlier = [...task.waits].filter(([number]) => number <= task.lastReported);
+  const failed = earlier.filter(([, wait]) => wait.request.kind !== 'call' && !wait.isShielded);
+  const bystanders = bystandersOf(
+    task,
+    failed.map(([, wait]) => wait),
+  );
+  const wasPending = task.isCancelPending;
+  for (const [number, wait] of failed) {
     task.withdraw(number);
     task.interrupt(wait, new CancelledError());
   }
   runUntilIdle(task);
+  const isUndisturbed = () =>
+    earlier.some(([number, wait]) => task.waits.has(number) && isAwaitedBy(task, wait.promise));
+  if (bystanders && wasPending && !task.isCancelPending && isUndisturbed()) task.bystanders = bystanders;
   if (task.outcome || task.waits.size > 0) return;
   const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
   host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);
@@ -195,7 +204,7 @@ function failCall(task: Task, wait: Wait, cause: CallError): void {
 
 function runUntilIdle(task: Task): void {
   do drain();
-  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task)));
+  while (!task.outcome && (dropOrphanedJobs() || endCondition(task) || yieldSignals(task) || cancelAgain(task)));
 }
 
 /** Returns whether there were any jobs of tasks that have ended or been forgotten. */

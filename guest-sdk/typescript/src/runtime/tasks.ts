@@ -29,6 +29,8 @@ export interface Wait {
   isTimer?: boolean;
   /** For a promise that can tell an `await` from a `then` that would only pass its error on. */
   progress?: { isAwaited: boolean };
+  /** What code awaits, if it is known. */
+  readonly promise?: Promise<unknown> | undefined;
   /** Takes the JSON of the result. */
   succeed(value: string): void;
   fail(error: unknown): void;
@@ -64,6 +66,8 @@ export class Task {
   /** The host knows the waits up to this number. */
   lastReported = 0;
   outcome: object | undefined;
+  /** That of its function. */
+  declare promise: Promise<unknown>;
 
   // Most tasks never set these, and each property costs its step time and log bytes.
   /** The conditions among `waits`, so that evaluating them need not visit thousands of calls. */
@@ -74,6 +78,8 @@ export class Task {
   declare suspended?: Map<SignalWait, boolean>;
   declare isCancelled?: boolean;
   declare isCancelPending?: boolean;
+  /** The promises that have got the cancellation while its function has not. */
+  declare bystanders?: Promise<unknown>[] | undefined;
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;
@@ -146,7 +152,9 @@ export function trackCancellation(error: CancelledError, isHandled: boolean): vo
   const interruption = interruptions.get(error);
   if (!interruption) return;
   interruption.isAwaited = isHandled;
-  if (isHandled) interruption.task.isCancelPending = false;
+  if (!isHandled) return;
+  interruption.task.isCancelPending = false;
+  interruption.task.bystanders = undefined;
 }
 
 export function endedError(): CancelledError {

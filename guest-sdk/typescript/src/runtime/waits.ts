@@ -45,17 +45,18 @@ class Reply implements Wait {
   readonly isShielded = isShielded();
   declare resolve: Settle;
   declare fail: Settle;
+  declare promise: Promise<unknown>;
 
   constructor(readonly request: WaitRequest) {}
 
   begin(what: string): Promise<unknown> {
     const task = requireTask(what);
-    const promise = new Promise((resolve, reject) => {
+    this.promise = new Promise((resolve, reject) => {
       this.resolve = resolve;
       this.fail = reject;
     });
     task.begin(this);
-    return promise;
+    return this.promise;
   }
 
   succeed(value: string): void {
@@ -153,6 +154,7 @@ function timeoutOf(wait: Passive, untilMs: number): Wait {
     request: { kind: 'sleep', until_ms: untilMs, restart: wait.request.restart },
     isShielded: wait.isShielded,
     progress: wait,
+    promise: wait.promise,
     succeed: () => wait.fail(new TimeoutError(`timed out waiting for ${what}`)),
     fail: (error) => wait.fail(error),
   };
