@@ -6,7 +6,7 @@ use std::process::Command;
 use granary_tests::bucket::text;
 use granary_tests::flip::flip_in;
 use granary_tests::recovery::{archive, next_point, start_restored};
-use granary_tests::{Host, Request, cli, wait};
+use granary_tests::{Host, Request, cli, tasks, wait};
 
 fn prepared(directory: &Path, more: &[&str]) -> Host {
     Host::prepared(&[&["--archive", text(directory), "--archive-interval", "100ms"], more].concat())
@@ -109,6 +109,8 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
     );
     let failure = host.client().call("probe/large/add", "[1]").expect(500).text();
     assert!(failure.contains("granary restore"), "{failure}");
+    let backup = cli::granary(&host, &["backup", text(&host.scratch().join("backup"))]);
+    assert!(backup.expect(1).stderr.contains("probe/large is damaged"), "{backup:?}");
     assert_eq!(host.client().call("probe/other/add", "[1]").integer(), 1);
     next_point(&host);
 
@@ -123,6 +125,41 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
     host.client()
         .send(&Request::new("DELETE", "/v1/grains/probe/large"))
         .expect(204);
+}
+
+#[test]
+fn a_damaged_grain_that_is_in_memory_is_rewritten_with_its_replies_and_tasks() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = prepared(directory.path(), &["--scrub-interval", "200ms"]);
+    host.start_again();
+    host.deploy("worker");
+    let keyed = Request::new("POST", "/v1/grains/worker/a/add")
+        .header("idempotency-key", "k")
+        .body("[5]");
+    assert_eq!(host.client().send(&keyed).integer(), 5);
+    let waiting = tasks::start(&host, "worker/a/approval", "[3600000]");
+    // Signals that nothing reads make the image large enough for a file.
+    let gate = tasks::start(&host, "worker/a/gate", "[]");
+    for round in 0..4_u64 {
+        let noise = (0..5_000).map(|n| (5_000 * round + n).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string());
+        let args = serde_json::json!([String::from_iter(noise), gate.rsplit('/').next()]).to_string();
+        host.client().call("worker/a/approve", &args).expect(200);
+    }
+    assert!(host.stop().success());
+    host.start_again();
+    assert_eq!(tasks::read(&host, "a", "get"), 5);
+
+    flip_in(&host.data().join("images"));
+    host.until_metric("granary_damage_repaired_total", 1.0);
+    assert_eq!(host.client().call("worker/a/add", "[1]").integer(), 6);
+    next_point(&host);
+    host.kill();
+    host.start_again();
+    assert_eq!(host.client().send(&keyed).integer(), 5);
+    host.client().call("worker/a/approve", r#"["yes"]"#).expect(200);
+    assert_eq!(tasks::result(&host, &waiting).value(), "yes");
+    assert_eq!(tasks::read(&host, "a", "get"), 6);
+    cli::granary(&host, &["archive", "verify", text(directory.path())]).ok();
 }
 
 #[test]

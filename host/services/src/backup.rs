@@ -191,6 +191,17 @@ impl BackupService {
             let collected = Box::pin(self.back_up_snapshot(&**store, cursor)).await;
             return collected.map_err(|why| CallFailure::before(Code::NoQuorum, why));
         }
+        let parts = &self.host.parts;
+        // Without replicas, no retry could read the grain.
+        if let Some(grain) = parts
+            .storage
+            .damage()
+            .grains(1)
+            .first()
+            .filter(|_| parts.cluster().is_none())
+        {
+            return Err(parts.damaged(grain));
+        }
         let (this, mut last) = (self.clone(), self.backup.clone().lock_owned().await);
         let collect = move || async move {
             let random = || getrandom::u64().map(|random| random >> 11 | 1);

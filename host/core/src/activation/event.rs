@@ -165,6 +165,8 @@ pub enum UpgradeEnd {
         /// Whether the grain had the memory of another module. A second, empty commit follows then.
         switches_module: bool,
     },
+    /// The instance is as it was, and is to be committed although no turn has run.
+    Rewritten(Upgraded),
     /// A [`Work::Memory`](crate::message::Work::Memory) has left the instance as it was. Holds the reply.
     Unchanged(Result<Vec<u8>, CallFailure>),
 }

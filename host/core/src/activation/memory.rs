@@ -6,7 +6,7 @@
 //! **Not here:** making the instance or the image (the driver).
 
 use super::upgrade::PendingUpgrade;
-use super::{Activation, Makes, Now, Output, Phase, Upgraded};
+use super::{Activation, Now, Output, Phase, Upgraded};
 use crate::message::Request;
 
 impl Activation {
@@ -35,8 +35,6 @@ impl Activation {
         self.ledger(now).reset_streams();
         self.ledger(now)
             .kill_tasks("the state of the task's grain was replaced");
-        let replies = self.unsaved_replies();
-        self.order_commit(Makes::Changes, replies, out);
-        self.phase = Phase::Switching(order, upgraded);
+        self.commit_memory(order, upgraded, out);
     }
 }

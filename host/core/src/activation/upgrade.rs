@@ -40,7 +40,7 @@ impl Activation {
         };
         match &request.work {
             Work::System(work) if !work.needs_upgrade() => false,
-            Work::Memory(work) if **work == MemoryWork::Snapshot => false,
+            Work::Memory(work) if !matches!(**work, MemoryWork::Replace { .. }) => false,
             Work::Call { .. } | Work::System(_) | Work::Memory(_) => {
                 is_away && !self.postponed && !has_failed() && !self.is_held(now)
             }
@@ -100,6 +100,7 @@ impl Activation {
                 upgraded,
                 switches_module,
             } => self.replaced(now, order, upgraded, switches_module, out),
+            UpgradeEnd::Rewritten(upgraded) => self.commit_memory(order, upgraded, out),
             UpgradeEnd::Unchanged(result) => self.answer_upgrade(now, order, result, out),
             UpgradeEnd::HeldBack(failure) => {
                 self.active().held_from = Some(order.target);
@@ -109,9 +110,7 @@ impl Activation {
                 if self.tasks().is_some() {
                     self.ledger(now).restart_tasks();
                 }
-                let replies = self.unsaved_replies();
-                self.order_commit(Makes::Changes, replies, out);
-                self.phase = Phase::Switching(order, upgraded);
+                self.commit_memory(order, upgraded, out);
             }
             UpgradeEnd::Unwritten(upgraded) => {
                 self.adopt(now, &upgraded);
@@ -137,6 +136,12 @@ impl Activation {
                 self.answer_upgrade(now, order, Err(failure), out);
             }
         }
+    }
+
+    pub(super) fn commit_memory(&mut self, order: PendingUpgrade, upgraded: Upgraded, out: &mut Vec<Output>) {
+        let replies = self.unsaved_replies();
+        self.order_commit(Makes::Changes, replies, out);
+        self.phase = Phase::Switching(order, upgraded);
     }
 
     /// Deletes the grain with its stored replies, which a later type of the same name must not return.

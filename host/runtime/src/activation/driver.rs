@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use granary_base::threads::{Background, run_until_promoted};
 use granary_cluster::{ActivationEvent, ActivationListener};
-use granary_core::activation::{Input, Now, Output, UpgradeEnd, Upgraded};
+use granary_core::activation::{Input, Now, Output, UpgradeEnd};
 use granary_core::api::{Code, Durability};
 use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn};
 use granary_core::message::{Caller, Reply, Request, Token};
@@ -451,11 +451,7 @@ impl Driver {
                 return;
             }
         }
-        let upgraded = Upgraded {
-            revision: target.revision,
-            durability: target.contract.durability,
-            window: target.contract.window,
-        };
+        let upgraded = replace::upgraded(&target);
         let outcome = upgrade(&self.grain, &target, resident, exists, unsaved).await;
         let mut state = self.lock();
         let end = match outcome {

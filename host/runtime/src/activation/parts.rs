@@ -129,7 +129,7 @@ impl Parts {
     }
 
     /// The failure of a request that needs a grain's damaged state. The log has named the damage.
-    pub(crate) fn damaged(&self, grain: &GrainName) -> CallFailure {
+    pub fn damaged(&self, grain: &GrainName) -> CallFailure {
         let detail = match self.cluster() {
             Some(_) => format!(
                 "this host's replica of {grain} is damaged, and no host with a good one has responded: check `granary \
@@ -138,7 +138,8 @@ impl Parts {
             None => format!(
                 "the stored state of {grain} is damaged. Bring it back from the archive with `granary restore --grain \
                  {grain} --at 1m`. From a backup, run `granary restore` into a new directory, start a host there, and move the \
-                 grain with `granary export` and `granary import --overwrite`. `granary rm` discards it"
+                 grain with `granary export` and `granary import --overwrite`. `granary rm` discards it. Either \
+                 way, its schedules, tasks and pending messages are lost"
             ),
         };
         CallFailure::before(Code::Internal, detail)

@@ -1,16 +1,59 @@
-//! Lets an operator delete or overwrite a grain whose stored state is damaged, on a host without replicas.
+//! What a host without replicas does about a grain whose stored state is damaged: it stores the grain again if that is in
+//! memory, and otherwise lets an operator delete or overwrite it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::message::{Envelope, Reply};
+use granary_core::id::{GrainName, RequestId};
+use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
 use super::Calls;
+
+/// How long a rewrite may wait for the grain's turns, and the pause after the host had no room for it.
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
+const REWRITE_PAUSE: Duration = Duration::from_secs(1);
 
 /// How often a request is repeated while the grain's activation ends, and the pause before each repeat.
 const REPEATS: usize = 40;
 const PAUSE: Duration = Duration::from_millis(25);
 
 impl Calls {
+    /// Runs until the host becomes a member of a cluster, which repairs from replicas.
+    pub async fn rewrite_damaged(self: Arc<Self>) {
+        if self.parts().cluster().is_some() {
+            return;
+        }
+        // Storage bounds the number of damaged grains.
+        let (found, mut damaged) = tokio::sync::mpsc::unbounded_channel();
+        let again = found.downgrade();
+        self.parts().storage.damage().listen(move |grain, is_damaged| {
+            if is_damaged {
+                // The receiver is gone only while the host stops.
+                let _ = found.send(grain.clone());
+            }
+        });
+        while let Some(grain) = damaged.recv().await {
+            if self.rewrite(&grain).await {
+                tokio::time::sleep(REWRITE_PAUSE).await;
+                again.upgrade().inspect(|again| drop(again.send(grain)));
+            }
+        }
+    }
+
+    /// Returns whether another attempt may succeed.
+    async fn rewrite(&self, grain: &GrainName) -> bool {
+        if self.parts().cluster().is_some() || self.catalog.find(grain.id()).is_none() {
+            return false;
+        }
+        let work = Work::Memory(Arc::new(MemoryWork::Rewrite));
+        let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, REWRITE_TIMEOUT);
+        let failure = self.serve(envelope).await.result.err();
+        failure.is_some_and(|failure| {
+            tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
+            failure.code.is_retryable()
+        })
+    }
+
     /// Serves a request that does not depend on the grain's state. If that is damaged, it is discarded first.
     pub async fn serve_discarding(&self, envelope: Envelope) -> Reply {
         let mut reply = self.serve(envelope.clone()).await;

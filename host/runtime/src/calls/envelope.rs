@@ -156,7 +156,8 @@ impl SentEnvelope {
                 Work::Expire => SentWork::Expire,
                 Work::System(work) => SentWork::System(work.to_bytes()),
                 Work::Memory(work) => match &**work {
-                    MemoryWork::Snapshot => SentWork::Snapshot,
+                    // A host that has just joined a cluster may still have a rewrite under way. A snapshot is harmless.
+                    MemoryWork::Snapshot | MemoryWork::Rewrite => SentWork::Snapshot,
                     MemoryWork::Replace { image, overwrites } => SentWork::Replace(image.to_vec(), *overwrites),
                 },
             },

@@ -1,4 +1,4 @@
-//! Copies a grain's memory, or swaps its instance for one with another memory.
+//! Copies a grain's memory, stores it again, or swaps its instance for one with another memory.
 //!
 //! **Not here:** when that may happen and when the reply leaves (the machine), running guest code on images
 //! (`jobs::image`).
@@ -18,6 +18,7 @@ use crate::activation::grain::Grain;
 use crate::activation::jobs::admission::admit;
 use crate::activation::memory::reservation;
 use crate::activation::resident_instance::ResidentInstance;
+use crate::modules::Deployment;
 
 impl Driver {
     pub(super) async fn memory_work(self: &Arc<Self>, request: Request) {
@@ -34,6 +35,13 @@ impl Driver {
                 snapshot(&self.grain, &mut old).await
             }
             MemoryWork::Snapshot => Ok(Vec::new()),
+            MemoryWork::Rewrite if exists && self.grain.parts.storage.damage().has(&self.grain.name) => {
+                match self.grain.commits.has_room(&self.grain.parts) {
+                    Ok(()) => return self.rewrite(old),
+                    Err(error) => Err(CallFailure::before(Code::Overloaded, error.to_string())),
+                }
+            }
+            MemoryWork::Rewrite => Ok(Vec::new()),
             MemoryWork::Replace { image, .. } => match instantiate(&self.grain, image).await {
                 Ok((new, image)) => return self.swap(Some(old).filter(|_| exists), new, image),
                 Err(failure) => Err(failure),
@@ -42,6 +50,29 @@ impl Driver {
         let mut state = self.lock();
         state.put_back(old);
         self.step(state, Input::Upgraded(UpgradeEnd::Unchanged(result)));
+    }
+
+    /// Commits what reads have changed, so that the memory is exactly that of the last commit, and then stores it whole.
+    fn rewrite(self: &Arc<Self>, mut resident: Box<ResidentInstance>) {
+        let copied = resident.take_delta().and_then(|delta| Ok((delta, resident.image()?)));
+        let mut state = self.lock();
+        let end = match copied {
+            Ok((delta, image)) => {
+                let upgraded = upgraded(&resident.deployment);
+                state.put_back(resident);
+                match &mut state.unsaved_changes {
+                    Some(unsaved) => unsaved.add(delta),
+                    None => state.changes = Some(delta),
+                }
+                state.rewrite = Some(Box::new(image));
+                UpgradeEnd::Rewritten(upgraded)
+            }
+            Err(error) => UpgradeEnd::Postponed {
+                failure: CallFailure::before(Code::Internal, format!("cannot copy the grain's memory: {error}")),
+                has_instance: false,
+            },
+        };
+        self.step(state, Input::Upgraded(end));
     }
 
     /// Commits `image`, which is the memory of `new`. `old` is `None` if the grain has no state.
@@ -64,11 +95,7 @@ impl Driver {
         }
         drop(old);
         let delta = image.replacing(changed, |index| target.code().base().page(index));
-        let upgraded = Upgraded {
-            revision: target.revision,
-            durability: target.contract.durability,
-            window: target.contract.window,
-        };
+        let upgraded = upgraded(&target);
         let mut state = self.lock();
         state.memory_bytes = new.memory_bytes();
         state.adopt(&self.grain, new, target);
@@ -90,6 +117,14 @@ impl Driver {
             switches_module,
         };
         self.step(state, Input::Upgraded(end));
+    }
+}
+
+pub(super) fn upgraded(target: &Deployment) -> Upgraded {
+    Upgraded {
+        revision: target.revision,
+        durability: target.contract.durability,
+        window: target.contract.window,
     }
 }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use granary_core::activation::{Activation, CommitOrder, Input, Limits, Makes};
 use granary_core::api::Durability;
-use granary_core::commit::{Commit, CommitChange, Delta};
+use granary_core::commit::{Commit, CommitChange, Delta, NOTHING};
 use granary_core::id::{Ballot, Lsn, Seq};
 use granary_core::stream::Notice;
+use granary_core::system::SystemState;
 use granary_core::time::Time;
 use granary_protocol::balance::WorkWindow;
 use granary_protocol::query::plan::Head;
@@ -41,6 +42,8 @@ pub(super) struct DriverState {
     pub(super) history: TurnHistory,
     /// Changes of the last turn, on their way into a commit.
     pub(super) changes: Option<Delta>,
+    /// The whole memory, to be stored after the next commit in place of a damaged state.
+    pub(super) rewrite: Option<Box<Delta>>,
     /// Changes of a `volatile` grain's turns since the last commit.
     pub(super) unsaved_changes: Option<UnsavedChanges>,
     /// Values that commits carry, once the grain has been loaded.
@@ -68,6 +71,7 @@ impl DriverState {
             job: None,
             is_running: false,
             changes: None,
+            rewrite: None,
             unsaved_changes: None,
             commit_context: None,
             registered: None,
@@ -176,12 +180,30 @@ impl DriverState {
         };
         let appended = grain.commits.append(&grain.parts, &commit);
         context.prev_hash = appended.hash;
+        let mut lsn = appended.lsn;
+        if let Some(memory) = self.rewrite.take() {
+            // The order has taken all pending edits, so the machine's system state is that of this commit.
+            let system = SystemState {
+                replies: self.machine.replies().clone(),
+                effects: self.machine.effects().cloned(),
+            };
+            let whole = Commit {
+                prev_hash: NOTHING,
+                change: CommitChange::Whole {
+                    hash: appended.hash,
+                    state: Some(*memory),
+                },
+                system: system.to_change(),
+                ..commit
+            };
+            lsn = grain.commits.append(&grain.parts, &whole).lsn;
+        }
         grain.notify(&Notice::Changed);
         if order.makes == Makes::Changes {
             self.history.committed(order.seq, appended.bytes as u64);
         }
         Input::Appended {
-            lsn: appended.lsn,
+            lsn,
             bytes: appended.bytes,
         }
     }

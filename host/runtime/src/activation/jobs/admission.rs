@@ -14,9 +14,9 @@ pub(in crate::activation) fn admit(grain: &Grain, may_commit: bool) -> Result<()
     if !may_commit {
         return Ok(());
     }
-    // A grain in memory can still be read. But on a single host, nothing could ever load a commit on top of the damage.
-    if grain.commits.replicas().is_none() && grain.parts.storage.damage().has(&grain.name) {
-        return Err(grain.parts.damaged(&grain.name));
+    if is_damaged(grain) {
+        let detail = "the grain's stored state is damaged, and is being written again from memory";
+        return Err(CallFailure::before(Code::Overloaded, detail));
     }
     grain
         .commits
@@ -28,13 +28,18 @@ pub(in crate::activation) fn admit(grain: &Grain, may_commit: bool) -> Result<()
 pub(super) async fn admit_soon(grain: &Grain, request: &Request) -> Result<(), CallFailure> {
     let (parts, may_commit) = (&grain.parts, request.may_commit());
     let admitted = admit(grain, may_commit);
-    if !may_commit || !matches!(&admitted, Err(failure) if failure.code == Code::Overloaded) {
+    if !may_commit || is_damaged(grain) || !matches!(&admitted, Err(failure) if failure.code == Code::Overloaded) {
         return admitted;
     }
     parts.metrics.log_stalls.inc();
     let left = Duration::from_nanos(request.deadline.nanos_since(parts.clock.time()));
     let waited = parts.stall.wait(|| grain.commits.has_room(parts), left).await;
     waited.map_err(|error| not_admitted(&error))
+}
+
+/// On a single host, nothing could ever load a commit on top of the damage.
+fn is_damaged(grain: &Grain) -> bool {
+    grain.commits.replicas().is_none() && grain.parts.storage.damage().has(&grain.name)
 }
 
 /// The failure of a job that storage does not admit. Nothing ran.
