@@ -175,6 +175,11 @@ fn traps(host: &Host) {
     );
     assert_eq!(read(host, "fragile", "get"), 11, "its steps were undone");
     assert!(granary(host, &["dead-letters"]).ok().contains("is paused"));
+    let letter = host.client().fetch("/v1/dead-letters").json()["dead_letters"][0]["id"].to_string();
+    for selection in ["--all", letter.trim_matches('"')] {
+        let dropped = granary(host, &["dead-letters", "drop", "worker/fragile", selection]);
+        assert!(dropped.expect(1).stderr.contains("granary tasks retry"), "{dropped:?}");
+    }
     assert!(
         granary(host, &["tasks", "list", "worker", "--state", "paused"])
             .ok()
@@ -268,6 +273,21 @@ fn a_task_awaits_every_kind_of_thing() {
     every_kind_of_wait(&host);
     signals(&host);
     callers_attach(&host);
+}
+
+#[test]
+fn a_child_that_needs_the_new_code_of_its_waiting_parent_gets_an_error() {
+    let host = rust_host();
+    let parents = ["recent", "novel"].map(|method| {
+        let args = json!([method, "child", method]).to_string();
+        (method, start(&host, &format!("worker/{method}/boomerang"), &args))
+    });
+    deploy_rust(&host, &[]).ok();
+    for (key, parent) in parents {
+        call(&host, &format!("worker/{key}/approve"), r#"["go"]"#).expect(200);
+        assert_eq!(result(&host, &parent).value(), "deadlock", "{key}");
+        assert_eq!(read(&host, key, "version"), 2);
+    }
 }
 
 #[test]

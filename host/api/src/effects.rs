@@ -17,7 +17,7 @@ reports! {
     /// How many dead letters were retried or dropped.
     pub struct Resolved {
         pub count: u64,
-        /// Those that are partly applied, and were not retried because that was not forced.
+        /// Those that a retry has left because they are partly applied, or a drop because they are paused tasks.
         #[serde(default)]
         pub skipped: u64,
     }

@@ -174,6 +174,10 @@ impl Selection {
         ended?;
         match (all.failures.len() as u64, all.skipped) {
             (0, 0) => Ok(()),
+            (0, skipped) if verb == Method::DELETE => Err(Failure::Refused(format!(
+                "skipped {}: use `granary tasks retry` or `granary tasks kill`",
+                counted(skipped, "paused task")
+            ))),
             (0, skipped) => Err(Failure::Refused(format!(
                 "skipped {}: check the calls with `granary dead-letters --code partly_applied`. Once the cause is \
                  gone, a retry with that --code repeats no call. Retry cancelled work by its ID; otherwise drop, or \

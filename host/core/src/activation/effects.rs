@@ -109,6 +109,7 @@ impl Activation {
     /// Releases the messages whose commits are durable.
     pub(super) fn ship(&mut self, now: Now, out: &mut Vec<Output>) {
         if let Some(active) = self.effects.as_mut().filter(|_| !matches!(self.phase, Phase::Gone)) {
+            active.ledger.forget_synced_steps(now.durable);
             out.extend(std::iter::from_fn(|| active.ledger.next_shipment(now.durable, now.time)).map(Output::Send));
             out.extend(std::iter::from_fn(|| active.ledger.next_release(now.durable)).map(Output::Release));
         }
@@ -274,6 +275,12 @@ impl Activation {
             return true;
         }
         let reply = match ledger.next_due() {
+            // This reply waits for that step's commit, and then the scheduler comes back.
+            Some(delivery) if !ledger.has_edits() && ledger.is_early(&delivery, now.durable) => {
+                self.active().slice_ends = None;
+                self.reply(now, running, Ok(Awake::after(0).to_bytes()), RestsOn::State, 0, out);
+                return false;
+            }
             Some(delivery) if !ledger.has_edits() => return self.run_delivery(now, delivery, request, out),
             _ if ledger.has_edits() => {
                 self.active().unfinished = Some(request);
@@ -402,7 +409,7 @@ impl Activation {
         (mut failure, has_run): (CallFailure, bool),
         out: &mut Vec<Output>,
     ) {
-        let is_misfit = matches!(
+        let mut is_misfit = matches!(
             failure.code,
             Code::UnknownType | Code::UnknownMethod | Code::BadArguments
         );
@@ -415,9 +422,17 @@ impl Activation {
             let reply = self.active().after(now, &delivery, request);
             return self.record(now, running, reply, out);
         }
+        let mut is_deadlock = failure.code == Code::Deadlock && !has_run;
+        if let Some((caller, _)) = delivery.awaited_by().filter(|_| is_misfit && !is_up_to_date)
+            && let Some(deadlock) = self
+                .tasks()
+                .and_then(|tasks| tasks.upgrade_deadlock(&caller, now.wall_ms))
+        {
+            (failure, is_misfit, is_deadlock) = (deadlock, false, true);
+        }
         // Tasks that wait for room in each other's tables would wait forever.
         let is_full = failure.code == Code::TooManyTasks && delivery.awaited_by().is_some();
-        let is_refused = is_full || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
+        let is_refused = is_full || is_deadlock || matches!(failure.code, Code::UnknownTask | Code::TaskExists);
         let (verdict, calls) = match failure.aftermath.take().map(|aftermath| *aftermath) {
             Some(Aftermath::Undone(verdict, calls)) => (Some(verdict), Some(calls)),
             _ if is_misfit || is_refused => (Some(Verdict::Final), None),

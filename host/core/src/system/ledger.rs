@@ -89,6 +89,8 @@ pub(crate) struct Ledger {
     gate: VecDeque<(Lsn, u64)>,
     /// Entries up to this number have passed the gate.
     released: u64,
+    /// The tasks whose last step is not durable yet, each with that step's position once it is appended.
+    unsynced_steps: Vec<(TaskId, Option<Lsn>)>,
     lanes: Lanes,
     releases: Releases,
     /// HTTP requests up to this number have been listed in the reply to a wake-up.
@@ -115,6 +117,7 @@ impl Ledger {
             state,
             edits: Vec::new(),
             released: 0,
+            unsynced_steps: Vec::new(),
             listed: 0,
             lsn,
             is_appending: false,
@@ -434,6 +437,8 @@ impl Ledger {
             self.lsn = lsn;
             self.gate.push_back((lsn, state.counters.last_number));
             self.releases.appended(lsn);
+            let appended = self.unsynced_steps.iter_mut().rev().take_while(|(_, at)| at.is_none());
+            appended.for_each(|(_, at)| *at = Some(lsn));
         }
         had_edits
     }

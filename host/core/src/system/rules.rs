@@ -33,6 +33,8 @@ pub(crate) enum Rule {
     StopCompensation,
     /// A step's commit removes the results that it has got.
     ConsumeResults,
+    /// A step begins only when its task's previous step is durable.
+    DurableSteps,
     /// A request is not sent again once its task has a part of the response.
     OneResponse,
     /// A task's call that fails for good gets a reply.

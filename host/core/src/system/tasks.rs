@@ -2,7 +2,7 @@
 //! what it waits for. Both change in the same commit, so neither can get ahead of the other.
 //!
 //! 1. A *step* is one turn of one task. It gets the results of the waits that have ended, and its commit removes them.
-//!    A step that fails leaves them for the next attempt.
+//!    A step that fails leaves them for the next attempt. A task's next step begins only when that commit is durable.
 //! 2. A task's call is a message that names its [`WaitId`]. The receiver puts the reply into its own outbox, in the
 //!    commit that consumes the message, or in the one that ends the task which the message has started.
 //! 3. A reply ends its wait unless that has ended already, and IDs are never reused. So replies need no mark, and they

@@ -221,6 +221,17 @@ impl Worker {
         VERSION
     }
 
+    /// Waits for `approve`, and then awaits a call of `method` that another worker's task makes back to this one.
+    #[task]
+    pub async fn boomerang(task: Task<Self>, own: String, other: String, method: String) -> Result<String, CallError> {
+        task.signal::<String>("approve").await?;
+        task.grain::<Self>(other).relay_error(own, method).await
+    }
+
+    /// A method of the second revision only.
+    #[cfg(feature = "second")]
+    pub fn recent(&mut self) {}
+
     /// Exists only in the second revision, and returns 2.
     #[cfg(feature = "second")]
     #[task]

@@ -48,6 +48,7 @@ macro_rules! mutations {
 
 mutations! {
     keeping_a_result_after_its_step_is_found: ConsumeResults;
+    a_step_before_the_previous_one_is_durable_is_found: DurableSteps;
     a_failed_call_without_a_reply_is_found: ReplyToFailures;
     upgrading_under_a_waiting_task_is_found: Pin;
     reusing_a_wait_s_id_after_a_restart_is_found: FreshWaitIds;

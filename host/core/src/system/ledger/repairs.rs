@@ -12,7 +12,7 @@ use crate::system::effects::{OUTBOX_BYTE_LIMIT, OUTBOX_LIMIT};
 use crate::system::entries::{DeadLetter, Message, Sender};
 use crate::system::lanes::Shipment;
 use crate::system::retries::{Attempted, Retry, RetryKey};
-use crate::system::tasks::Control;
+use crate::system::tasks::{Control, TaskId};
 use crate::system::work::{Resolution, Resolved};
 
 impl Ledger {
@@ -29,13 +29,25 @@ impl Ledger {
         // A retry without force repeats no call, so selecting the code is enough. It would complete cancelled work, though.
         let is_skipped = |dead: &DeadLetter| {
             let is_bulk = resolution.retries && id.is_none() && !resolution.is_forced;
-            is_bulk && &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || &*dead.detail == ABANDONED)
+            let is_partial =
+                &*dead.code == Code::PartlyApplied.as_str() && (code.is_none() || &*dead.detail == ABANDONED);
+            // Tidying up dead letters must not kill a task.
+            is_bulk && is_partial || !resolution.retries && paused_task(dead).is_some()
         };
         let letters = state.dead_letters.range(id.unwrap_or(0)..=id.unwrap_or(u64::MAX));
         let (skipped, letters): (Vec<_>, Vec<_>) = letters
             .filter(|(_, dead)| is_selected(dead))
             .map(|(id, dead)| (*id, dead.clone(), state.dead_calls.get(id).cloned()))
             .partition(|(_, dead, _)| is_skipped(dead));
+        if let Some(task) = skipped
+            .first()
+            .filter(|_| id.is_some())
+            .and_then(|(_, dead, _)| paused_task(dead))
+        {
+            let detail =
+                format!("this dead letter stands for the paused task {task}: use `granary tasks retry` or `kill`");
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
         let bytes: usize = letters.iter().map(|(_, dead, _)| dead.message.cost()).sum();
         let fits = state.pending_messages() + letters.len() <= OUTBOX_LIMIT && state.bytes + bytes <= OUTBOX_BYTE_LIMIT;
         if resolution.retries && !fits {
@@ -47,15 +59,8 @@ impl Ledger {
             if attempted.is_some() {
                 self.edit(Edit::DeadCalls(*id, None));
             }
-            if let Some(paused) = dead.message.reply_to.filter(|wait| wait.number == 0) {
-                self.control(
-                    paused.task,
-                    if resolution.retries {
-                        Control::Retry
-                    } else {
-                        Control::Kill
-                    },
-                );
+            if let Some(task) = paused_task(dead) {
+                self.control(task, Control::Retry);
             } else if resolution.retries {
                 self.resend(dead, attempted.as_ref(), resolution);
             }
@@ -154,4 +159,8 @@ impl Ledger {
         };
         RetryKey::Message(sender, number)
     }
+}
+
+fn paused_task(dead: &DeadLetter) -> Option<TaskId> {
+    Some(dead.message.reply_to.filter(|wait| wait.number == 0)?.task)
 }

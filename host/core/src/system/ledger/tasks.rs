@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::listing::without_arguments;
 use super::{Delivery, Ledger, Origin, call_id};
 use crate::api::{CallFailure, Code};
-use crate::id::GrainName;
+use crate::id::{GrainName, Lsn};
 use crate::system::edit::Edit;
 use crate::system::effects::TRAP_LIMIT;
 use crate::system::entries::{DeadLetter, Message};
@@ -61,6 +61,24 @@ impl Ledger {
             record: None,
         };
         Some((due_ms, delivery))
+    }
+
+    pub(crate) fn forget_synced_steps(&mut self, durable: Lsn) {
+        let synced = self
+            .unsynced_steps
+            .partition_point(|(_, at)| at.is_some_and(|at| at <= durable));
+        match synced == self.unsynced_steps.len() {
+            // Frees the allocation, which a waiting task would otherwise keep.
+            true => self.unsynced_steps = Vec::new(),
+            false => drop(self.unsynced_steps.drain(..synced)),
+        }
+    }
+
+    /// Whether a delivery is a step that has to wait, because its task's previous step is not durable.
+    pub(crate) fn is_early(&mut self, delivery: &Delivery, durable: Lsn) -> bool {
+        self.forget_synced_steps(durable);
+        let is_unsynced = |id: &TaskId| self.unsynced_steps.iter().any(|(task, _)| task == id);
+        matches!(&delivery.origin, Origin::Step(id) if is_unsynced(id)) && Rule::DurableSteps.holds()
     }
 
     /// `caller` is the task that waits for the turn's call. It is taken if that call has started a task.
@@ -121,6 +139,9 @@ impl Ledger {
             progress.steps += 1;
             progress.last_wait = progress.last_wait.max(last_wait);
         });
+        if step.outcome.is_none() {
+            self.unsynced_steps.push((task, None));
+        }
         match step.outcome {
             Some(result) => self.end_task(task, result, false),
             None if self.has_ended_waits(task) => self.wake(task),

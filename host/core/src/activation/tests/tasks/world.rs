@@ -227,6 +227,17 @@ impl World {
         let machine = grain.machine.as_mut().unwrap();
         let mut effects = machine.begin_turn();
         let (step, argument) = (effects.step, u64::from_bytes(&args).unwrap_or_default());
+        let steps_in = |stored: &Stored| {
+            let mut unfinished = stored.system.effects.as_ref()?.tasks()?.unfinished();
+            unfinished
+                .find(|(id, ..)| Some(*id) == step)
+                .map(|(.., progress)| progress.steps)
+        };
+        if steps_in(grain.pending.back().map_or(&grain.durable, |(stored, _)| stored))
+            > steps_in(&grain.durable).or(Some(0))
+        {
+            return Err("a step has begun before the previous one was durable".to_owned());
+        }
         let mut turn = Turn {
             grain: at,
             memory: &mut memory,
