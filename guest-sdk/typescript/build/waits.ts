@@ -10,6 +10,7 @@ import {
   isElementAccessExpression,
   isIdentifier,
   isNonNullExpression,
+  isParenthesizedExpression,
   isPostfixUnaryExpression,
   isPrefixUnaryExpression,
   isPropertyAccessExpression,
@@ -25,7 +26,20 @@ import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts
 const WAITS = ['sleep', 'signal', 'until', 'request', 'shield'];
 const GLOBAL_WAITS = ['fetch', 'setInterval', 'setTimeout'];
 const COLLECTIONS = ['Array', 'Map', 'Set'];
-const MUTATORS = ['add', 'clear', 'delete', 'pop', 'push', 'set', 'shift', 'splice', 'unshift'];
+const MUTATORS = [
+  'add',
+  'clear',
+  'delete',
+  'fill',
+  'pop',
+  'push',
+  'reverse',
+  'set',
+  'shift',
+  'sort',
+  'splice',
+  'unshift',
+];
 /** Their code may run in a task that the method only hands it to. */
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -72,7 +86,8 @@ function callsOf(origins: Origins, members: readonly TsSymbol[], wait: string): 
 export function checkConditions(origins: Origins, members: readonly TsSymbol[]): void {
   for (const call of callsOf(origins, members, 'until')) {
     const [condition] = call.arguments;
-    const change = condition && descendants(condition).find((node) => isOfThis(changedBy(origins, node)));
+    if (!condition || !FUNCTIONS.includes(condition.kind)) continue;
+    const change = descendants(condition).find((node) => isOfThis(changedBy(origins, node)));
     if (!change) continue;
     throw new Error(
       `${positionOf(change)}: the condition of \`ctx.until\` changes the state: test it there, and change it after the await`,
@@ -98,7 +113,11 @@ function changedBy(origins: Origins, node: Node): Node | undefined {
 
 function isOfThis(node: Node | undefined): boolean {
   if (!node) return false;
-  const isPart = isPropertyAccessExpression(node) || isElementAccessExpression(node) || isNonNullExpression(node);
+  const isPart =
+    isPropertyAccessExpression(node) ||
+    isElementAccessExpression(node) ||
+    isNonNullExpression(node) ||
+    isParenthesizedExpression(node);
   return isPart ? isOfThis(node.expression) : node.kind === SyntaxKind.ThisKeyword;
 }
 

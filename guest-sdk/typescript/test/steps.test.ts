@@ -363,7 +363,7 @@ test('a cancellation that only background code has caught still reaches the func
     '(async () => { try { await ctx.signal("word") } catch {} })()',
   ];
   for (const code of background) {
-    for (const next of [CALL, 'ctx.sleep(5)', 'ctx.signal("word", { timeoutMs: 5 })']) {
+    for (const next of ['ctx.until(() => false)', 'ctx.sleep(5)', 'ctx.signal("word", { timeoutMs: 5 })']) {
       const guest = new Guest();
       guest.start(
         'a',
@@ -374,6 +374,26 @@ test('a cancellation that only background code has caught still reaches the func
       assert.deepEqual([waits.map(({ kind }) => kind), guest.notes], [['call'], ['cancelled']], `${code}, ${next}`);
     }
   }
+});
+
+test('a function that has learnt of the cancellation from background code compensates undisturbed', () => {
+  const cases = [
+    ['ctx.signal("word"); h.catch(() => {})', 'await h.catch(() => {})'],
+    ['ctx.request("https://a.test/"); h.catch(() => {})', 'try { await h } catch {}'],
+    ['Promise.allSettled([ctx.sleep(99)])', 'await h'],
+    ['ctx.sleep(99).then(() => true, () => false)', 'await Promise.all([h])'],
+    ['(async () => { try { await ctx.sleep(99) } catch { return false } })()', 'await Promise.race([h])'],
+  ];
+  for (const [helper, join] of cases) {
+    const guest = new Guest();
+    guest.start('a', `const h = ${helper}; await ${CALL}; ${join}; await ctx.sleep(5)`);
+    guest.step('a', [], 1);
+    assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 sleep'], helper);
+  }
+  const guest = new Guest();
+  guest.start('a', `let undo; ctx.sleep(99).catch(() => { undo = true }); await ${CALL}; if (undo) await ${CALL}`);
+  guest.step('a', [], 1);
+  assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 call']);
 });
 
 test('a helper in the background compensates undisturbed, and passes the cancellation on', () => {

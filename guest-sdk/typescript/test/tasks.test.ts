@@ -305,7 +305,7 @@ test('the build refuses tasks and waits where they cannot work', () => {
   refuses('{}', waiting('<number>("card")'), /a.ts:2: the value of the signal `card` is `string`, not `number`/);
   const until = (code: string) =>
     `queue: string[] = []; n = 0; @task async run() { await ctx.until(() => !!(${code})); }`;
-  for (const change of ['this.queue.shift()', '(this.n = 1)', 'this.n++ > 3']) {
+  for (const change of ['this.queue.shift()', '(this.queue).sort()[0]', '(this.n = 1)', 'this.n++ > 3']) {
     refuses('{}', until(change), /a.ts:2: the condition of `ctx.until` changes the state/);
   }
   const members = `@signal put(_values: T[]) {} @signal go(_task: string) {} ${until('[...this.queue].pop() && !this.n').replace('run', 'wait')}

@@ -1,11 +1,13 @@
 // Keeps a cancellation for a task's own function if only code that it does not await has got it.
 //
 // While the function waits for a call, which a cancellation does not interrupt, `ctx.sleep(ms).catch(...)` or a helper in
-// the background gets the error. Without this, the function would go on as if nobody had cancelled it.
+// the background gets the error. Without this, the function could go on to sleep for days.
 
 import { CancelledError } from '../errors.ts';
 import { downstream, type Pending } from './losers.ts';
 import type { Task, Wait } from './tasks.ts';
+
+const PASSIVE = ['condition', 'signal', 'sleep'];
 
 /** What depends on these waits, unless the task's function may be among it. Call this before they fail. */
 export function bystandersOf(task: Task, waits: Wait[]): Pending[] | undefined {
@@ -19,18 +21,32 @@ export function isAwaitedBy(task: Task, promise: Pending | undefined): boolean {
   return promise !== undefined && downstream(promise)?.has(task.promise) === true;
 }
 
-/** Fails the new waits of the function. Returns whether there were any. */
+/** From now on, the function is taken to know of the cancellation once any code awaits one of these or chains on it. */
+export function watchBystanders(task: Task, promises: Pending[]): void {
+  task.isUnaware = true;
+  for (const promise of new Set(promises)) {
+    // `await`, `then` and the combinators all read this property, and a settled promise shows them in no other way.
+    const value = promise.constructor;
+    const get = () => {
+      task.isUnaware = false;
+      return value;
+    };
+    if (!Reflect.defineProperty(promise, 'constructor', { get, configurable: true })) task.isUnaware = false;
+  }
+}
+
+/**
+ * Fails the function's new sleeps, signals and conditions, and returns whether there were any. Calls and requests go
+ * on, as if the cancellation had come later: the function may have learnt of it from a variable, and be compensating.
+ */
 export function cancelAgain(task: Task): boolean {
-  if (!task.bystanders) return false;
-  // It has joined code that has got the cancellation, and which may be compensating.
-  const hasJoined = task.bystanders.some((promise) => isAwaitedBy(task, promise));
-  const own = [...task.waits].filter(
-    ([number, wait]) => !hasJoined && number > task.lastReported && !wait.isShielded && isAwaitedBy(task, wait.promise),
-  );
-  if (hasJoined || own.length > 0) task.bystanders = undefined;
+  if (!task.isUnaware) return false;
+  const isPassive = ({ request, isShielded }: Wait) => !isShielded && PASSIVE.includes(request.kind);
+  const own = [...task.waits].filter(([, wait]) => isPassive(wait) && isAwaitedBy(task, wait.promise));
   for (const [number, wait] of own) {
     task.withdraw(number);
     wait.fail(new CancelledError());
   }
+  task.isUnaware = own.length === 0;
   return own.length > 0;
 }

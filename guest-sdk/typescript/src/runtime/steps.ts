@@ -6,7 +6,7 @@ import { stringify } from '../json.ts';
 import { writeOutput } from '../output.ts';
 import type { Signatures } from '../schema.ts';
 import { abort } from './abort.ts';
-import { bystandersOf, cancelAgain, isAwaitedBy } from './bystanders.ts';
+import { bystandersOf, cancelAgain, isAwaitedBy, watchBystanders } from './bystanders.ts';
 import { drain } from './calls.ts';
 import { nativeDecoder } from './decoders.ts';
 import { decodeArguments, type Method } from './description.ts';
@@ -173,7 +173,7 @@ function cancel(task: Task): void {
   runUntilIdle(task);
   const isUndisturbed = () =>
     earlier.some(([number, wait]) => task.waits.has(number) && isAwaitedBy(task, wait.promise));
-  if (bystanders && wasPending && !task.isCancelPending && isUndisturbed()) task.bystanders = bystanders;
+  if (bystanders && wasPending && !task.isCancelPending && isUndisturbed()) watchBystanders(task, bystanders);
   if (task.outcome || task.waits.size > 0) return;
   const why = 'it awaits a promise that only other code can settle. `granary tasks kill` ends it';
   host.log(LOG_WARN, `Task ${task.id} cannot be cancelled yet, because ${why}.`);

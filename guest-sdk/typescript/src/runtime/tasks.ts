@@ -78,8 +78,8 @@ export class Task {
   declare suspended?: Map<SignalWait, boolean>;
   declare isCancelled?: boolean;
   declare isCancelPending?: boolean;
-  /** The promises that have got the cancellation while its function has not. */
-  declare bystanders?: Promise<unknown>[] | undefined;
+  /** Whether only code in the background has got the cancellation. */
+  declare isUnaware?: boolean;
   /** Whether it needs a step even if it has no jobs. */
   declare isReady?: boolean;
   declare hasEnded?: boolean;
@@ -152,9 +152,7 @@ export function trackCancellation(error: CancelledError, isHandled: boolean): vo
   const interruption = interruptions.get(error);
   if (!interruption) return;
   interruption.isAwaited = isHandled;
-  if (!isHandled) return;
-  interruption.task.isCancelPending = false;
-  interruption.task.bystanders = undefined;
+  if (isHandled) interruption.task.isCancelPending = false;
 }
 
 export function endedError(): CancelledError {
