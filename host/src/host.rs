@@ -356,7 +356,7 @@ fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
         "deleted types",
         services.deploy.clone().sweep_deleted_types(),
     ));
-    tasks.spawn(threads::task("rewrites", services.calls.clone().rewrite_damaged()));
+    tasks.spawn(threads::task("rewrites", services.calls.rewrite_damaged()));
     tasks.spawn(threads::task(
         "scrub",
         services.scrub.clone().run(config.scrub_interval),

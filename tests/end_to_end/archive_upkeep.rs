@@ -129,6 +129,11 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
 
 #[test]
 fn a_damaged_grain_that_is_in_memory_is_rewritten_with_its_replies_and_tasks() {
+    damage_a_grain_in_memory(|_| ());
+    damage_a_grain_in_memory(|host| _ = cli::granary(host, &["restart"]).ok());
+}
+
+fn damage_a_grain_in_memory(before: impl Fn(&Host)) {
     let directory = tempfile::tempdir().unwrap();
     let mut host = prepared(directory.path(), &["--scrub-interval", "200ms"]);
     host.start_again();
@@ -148,6 +153,7 @@ fn a_damaged_grain_that_is_in_memory_is_rewritten_with_its_replies_and_tasks() {
     assert!(host.stop().success());
     host.start_again();
     assert_eq!(tasks::read(&host, "a", "get"), 5);
+    before(&host);
 
     flip_in(&host.data().join("images"));
     host.until_metric("granary_damage_repaired_total", 1.0);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
@@ -18,40 +19,50 @@ const REPEATS: usize = 40;
 const PAUSE: Duration = Duration::from_millis(25);
 
 impl Calls {
-    /// Runs until the host becomes a member of a cluster, which repairs from replicas.
-    pub async fn rewrite_damaged(self: Arc<Self>) {
-        if self.parts().cluster().is_some() {
-            return;
-        }
+    /// Rewrites grains as their damage is found. Call it before the host takes part in a cluster, which repairs from
+    /// replicas and then replaces this listener.
+    pub fn rewrite_damaged(self: &Arc<Self>) -> impl Future<Output = ()> + Send + use<> {
         // Storage bounds the number of damaged grains.
-        let (found, mut damaged) = tokio::sync::mpsc::unbounded_channel();
-        let again = found.downgrade();
+        let (again, mut damaged) = tokio::sync::mpsc::unbounded_channel();
+        let (found, this) = (again.clone(), self.clone());
         self.parts().storage.damage().listen(move |grain, is_damaged| {
             if is_damaged {
                 // The receiver is gone only while the host stops.
                 let _ = found.send(grain.clone());
             }
         });
-        while let Some(grain) = damaged.recv().await {
-            if self.rewrite(&grain).await {
-                tokio::time::sleep(REWRITE_PAUSE).await;
-                again.upgrade().inspect(|again| drop(again.send(grain)));
+        async move {
+            while let Some(grain) = damaged.recv().await {
+                if this.rewrite(&grain).await {
+                    tokio::time::sleep(REWRITE_PAUSE).await;
+                    again.send(grain).expect("the receiver is here");
+                }
             }
         }
     }
 
-    /// Returns whether another attempt may succeed.
+    /// Returns whether another attempt is needed.
     async fn rewrite(&self, grain: &GrainName) -> bool {
-        if self.parts().cluster().is_some() || self.catalog.find(grain.id()).is_none() {
+        let parts = self.parts();
+        // After a planned restart, a grain's memory is not in the catalog until its next request.
+        let may_be_here = self.catalog.find(grain.id()).is_some() || parts.handed_over.len() > 0;
+        if parts.cluster().is_some() || !may_be_here {
             return false;
         }
         let work = Work::Memory(Arc::new(MemoryWork::Rewrite));
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, REWRITE_TIMEOUT);
-        let failure = self.serve(envelope).await.result.err();
-        failure.is_some_and(|failure| {
-            tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
-            failure.code.is_retryable()
-        })
+        match self.serve(envelope).await.result {
+            // A deleted grain has no memory to store. Once it has left, it fails like any other damaged grain.
+            Ok(_) if parts.storage.damage().has(grain) => {
+                self.catalog.find(grain.id()).inspect(|driver| driver.evict());
+                true
+            }
+            Ok(_) => false,
+            Err(failure) => {
+                tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
+                failure.code != Code::Internal
+            }
+        }
     }
 
     /// Serves a request that does not depend on the grain's state. If that is damaged, it is discarded first.

@@ -62,6 +62,8 @@ impl Catalog {
             self.parts.handed_over.expire(self.parts.clock.time(), idle, SAMPLE);
             for driver in self.shard_activations(shard) {
                 match driver.idle_ms() {
+                    // Memory may have the only good copy, which is rewritten once the disk has room.
+                    Some(_) if self.parts.cluster().is_none() && self.parts.storage.damage().has(driver.name()) => {}
                     Some(ms) if ms >= idle_ms => {
                         driver.evict();
                         self.parts.metrics.evictions.idle.inc();
