@@ -129,6 +129,20 @@ impl Patches {
         Ok(())
     }
 
+    /// Copies the bytes that the patch of one page covers from `base`, which undoes it.
+    pub fn revert(&self, base: &Page, page: &mut Page) {
+        let mut reader = Reader::new(&self.bytes);
+        let (_, over) = read_header(&mut reader).expect("checked when it was made");
+        if over == Over::Zeros {
+            *page = *base;
+        }
+        let mut at = 0;
+        while let Some((offset, run)) = read_run(&mut reader, at).expect("checked when it was made") {
+            at = offset + run.len();
+            copy_run(&mut page[offset..at], &base[offset..at]);
+        }
+    }
+
     /// Adds the patch from `base` with `patch` laid over it to `after`. If they differ, returns the patch from `base` to
     /// `after`, as page 0. Only the lines in which either differs from the base are looked at twice.
     pub fn push_over_patch(&mut self, index: u32, (base, patch): (&Page, &Patches), after: &Page) -> Option<Patches> {
@@ -142,9 +156,12 @@ impl Patches {
             self.push_lines(index, Over::Previous, (&before, after), lines | patched_lines)
         };
         has_changed.then(|| {
-            let mut new = Patches::new();
-            new.push_lines(0, Over::Previous, (base, after), lines);
-            new
+            // Made in the spare room here, so that the copy has its final size: it is kept while the grain is parked.
+            let start = self.bytes.len();
+            self.push_lines(0, Over::Previous, (base, after), lines);
+            let bytes = self.bytes[start..].to_vec();
+            self.bytes.truncate(start);
+            Patches { bytes }
         })
     }
 

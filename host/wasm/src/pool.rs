@@ -33,7 +33,7 @@ use crate::engine::Engine;
 use crate::failure::StartError;
 use crate::instance::{Instance, checked_len};
 use crate::module::Module;
-use crate::snapshot::{Tracker, Tracking};
+use crate::snapshot::{Touched, Tracker, Tracking};
 
 /// The most vacant instances of all modules. Stops a burst of waiting turns from leaving its instances behind.
 const VACANT_LIMIT: usize = 1024;
@@ -201,12 +201,12 @@ impl Pool {
         self.lock().count
     }
 
-    /// Makes an instance equal to a new one again. Below the leased length only `touched` pages may differ.
-    fn restore(&self, instance: &mut Instance, lease: &mut Lease, touched: &[u32]) -> io::Result<()> {
+    /// Makes an instance equal to a new one again. Below the leased length only the unreverted pages may differ.
+    fn restore(&self, instance: &mut Instance, lease: &mut Lease, touched: &Touched) -> io::Result<()> {
         let base = Arc::clone(instance.module().base());
         let (leased, len) = (lease.memory_len as usize, instance.memory_len() as usize);
         let pages = instance.memory_mut()[..leased].as_chunks_mut::<PAGE_SIZE>().0;
-        for &index in touched {
+        for &index in &touched.unreverted {
             if let Some(page) = pages.get_mut(index as usize).filter(|page| *page != base.page(index)) {
                 *page = *base.page(index);
             }
@@ -216,7 +216,7 @@ impl Pool {
         instance.set_globals(&lease.globals).map_err(io::Error::other)?;
         lease.memory_len = len as u64;
         lease.uses += 1;
-        let cools = lease.uses.is_multiple_of(COOLING_USES) && touched.len() > COOLING_PAGES;
+        let cools = lease.uses.is_multiple_of(COOLING_USES) && touched.count > COOLING_PAGES;
         let first = if cools { 0 } else { leased / PAGE_SIZE };
         self.tracking.arm(&instance.span(), first..len / PAGE_SIZE)
     }

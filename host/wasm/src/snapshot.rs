@@ -22,7 +22,7 @@ pub use self::digest::digest;
 pub use self::dirty::{Method, Tracking, TrackingError};
 pub use self::image::BaseImage;
 pub use self::tracker::Tracker;
-pub(crate) use self::tracker::parking::{ParkedPages, ParkingLimits};
+pub(crate) use self::tracker::parking::{ParkedPages, ParkingLimits, Touched};
 
 /// A linear memory between two turns.
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! Follows the changes of the grain that occupies an instance, and decides whether it is small enough to be parked.
 
 use std::io;
+use std::sync::Arc;
 
 use granary_core::commit::Delta;
 use granary_core::page::Patches;
@@ -8,7 +9,7 @@ use granary_core::page::Patches;
 use super::parked::Parked;
 use crate::instance::Instance;
 use crate::module::Module;
-use crate::snapshot::{ParkingLimits, Tracker};
+use crate::snapshot::{ParkingLimits, Touched, Tracker};
 
 /// Changed pages up to which any grain is parked between turns. Each adds about a microsecond to a turn.
 const SMALL_PAGES: usize = 32;
@@ -31,8 +32,8 @@ pub struct Occupant {
     collected_at: Option<u64>,
     /// Whether the grain was too large to be parked. It is not tried again until it rests.
     is_large: bool,
-    /// Once the grain is parked, the pages that may differ from the base image.
-    pub(super) touched: Option<Vec<u32>>,
+    /// Set once the grain is parked.
+    pub(super) touched: Option<Touched>,
 }
 
 /// What a pooled instance was like before its grain came.
@@ -127,6 +128,10 @@ impl Occupant {
         let Some((pages, touched)) = self.tracker.park(&instance.span(), is_collected, limits)? else {
             return Ok(None);
         };
+        if self.lease.is_some() {
+            let base = Arc::clone(instance.module().base());
+            pages.revert(&base, instance.memory_mut());
+        }
         self.touched = Some(touched);
         Ok(Some(Parked {
             pages,

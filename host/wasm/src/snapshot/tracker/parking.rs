@@ -25,6 +25,15 @@ pub(crate) struct ParkedPages {
     uncommitted: Patches,
 }
 
+/// What a memory needs in order to be the base image again, once [`ParkedPages::revert`] has run.
+#[derive(Debug)]
+pub(crate) struct Touched {
+    /// How many pages were written or differed.
+    pub(crate) count: usize,
+    /// Those that may still differ.
+    pub(crate) unreverted: Vec<u32>,
+}
+
 /// When a memory is small enough to be parked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ParkingLimits {
@@ -66,6 +75,16 @@ impl ParkedPages {
             }
         }
         self.uncommitted.apply(memory)
+    }
+
+    /// Undoes the committed patches in the memory that they were taken from. That is much less work than comparing pages.
+    pub(crate) fn revert(&self, base: &BaseImage, memory: &mut [u8]) {
+        let pages = memory.as_chunks_mut::<PAGE_SIZE>().0;
+        for known in &self.known {
+            if let Was::Short(patch) = &known.was {
+                patch.revert(base.page(known.index), &mut pages[known.index as usize]);
+            }
+        }
     }
 
     /// Bytes of the heap that the pages take.
@@ -121,8 +140,7 @@ impl Tracker {
         }
     }
 
-    /// Takes the pages that differ from the base out of the tracker, which is useless afterwards. Also returns all pages
-    /// that may differ, dead ones included. Beyond `limits` it returns nothing and goes on as before.
+    /// Takes the pages that differ from the base out of the tracker, which is useless afterwards. Beyond `limits` it returns nothing and goes on as before.
     ///
     /// `is_collected`: nothing has touched the memory or the tracker since [`Tracker::collect`], whose scan still holds.
     pub(crate) fn park(
@@ -130,7 +148,7 @@ impl Tracker {
         span: &Span<'_>,
         is_collected: bool,
         limits: ParkingLimits,
-    ) -> io::Result<Option<(ParkedPages, Vec<u32>)>> {
+    ) -> io::Result<Option<(ParkedPages, Touched)>> {
         let differs = |known: &&Known| !matches!(known.was, Was::Base);
         let mut pages = self.known.iter().filter(differs).count();
         if pages > limits.sparse_pages {
@@ -151,7 +169,7 @@ impl Tracker {
         touched.sort_unstable();
         touched.dedup();
 
-        let (mut uncommitted, mut replacements) = (Patches::new(), Vec::new());
+        let (mut uncommitted, mut replacements, mut unreverted) = (Patches::new(), Vec::new(), Vec::new());
         for &index in &touched {
             let at = self.known.binary_search_by_key(&index, |known| known.index).ok();
             let was = at.map_or(&Was::Base, |at| &self.known[at].was);
@@ -159,12 +177,16 @@ impl Tracker {
             let is_written = || written.binary_search(&index).is_ok() || self.left.binary_search(&index).is_ok();
             let may_differ = is_live && !is_collected && is_written();
             let now = page(span, index);
+            if !is_live || matches!(was, Was::Unknown) {
+                unreverted.push(index);
+            }
             if may_differ {
                 let is_changed = match was {
                     Was::Base | Was::Unknown => uncommitted.push_changes(index, self.base.page(index), now),
                     Was::Short(patch) => uncommitted.push_changes(index, &self.patched(index, patch), now),
                     Was::Copy(copy) => uncommitted.push_changes(index, copy, now),
                 };
+                unreverted.extend(is_changed.then_some(index));
                 pages += usize::from(is_changed && matches!(was, Was::Base));
                 if pages > limits.sparse_pages {
                     return Ok(None);
@@ -186,7 +208,11 @@ impl Tracker {
         }
         uncommitted.shrink_to_fit();
         let known = self.take_known(replacements);
-        Ok(Some((ParkedPages { known, uncommitted }, touched)))
+        let count = touched.len();
+        Ok(Some((
+            ParkedPages { known, uncommitted },
+            Touched { count, unreverted },
+        )))
     }
 
     /// The known pages that differ from the base, without spare room. `replacements` has new content by position.
