@@ -120,7 +120,12 @@ impl TaskService {
                     true
                 }
             };
-            while !calls.has_stopped_effects() && !changed().await {}
+            // Most changes are further steps. Without a cluster, no other activation can have ended the task instead.
+            let is_running = || {
+                let driver = self.host.catalog.find(grain.id());
+                self.host.cluster().is_none() && driver.is_some_and(|driver| driver.has_unfinished(id))
+            };
+            while !calls.has_stopped_effects() && (!changed().await || is_running()) {}
             if calls.has_stopped_effects() {
                 break;
             }

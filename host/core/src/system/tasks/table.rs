@@ -71,8 +71,8 @@ impl Tasks {
         Some((*id, self.tasks.get(id)?))
     }
 
-    /// The failure of a call from a task of `caller` that needs the grain's new code, if waiting for that would never end:
-    /// a task that holds the upgrade back is waiting for `caller`.
+    /// The failure of a call from a task of `caller` that needs the grain's new code, if a task that holds the upgrade
+    /// back is waiting for `caller`. That may be for another task of that grain, which nothing here can tell.
     pub fn upgrade_deadlock(&self, caller: &GrainName, now_ms: u64) -> Option<CallFailure> {
         // A method's reply comes soon, unless its grain is held back too.
         let lasts = |wait: &Wait| wait.kind == WaitKind::Task || now_ms.saturating_sub(wait.since_ms) >= STUCK_CALL_MS;
@@ -93,6 +93,11 @@ impl Tasks {
     pub(in crate::system) fn workflow(&self) -> Option<(TaskId, &Task)> {
         let id = self.workflow?;
         Some((id, self.tasks.get(&id)?))
+    }
+
+    /// Whether the task is here and has no result yet.
+    pub fn is_unfinished(&self, id: TaskId) -> bool {
+        self.progress.get(&id).is_some_and(|progress| progress.end.is_none())
     }
 
     /// The tasks that have not ended, oldest first.

@@ -5,8 +5,19 @@ use granary_core::id::Revision;
 use granary_core::system::{Edit, Effects, EffectsChange, EventKind, TaskEdit, TaskEvent, TaskId, Tasks};
 use granary_wasm::LogLevel;
 
+use super::Driver;
 use crate::activation::grain::Grain;
 use crate::modules::UpgradeFailure;
+
+impl Driver {
+    /// Whether this activation has the task, and it has not ended.
+    pub fn has_unfinished(&self, task: TaskId) -> bool {
+        self.lock()
+            .machine
+            .tasks()
+            .is_some_and(|tasks| tasks.is_unfinished(task))
+    }
+}
 
 /// Lists the grain as held back from `target`, and returns why it is.
 pub(super) fn hold_back(grain: &Grain, tasks: &Tasks, (from, target): (Revision, Revision)) -> Option<CallFailure> {
