@@ -304,7 +304,7 @@ NATIVE(set_owner) {
 
 NATIVE(job_owners) { return granary_job_owners(ctx); }
 
-NATIVE(dependents) { return granary_dependents(ctx, argv[0]); }
+NATIVE(dependents) { return granary_dependents(ctx, argv[0], JS_ToBool(ctx, argv[1])); }
 
 NATIVE(drop_jobs) { return granary_drop_jobs(ctx, integer(ctx, argv[0]), argv[1]), JS_UNDEFINED; }
 
@@ -370,7 +370,7 @@ static const struct {
     {"setOwner", 1, set_owner},
     {"jobOwners", 0, job_owners},
     {"dropJobs", 2, drop_jobs},
-    {"dependents", 1, dependents},
+    {"dependents", 2, dependents},
     {"kindOf", 1, kind_of},
     {"fieldInitializer", 1, field_initializer},
     {"saveState", 2, save_state},

@@ -94,7 +94,7 @@ static JSValue promise_of(JSValueConst function) {
     return JS_VALUE_GET_OBJ(function)->u.promise_function_data->promise;
 }
 
-JSValue granary_dependents(JSContext *ctx, JSValueConst promise) {
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches) {
     JSValue dependents = JS_NewArray(ctx);
     JSPromiseData *data = JS_GetOpaque(promise, JS_CLASS_PROMISE);
     if (!data || JS_IsException(dependents)) return dependents;
@@ -105,8 +105,8 @@ JSValue granary_dependents(JSContext *ctx, JSValueConst promise) {
         JSValue next = promise_of(reaction->handler);
         if (JS_IsNull(next)) next = promise_of(reaction->resolving_funcs[0]);
         JSPromiseData *derived = JS_GetOpaque(next, JS_CLASS_PROMISE);
-        // A `catch` at the end of a chain does nothing with the value.
-        if (JS_IsUndefined(reaction->handler) && derived && list_empty(&derived->promise_reactions[0])) continue;
+        bool is_last = derived && list_empty(&derived->promise_reactions[0]);
+        if (!with_catches && is_last && JS_IsUndefined(reaction->handler)) continue;
         JS_SetPropertyUint32(ctx, dependents, count++, js_dup(next));
     }
     return dependents;

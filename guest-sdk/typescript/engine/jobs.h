@@ -16,4 +16,5 @@ JSValue granary_job_owners(JSContext *ctx);
 void granary_drop_jobs(JSContext *ctx, int64_t task, JSValueConst reason);
 
 // An array with the promises that the reactions to a pending promise will settle. It has null where that is unknown.
-JSValue granary_dependents(JSContext *ctx, JSValueConst promise);
+// A `catch` at the end of a chain does nothing with the value, and counts only `with_catches`.
+JSValue granary_dependents(JSContext *ctx, JSValueConst promise, bool with_catches);

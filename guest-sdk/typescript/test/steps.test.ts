@@ -381,6 +381,7 @@ test('a function that has learnt of the cancellation from background code compen
     ['ctx.signal("word"); h.catch(() => {})', 'await h.catch(() => {})'],
     ['ctx.request("https://a.test/"); h.catch(() => {})', 'try { await h } catch {}'],
     ['Promise.allSettled([ctx.sleep(99)])', 'await h'],
+    ['ctx.request("https://a.test/").catch(() => null)', 'await h'],
     ['ctx.sleep(99).then(() => true, () => false)', 'await Promise.all([h])'],
     ['(async () => { try { await ctx.sleep(99) } catch { return false } })()', 'await Promise.race([h])'],
   ];
@@ -394,6 +395,15 @@ test('a function that has learnt of the cancellation from background code compen
   guest.start('a', `let undo; ctx.sleep(99).catch(() => { undo = true }); await ${CALL}; if (undo) await ${CALL}`);
   guest.step('a', [], 1);
   assert.deepEqual(kinds(guest.step('a', [value(2)], 1)), ['3 call']);
+});
+
+test('a helper that the function has joined may sleep while it compensates', () => {
+  const guest = new Guest();
+  const helper = `(async () => { try { await ctx.sleep(99) } finally { await ctx.sleep(5); await ${CALL} } })()`;
+  guest.start('a', `const h = ${helper}.catch(() => {}); await ${CALL}; await h`);
+  assert.deepEqual(kinds(guest.step('a', [], 1)), ['3 sleep']);
+  assert.deepEqual(guest.step('a', [value(2)], 1).withdrawn, []);
+  assert.deepEqual(kinds(guest.step('a', [value(3)], 1)), ['4 call']);
 });
 
 test('a helper in the background compensates undisturbed, and passes the cancellation on', () => {

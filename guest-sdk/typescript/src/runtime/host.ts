@@ -101,7 +101,7 @@ interface Host {
   /** Removes the jobs that `jobOwners` has listed for a task, and rejects the promises that depend on them. */
   dropJobs(task: number, reason: unknown): void;
   /** The promises that the reactions to a pending one will settle, or `null` where that is unknown. */
-  dependents(promise: Promise<unknown>): (Promise<unknown> | null)[];
+  dependents(promise: Promise<unknown>, withCatches: boolean): (Promise<unknown> | null)[];
   /** The built-in class of an object, such as `Map`, whatever its prototype. */
   kindOf(object: object): string;
   fieldInitializer(type: Class): (() => void) | undefined;

@@ -60,7 +60,7 @@ function isUnwanted({ promise }: SignalWait): boolean {
 function isAbandoned(promise: Pending, seen = new Set<Pending>()): boolean {
   if (seen.has(promise)) return true;
   if (seen.add(promise).size > LONGEST_CHAIN) return false;
-  const dependents = dependentsOf(promise);
+  const dependents = dependentsOf(promise, false);
   if (dependents.length === 0) return losers.has(promise);
   return dependents.every((next) => next !== null && isAbandoned(next, seen));
 }
@@ -69,13 +69,14 @@ function isAbandoned(promise: Pending, seen = new Set<Pending>()): boolean {
 export function downstream(promise: Pending): Set<Pending> | undefined {
   const found = new Set([promise]);
   for (const each of found) {
-    for (const next of dependentsOf(each)) if (next === null || found.add(next).size > LONGEST_CHAIN) return undefined;
+    for (const next of dependentsOf(each, true))
+      if (next === null || found.add(next).size > LONGEST_CHAIN) return undefined;
   }
   return found;
 }
 
-function dependentsOf(promise: Pending): (Pending | null)[] {
-  return host.dependents(promise).flatMap((next) => {
+function dependentsOf(promise: Pending, withCatches: boolean): (Pending | null)[] {
+  return host.dependents(promise, withCatches).flatMap((next) => {
     const races = next && relays.get(next);
     return races ? Array.from(races, ({ race }) => race) : [next];
   });
