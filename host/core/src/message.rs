@@ -199,7 +199,8 @@ pub enum MemoryWork {
         /// If false, a grain that exists refuses with `precondition_failed`.
         overwrites: bool,
     },
-    /// Stores the grain's memory and system state whole, if what is stored is damaged. Never leaves its host.
+    /// Stores the grain's memory and system state whole, if what is stored is damaged. The reply is empty if it stores
+    /// nothing. Never leaves its host.
     Rewrite,
 }
 

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use granary_core::api::Code;
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
@@ -53,14 +52,14 @@ impl Calls {
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, REWRITE_TIMEOUT);
         match self.serve(envelope).await.result {
             // A deleted grain has no memory to store. Once it has left, it fails like any other damaged grain.
-            Ok(_) if parts.storage.damage().has(grain) => {
+            Ok(stored) if stored.is_empty() && parts.storage.damage().has(grain) => {
                 self.catalog.find(grain.id()).inspect(|driver| driver.evict());
                 true
             }
             Ok(_) => false,
             Err(failure) => {
                 tracing::warn!(%grain, %failure, "cannot rewrite a damaged grain from memory");
-                failure.code != Code::Internal
+                failure.code.is_retryable()
             }
         }
     }

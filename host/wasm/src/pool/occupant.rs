@@ -89,7 +89,7 @@ impl Occupant {
         self.tracker.uncollected(&instance.span())
     }
 
-    /// Returns the state of a small grain, whose instance then belongs to [`Pool::release`](super::Pool::release).
+    /// Returns the state of a small grain, whose instance no longer has it and belongs to [`Pool::release`](super::Pool::release).
     /// Costs a large grain nothing but the first attempt. After an error the grain goes on in its instance.
     pub fn park(&mut self, instance: &mut Instance) -> io::Result<Option<Parked>> {
         if self.is_large {

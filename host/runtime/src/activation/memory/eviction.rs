@@ -62,8 +62,7 @@ impl Catalog {
             self.parts.handed_over.expire(self.parts.clock.time(), idle, SAMPLE);
             for driver in self.shard_activations(shard) {
                 match driver.idle_ms() {
-                    // Memory may have the only good copy, which is rewritten once the disk has room.
-                    Some(_) if self.parts.cluster().is_none() && self.parts.storage.damage().has(driver.name()) => {}
+                    Some(_) if self.is_only_copy(&driver) => {}
                     Some(ms) if ms >= idle_ms => {
                         driver.evict();
                         self.parts.metrics.evictions.idle.inc();
@@ -165,6 +164,13 @@ impl Catalog {
         used
     }
 
+    /// Whether the grain's stored state is damaged and has no replica. It is rewritten from memory once the disk has room.
+    fn is_only_copy(&self, driver: &Driver) -> bool {
+        self.parts.storage.damage().has(driver.name())
+            && self.parts.cluster().is_none()
+            && (driver.has_instance() || driver.parked_bytes() > 0)
+    }
+
     /// Idle activations that pass `test`, the longest unused first.
     fn sample(&self, test: impl Fn(&Driver) -> bool) -> Vec<Arc<Driver>> {
         let mut idle = Vec::new();
@@ -173,7 +179,7 @@ impl Catalog {
             let drivers = self
                 .shard_activations(first + shard)
                 .into_iter()
-                .filter(|driver| test(driver));
+                .filter(|driver| test(driver) && !self.is_only_copy(driver));
             idle.extend(drivers.filter_map(|driver| Some((driver.idle_ms()?, driver))));
             if idle.len() >= SAMPLE {
                 // The next sample begins behind this one.

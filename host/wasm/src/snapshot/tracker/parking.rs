@@ -140,7 +140,8 @@ impl Tracker {
         }
     }
 
-    /// Takes the pages that differ from the base out of the tracker, which is useless afterwards. Beyond `limits` it returns nothing and goes on as before.
+    /// Takes the pages that differ from the base out of the tracker, which is useless afterwards. Beyond `limits` it
+    /// returns nothing and goes on as before.
     ///
     /// `is_collected`: nothing has touched the memory or the tracker since [`Tracker::collect`], whose scan still holds.
     pub(crate) fn park(
