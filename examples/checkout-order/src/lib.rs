@@ -56,8 +56,16 @@ pub enum OrderError {
     Refused(CallError),
 }
 
-#[grain(name = "checkout-order", edition = 2)]
+#[grain(name = "checkout-order", edition = 2, version = 2, migrate = Self::from_v1)]
 impl Order {
+    /// Version 1 had no task, so its open orders have to finish on their own code.
+    fn from_v1(order: Self) -> Result<Self, String> {
+        match order.status {
+            Status::Reserving | Status::AwaitingPayment | Status::Charging => Err("the order is still open".into()),
+            _ => Ok(order),
+        }
+    }
+
     /// Starts to reserve the items. The status becomes `AwaitingPayment` or `OutOfStock`.
     pub fn place(&mut self, ctx: &Context, product: String, quantity: u32) -> Result<Status, OrderError> {
         self.require(Status::New)?;

@@ -200,3 +200,16 @@ fn competing_orders_never_oversell_whatever_fails() {
         assert_eq!(host.dead_letters(), []);
     });
 }
+
+#[test]
+fn only_open_orders_of_version_1_stay_on_their_code() {
+    let load = |status: &str| {
+        let saved = json!({"status": status, "product": "book", "quantity": 2, "total_cents": 2400});
+        granary_sdk::testing::load::<Order>(1, &saved.to_string()).is_ok()
+    };
+    assert_eq!(["Reserving", "AwaitingPayment", "Charging"].map(load), [false; 3]);
+    assert_eq!(
+        ["New", "Paid", "OutOfStock", "Declined", "Expired"].map(load),
+        [true; 5]
+    );
+}

@@ -5,7 +5,9 @@ use std::process::Command;
 
 use granary_tests::postgres::{self, Postgres};
 use granary_tests::releases::{self, effects};
-use granary_tests::{Host, built, cli, recovery};
+use granary_tests::secrets::{self, Key};
+use granary_tests::web_server::WebServer;
+use granary_tests::{Host, built, cli, recovery, wait};
 
 #[test]
 fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() {
@@ -15,7 +17,8 @@ fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() 
         let fixture = release.extract("effects");
         let path = |name: &str| fixture.path().join(name);
 
-        let mut host = Host::prepared(&[]);
+        let key = Key::of("a");
+        let mut host = Host::prepared(&key.flags());
         std::fs::rename(path("data"), host.data()).unwrap();
         host.take_machine_code();
         host.start_again();
@@ -35,6 +38,7 @@ fn released_effects_survive_in_a_directory_a_backup_an_archive_and_a_database() 
             on_postgres.start_again();
             effects::check(&on_postgres);
         }
+        check_open_orders(&host);
     }
 }
 
@@ -48,6 +52,31 @@ fn check_typescript(host: &mut Host) {
     host.kill();
     host.start_again();
     assert_eq!(releases::get(host, "/v1/grains/script/a/get"), 42);
+}
+
+/// The release's orders have no task, and must finish when today's example is deployed over them.
+fn check_open_orders(host: &Host) {
+    let server = WebServer::start(|_, _| (402, Vec::new()));
+    server.allow(host, "checkout-order");
+    secrets::set(host, "checkout-order", "payment-token", server.origin()).ok();
+    cli::granary(
+        host,
+        &["config", "set", "checkout-order", "payment-url", &server.url("/")],
+    )
+    .ok();
+    let modules = effects::TYPES.map(built::module);
+    let [stock, order] = modules.each_ref().map(|path| path.to_str().unwrap());
+    cli::granary(host, &["deploy", stock, order, "--allow-breaking", "--allow-stuck"]).ok();
+    for key in ["1", "2"] {
+        host.client()
+            .call(&format!("checkout-order/{key}/pay"), r#"["card"]"#)
+            .expect(200);
+    }
+    wait::until_equal("the declined orders release their stock", 10, || {
+        effects::available(host, "tea")
+    });
+    cli::granary(host, &["deploy", stock, order, "--now"]).ok();
+    assert_eq!(releases::get(host, "/v1/grains/checkout-order/1")["revision"], 2);
 }
 
 /// The export has the stock from before [`effects::check`] placed its order.
