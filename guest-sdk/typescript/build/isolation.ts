@@ -26,6 +26,7 @@ import {
 } from 'typescript/ast';
 import { SymbolFlags, TypeFlags } from 'typescript/sync';
 import { defaultTypeName } from '../src/decorators.ts';
+import { assignmentOperator } from './changes.ts';
 import type { GrainClass } from './classes.ts';
 import type { Anchors } from './positions.ts';
 import { descendants, type Edit, hasKeyword, type Origins } from './sources.ts';
@@ -120,14 +121,7 @@ export class Isolation {
     if (isDecorator(node) || isCallExpression(node)) {
       return [undefined, 'serializable'].includes(this.origins.sdkFunction(node));
     }
-    const { operator, operatorToken } = node as { operator?: SyntaxKind; operatorToken?: Node };
-    const kind = operatorToken?.kind ?? operator ?? SyntaxKind.Unknown;
-    const isAssignment = kind >= SyntaxKind.FirstAssignment && kind <= SyntaxKind.LastAssignment;
-    return (
-      EFFECTS.includes(node.kind) ||
-      isAssignment ||
-      [SyntaxKind.PlusPlusToken, SyntaxKind.MinusMinusToken].includes(kind)
-    );
+    return EFFECTS.includes(node.kind) || assignmentOperator(node) !== undefined;
   }
 
   #readStatement(statement: Node): void {

@@ -3,16 +3,9 @@
 
 import {
   type CallExpression,
-  isBinaryExpression,
   isCallExpression,
   isDecorator,
-  isDeleteExpression,
-  isElementAccessExpression,
   isIdentifier,
-  isNonNullExpression,
-  isParenthesizedExpression,
-  isPostfixUnaryExpression,
-  isPrefixUnaryExpression,
   isPropertyAccessExpression,
   isStringLiteral,
   isTypeReferenceNode,
@@ -20,26 +13,12 @@ import {
   SyntaxKind,
 } from 'typescript/ast';
 import { type Symbol as TsSymbol, type Type, TypeFlags } from 'typescript/sync';
+import { changeOfState } from './changes.ts';
 import { declarationOf } from './schemas.ts';
 import { descendants, modifiersOf, type Origins, positionOf } from './sources.ts';
 
 const WAITS = ['sleep', 'signal', 'until', 'request', 'shield'];
 const GLOBAL_WAITS = ['fetch', 'setInterval', 'setTimeout'];
-const COLLECTIONS = ['Array', 'Map', 'Set'];
-const MUTATORS = [
-  'add',
-  'clear',
-  'delete',
-  'fill',
-  'pop',
-  'push',
-  'reverse',
-  'set',
-  'shift',
-  'sort',
-  'splice',
-  'unshift',
-];
 /** Their code may run in a task that the method only hands it to. */
 const FUNCTIONS = [
   SyntaxKind.ArrowFunction,
@@ -87,38 +66,12 @@ export function checkConditions(origins: Origins, members: readonly TsSymbol[]):
   for (const call of callsOf(origins, members, 'until')) {
     const [condition] = call.arguments;
     if (!condition || !FUNCTIONS.includes(condition.kind)) continue;
-    const change = descendants(condition).find((node) => isOfThis(changedBy(origins, node)));
+    const change = changeOfState(origins, condition);
     if (!change) continue;
     throw new Error(
       `${positionOf(change)}: the condition of \`ctx.until\` changes the state: test it there, and change it after the await`,
     );
   }
-}
-
-function changedBy(origins: Origins, node: Node): Node | undefined {
-  if (isBinaryExpression(node)) {
-    const { kind } = node.operatorToken;
-    return kind >= SyntaxKind.FirstAssignment && kind <= SyntaxKind.LastAssignment ? node.left : undefined;
-  }
-  if (isPrefixUnaryExpression(node) || isPostfixUnaryExpression(node)) {
-    return [SyntaxKind.PlusPlusToken, SyntaxKind.MinusMinusToken].includes(node.operator) ? node.operand : undefined;
-  }
-  if (isDeleteExpression(node)) return node.expression;
-  if (!isCallExpression(node) || !isPropertyAccessExpression(node.expression)) return undefined;
-  const { name, expression } = node.expression;
-  if (!MUTATORS.includes(name.text)) return undefined;
-  const owner = origins.checker.getTypeAtLocation(expression).getNonNullableType().getSymbol()?.name;
-  return COLLECTIONS.includes(owner ?? '') ? expression : undefined;
-}
-
-function isOfThis(node: Node | undefined): boolean {
-  if (!node) return false;
-  const isPart =
-    isPropertyAccessExpression(node) ||
-    isElementAccessExpression(node) ||
-    isNonNullExpression(node) ||
-    isParenthesizedExpression(node);
-  return isPart ? isOfThis(node.expression) : node.kind === SyntaxKind.ThisKeyword;
 }
 
 export function checkSignals(origins: Origins, members: readonly TsSymbol[]): void {

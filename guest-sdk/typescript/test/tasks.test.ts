@@ -20,7 +20,10 @@ const modules = build(
   },
   '2',
 );
-const changed = script.replace('const VERSION = 1;', 'const VERSION = 2;').replace('refuse()', 'decline()');
+const changed = script
+  .replace('const VERSION = 1;', 'const VERSION = 2;')
+  .replace('refuse()', 'decline()')
+  .replace('failing()', 'novel()');
 const second = build({ 'worker.ts': changed }, '2');
 
 function start(isCrashing = false) {
@@ -229,6 +232,23 @@ test('a task calls its own grain on the pinned revision, and a drain does not qu
   );
 });
 
+test('calls that need the new code wait for it, unless the old code waits for their grain', async () => {
+  for (const method of ['decline', 'novel']) {
+    const { host, begin } = start();
+    await begin.nap(10_000);
+    const code = `await ctx.sleep(1); return ctx.grain("worker", "c").relay_error("d", "${method}")`;
+    const outside = await host.start<Scripted>('scripted', 'a').run(code);
+    const parent = await host.start<Worker>('worker', 'd').boomerang('d', 'e', method);
+    host.deploy(second);
+    const waiting = await host.start<Worker>('worker', 'b').relay_error('a', method);
+    host.advance(9999);
+    assert.deepEqual([waiting.status().state, outside.status().state], ['waiting', 'waiting']);
+    await host.grain<Worker>('worker', 'd').approve('go');
+    assert.equal(await parent.result(), 'deadlock');
+    assert.deepEqual([await waiting.result(), await outside.result()], ['guest_error', 'guest_error']);
+  }
+});
+
 test('a repeat of its first call attaches to a workflow, also after a restart and from tasks', async () => {
   const { host } = start();
   const begin = host.start<Flow>('flow', '1');
@@ -304,11 +324,22 @@ test('the build refuses tasks and waits where they cannot work', () => {
   refuses('{}', waiting('("cart")'), /a.ts:2: there is no signal `cart`/);
   refuses('{}', waiting('<number>("card")'), /a.ts:2: the value of the signal `card` is `string`, not `number`/);
   const until = (code: string) =>
-    `queue: string[] = []; n = 0; @task async run() { await ctx.until(() => !!(${code})); }`;
-  for (const change of ['this.queue.shift()', '(this.queue).sort()[0]', '(this.n = 1)', 'this.n++ > 3']) {
+    `queue: string[] = []; n = 0; @task async run() { const { queue } = this; await ctx.until(() => !!(${code})); } ` +
+    '#take() { return this.#first; } get #first() { return this.queue.shift(); } get #copy() { return [...this.queue]; } ' +
+    '#size(depth = 0): number { this.n ||= 0; return depth ? this.#size() : this.queue.length; }';
+  for (const change of [
+    'this.queue.shift()',
+    '(this.queue).sort()[0]',
+    '(this.n = 1)',
+    'this.n++ > 3',
+    '[this.n] = [1]',
+    '{ n: this.n } = { n: 1 }',
+    'queue.pop()',
+    'this.#take()',
+  ]) {
     refuses('{}', until(change), /a.ts:2: the condition of `ctx.until` changes the state/);
   }
-  const members = `@signal put(_values: T[]) {} @signal go(_task: string) {} ${until('[...this.queue].pop() && !this.n').replace('run', 'wait')}
+  const members = `@signal put(_values: T[]) {} @signal go(_task: string) {} ${until('[...this.queue].pop() && this.#copy.pop() && !this.#size()').replace('run', 'wait')}
     @task async run() { await ctx.signal<T[]>('put'); await ctx.signal<void>('go'); await ctx.signal<'y'>('go'); }`;
   const imports = "import { ctx, grain, signal, task } from 'granary-sdk';";
   build({ 'a.ts': `${imports} class Base<T> { ${members} } @grain export class A extends Base<string> {}` }, '2');

@@ -81,10 +81,18 @@ export class Deliveries {
     return [...this.#retries].map((retry) => ({ at: retry.dueMs, run: () => this.#attempt(retry) }));
   }
 
-  /** Whether a message has to wait for the retry of an earlier one between the same grains. */
-  isBlocked(message: Delivery): boolean {
+  /** The index of the next message. Those between the same grains wait behind a retry, or one that needs new code. */
+  firstUnblocked(messages: Delivery[]): number {
+    const { tasks } = this.world;
     const pair = ({ call, caller }: Delivery) => JSON.stringify([call.type, call.key, caller]);
-    return [...this.#retries].some((retry) => pair(retry) === pair(message));
+    const blocked = new Set([...this.#retries].map(pair));
+    return messages.findIndex((message) => {
+      const { call } = message;
+      // A new task is queued in its grain instead.
+      const waits = tasks.needsUpgrade(call) && !this.world.method(call)?.task && !tasks.upgradeDeadlock(call);
+      if (waits) blocked.add(pair(message));
+      return blocked.size === 0 || !blocked.has(pair(message));
+    });
   }
 
   deliver(delivery: Delivery): void {

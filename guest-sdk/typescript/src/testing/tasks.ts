@@ -87,6 +87,32 @@ export class Tasks {
     return found ?? tasks.find((task) => task.id === id) ?? { code: 'unknown_task', message };
   }
 
+  /** Whether only the revision that a task keeps the grain from has the method. */
+  needsUpgrade(call: Omit<Call, 'args'>): boolean {
+    const grain = this.world.grains.get(`${call.type}/${call.key}`);
+    const method = grain && this.#pinned.has(grain) ? this.world.method(call) : undefined;
+    if (!grain || !method) return false;
+    const names = [method.name, ...(method.formerly ?? [])];
+    return !grain.revision.description.methods.some(({ name }) => names.includes(name));
+  }
+
+  /** Fails a task's call that needs its callee's upgrade, if a task that holds that back waits for the caller's grain. */
+  upgradeDeadlock(call: Call): Failure | undefined {
+    const { awaitedBy: caller } = call;
+    if (!caller || !this.needsUpgrade(call)) return undefined;
+    const blocks = (wait: Wait) =>
+      wait.kind === 'call' &&
+      wait.type === caller.type &&
+      wait.key === caller.key &&
+      !wait.ended &&
+      (wait.child !== undefined || this.needsUpgrade(wait));
+    const task = this.#unfinishedOf(this.world.grain(call.type, call.key)).find(({ waits }) =>
+      [...waits.values()].some(blocks),
+    );
+    const message = `the call needs the grain's new revision, which its task ${task?.id} holds back while it waits for ${caller.type}/${caller.key}`;
+    return task && { code: 'deadlock', message };
+  }
+
   /** Ends a writing turn that is not a step. */
   poll(turn: Turn, instance: Instance): void {
     const live = this.#live(turn.grain);
@@ -155,13 +181,14 @@ export class Tasks {
       if (!this.#isPinned(grain)) due.push({ at: now, run: () => this.upgradeOrPin(grain) });
     }
     for (const task of this.#unfinished) {
-      const at = task.nextStepAt();
+      const at = !task.hasStarted && this.needsUpgrade(task.call) ? undefined : task.nextStepAt();
       // The task that holds the upgrade back may be the one that waits for this one.
       const isChild = task.call.awaitedBy === task.grain;
       const earliest = task.hasStarted || isChild ? now : (this.#pinned.get(task.grain) ?? now);
       if (at !== undefined) due.push({ at: Math.max(at, earliest), run: () => this.#step(task) });
     }
     for (const [grain, at] of this.#expiries) {
+      if (this.#unfinishedOf(grain).length > 0) continue;
       const run = () => {
         this.world.delete(grain);
         this.afterDeletion(grain);

@@ -183,8 +183,8 @@ export class World {
   }
 
   runTurn(call: Call, caller: Caller, record?: CallRecord, fault?: InjectedFault): string | Failure {
-    const misaddressed = this.misaddressed(call);
-    if (misaddressed) return misaddressed;
+    const refused = this.misaddressed(call) ?? this.tasks.upgradeDeadlock(call);
+    if (refused) return refused;
     const grain = this.grain(call.type, call.key);
     if (this.method(call)?.task) return this.tasks.start(grain, call, caller, fault);
     const recipient = this.method(call)?.signal ? this.tasks.recipientOf(grain, call) : undefined;
@@ -349,7 +349,7 @@ export class World {
   /** What is due first. At the same time, the order is retries, messages, tasks and schedules. */
   #next(): { at: number; run(): void } | undefined {
     const due = this.deliveries.due();
-    const index = this.#messages.findIndex((message) => !this.deliveries.isBlocked(message));
+    const index = this.deliveries.firstUnblocked(this.#messages);
     const message = this.#messages[index];
     if (message) {
       const run = () => {

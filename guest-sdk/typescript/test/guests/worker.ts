@@ -96,6 +96,13 @@ export class Worker {
     }
   }
 
+  /** Waits for `approve`, and then awaits a call of `method` that another worker's task makes back to this one. */
+  @task
+  async boomerang(own: string, other: string, method: string): Promise<string> {
+    await ctx.signal('approve');
+    return await ctx.grain(Worker, other).relay_error(own, method);
+  }
+
   @task
   async child(key: string, ms: Uint): Promise<Int> {
     return await ctx.grain(Worker, key).nap(ms);
