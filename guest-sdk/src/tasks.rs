@@ -68,7 +68,8 @@
 //! [`Task::shield`] defers cancellation for any wait, and a shielded call keeps its own error. A task that waits only
 //! for a channel or a mutex sees the cancellation at its next wait.
 //!
-//! A task that an operator kills runs no more code, not even destructors.
+//! A task that an operator kills does not continue. Its future is dropped in a turn of its own, so its destructors run
+//! and release what it holds, such as a lock. If one of them panics, that turn is undone and logged.
 //!
 //! # Deploys
 //!

@@ -148,7 +148,8 @@ fn operators(host: &Host) {
 
     let parent = start(host, "worker/sagas/child", r#"["deleted", 3600000]"#);
     wait::until_equal("the child has started", 1, || read(host, "deleted", "get"));
-    granary(host, &["rm", "worker/deleted"]).ok();
+    let deleted = granary(host, &["rm", "worker/deleted"]);
+    assert!(deleted.expect(0).stderr.contains("killed the task"), "{deleted:?}");
     result(host, &parent).problem(409, "killed");
 
     let sagas = ["x", "y"].map(|key| start(host, &format!("worker/{key}/saga"), r#"["booked"]"#));
@@ -295,6 +296,37 @@ fn operators_cancel_kill_and_retry_tasks() {
     let host = rust_host();
     operators(&host);
     traps(&host);
+}
+
+#[test]
+fn a_killed_task_is_freed_and_its_destructors_cannot_harm_the_grain() {
+    let host = rust_host();
+    let kill_a_lease = || {
+        control(&host, &start(&host, "worker/a/lease", "[]"), "kill")
+            .expect(200)
+            .status
+    };
+    let memory = || {
+        host.client().fetch("/v1/grains/worker/a").json()["memory_bytes"]
+            .as_u64()
+            .unwrap()
+    };
+    kill_a_lease();
+    let before = memory();
+    (0..10).for_each(|_| _ = kill_a_lease());
+    assert_eq!(read(&host, "a", "get"), 0);
+    assert!(memory() < before + (1 << 20), "{before} then {}", memory());
+
+    call(&host, "worker/a/set_broken", "[true]").expect(200);
+    kill_a_lease();
+    assert_eq!(read(&host, "a", "get"), 1, "the destructor's turn was undone");
+    assert_eq!(call(&host, "worker/a/nap", "[0]").integer(), 1);
+    assert!(
+        granary(&host, &["logs", "worker/a"])
+            .ok()
+            .contains("the worker is broken")
+    );
+    call(&host, "worker/a/%23task", "[]").problem(404, "unknown_method");
 }
 
 #[test]

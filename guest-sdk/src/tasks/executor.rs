@@ -38,6 +38,9 @@ struct Executor<G> {
     /// Has the grain's state during a step, for [`Task::with`].
     state: Rc<RefCell<Option<G>>>,
     tasks: BTreeMap<String, Running>,
+    /// Those that the host has ended. They are dropped only on request, because a destructor can panic, and would then
+    /// fail every turn of the grain.
+    killed: BTreeMap<String, Running>,
 }
 
 struct Running {
@@ -67,12 +70,15 @@ pub(crate) fn serve<G: Grain>(
         Box::new(Executor::<G> {
             state: Rc::default(),
             tasks: BTreeMap::new(),
+            killed: BTreeMap::new(),
         })
     });
     let executor: &mut Executor<G> = executor.downcast_mut().expect("a grain keeps its type");
-    // Destructors are the task's code too, so a task that the host has ended is leaked.
-    let ended = executor.tasks.extract_if(.., |id, _| !step.live.contains(id));
-    ended.for_each(mem::forget);
+    let killed = executor.tasks.extract_if(.., |id, _| !step.live.contains(id));
+    executor.killed.extend(killed);
+    for id in &step.drop {
+        executor.drop_killed(id, state, ctx);
+    }
     let mut report = match step.task.take() {
         Some(id) => executor.step(id, step, state, ctx)?,
         None => Report::default(),
@@ -112,6 +118,22 @@ impl<G: Grain> Executor<G> {
             report.outcome = Some(Outcome::from(result));
         }
         Ok(report)
+    }
+
+    #[cfg_attr(
+        target_arch = "wasm32",
+        expect(unused_variables, reason = "only the test host has links")
+    )]
+    fn drop_killed(&mut self, id: &str, state: &mut Option<G>, ctx: &Context) {
+        let Some(Running { scope, body, .. }) = self.killed.remove(id) else {
+            return;
+        };
+        #[cfg(not(target_arch = "wasm32"))]
+        let _attached = scope.ctx.link.attach(&ctx.link);
+        let _running = Restore::set(&scope.is_running, true);
+        self.state.replace(state.take());
+        drop(body);
+        *state = self.state.take();
     }
 
     fn start(&self, id: &str, method: &str, args: &str, ctx: &Context) -> Result<Running, Fault> {
@@ -162,7 +184,7 @@ impl Running {
 
 impl<G> Drop for Executor<G> {
     fn drop(&mut self) {
-        mem::forget(mem::take(&mut self.tasks));
+        mem::forget([&mut self.tasks, &mut self.killed].map(mem::take));
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct Step {
     pub(crate) args: Option<String>,
     pub(crate) results: Vec<WaitResult>,
     pub(crate) cancels: u64,
+    /// The killed tasks whose destructors this poll may run.
+    pub(crate) drop: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

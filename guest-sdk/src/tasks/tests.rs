@@ -243,6 +243,16 @@ fn a_poll_reports_a_task_until_it_has_run_and_the_step_evaluates_the_condition_a
 }
 
 #[test]
+fn a_killed_task_is_dropped_only_on_request() {
+    let mut guest = Guest::default();
+    guest.start("gate", "[]");
+    STOLEN.take();
+    assert_eq!((guest.call(json!({"live": []})), DROPS.get()), (json!({}), 0));
+    assert_eq!(guest.call(json!({"live": [], "drop": [A, B]})), json!({}));
+    assert_eq!((DROPS.get(), executor::size::<Probe>(&guest.1.tasks)), (1, 0));
+}
+
+#[test]
 fn a_forgotten_task_runs_no_destructor() {
     let mut guest = Guest::default();
     guest.start("gate", "[]");

@@ -160,12 +160,9 @@ impl Caller {
     pub(super) fn start_task(&self, request_id: &str, call: RawCall) -> Reply {
         let mut request = self.request(request_id, call);
         let (grain, method) = (GrainName::from(&request.call), &request.call.method);
-        if self
-            .place
-            .catalog
-            .kind(&grain)
-            .is_some_and(|kind| !kind.is_task(method))
-        {
+        let catalog = &self.place.catalog;
+        let is_new = catalog.awaited_kind(&grain).is_some_and(|kind| kind.is_task(method));
+        if !is_new && catalog.kind(&grain).is_some_and(|kind| !kind.is_task(method)) {
             let why = format!("{grain} has no `#[task]` method `{method}`");
             return Err(failure("unknown_method", &why));
         }

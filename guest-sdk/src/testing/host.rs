@@ -189,7 +189,7 @@ impl Host {
     /// their old revision.
     ///
     /// A [task](crate::tasks#deploys) that waits at a restart point starts again on the new revision. Any other task
-    /// holds its grain back: the error then has the code `pinned`, and the grain is upgraded as soon as no task does.
+    /// holds its grain back: the error then has the code `held_back`, and the grain is upgraded as soon as no task does.
     pub fn upgrade<G: Grain>(&self) -> BTreeMap<String, Fault> {
         let catalog = &self.caller.place.catalog;
         let kind = GrainKind::of::<G>();

@@ -1,12 +1,14 @@
 //! Tasks on the test host: what a test sees of them.
 //!
-//! `table` has the tasks and their waits, `admission` starts tasks and routes signals, and `steps` runs the guest
-//! through the same `#task` protocol as a real host. A task's calls travel as messages of `effects`.
+//! `table` has the tasks and their waits, `admission` starts tasks and routes signals, `steps` runs the guest through
+//! the same `#task` protocol as a real host, and `upgrades` holds grains back. A task's calls travel as messages of
+//! `effects`.
 
 mod admission;
 mod requests;
 mod steps;
 mod table;
+mod upgrades;
 
 use std::marker::PhantomData;
 use std::time::SystemTime;
@@ -185,13 +187,9 @@ impl<T, E> TaskHandle<'_, T, E> {
         self.host.settle();
     }
 
-    /// Ends the task with the error `killed`, without running any of its code, and [settles](Host::settle).
+    /// Ends the task with the error `killed`, drops its future, and [settles](Host::settle).
     pub fn kill(&self) {
-        self.host
-            .place()
-            .catalog
-            .known()
-            .kill_task(self.number, "the task was killed");
+        self.host.kill(self.number);
         self.host.settle();
     }
 }

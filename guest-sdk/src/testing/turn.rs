@@ -147,7 +147,8 @@ impl Place {
         if request.call.method == protocol::METHOD {
             return Err(failure("unknown_method", "only the host calls `#task`"));
         }
-        if kind.is_task(&request.call.method) {
+        let mut kinds = [Some(kind), self.catalog.awaited_kind(grain)].into_iter().flatten();
+        if let Some(kind) = kinds.find(|kind| kind.is_task(&request.call.method)) {
             return self.start_task(kind, request, fail);
         }
         let mut kept = self.catalog.grain(grain, kind);

@@ -1,7 +1,8 @@
 //! Errors, panics, cancellation and deletion.
 
 use granary_sdk::prelude::*;
-use granary_sdk::testing::{DeliveryOutcome, Waiting};
+use granary_sdk::tasks::Task;
+use granary_sdk::testing::{DeliveryOutcome, Host, Waiting};
 
 use crate::grains::{Clerk, ClerkError, SECOND, clerk, host, total};
 
@@ -136,4 +137,40 @@ fn a_task_without_a_step_is_cancelled_outright() {
     assert_eq!(host.take_failures()[0].outcome, DeliveryOutcome::TaskPaused);
     task.cancel();
     assert!(task.result().unwrap().unwrap_err().is_cancelled());
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct Room {
+    guests: u32,
+}
+
+struct Visit(Task<Room>, bool);
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        self.0.with(|room| room.guests -= 1);
+        assert!(!self.1, "the door is stuck");
+    }
+}
+
+#[grain(edition = 2)]
+impl Room {
+    #[task]
+    pub async fn visit(task: Task<Self>, panics: bool) -> Result<(), CallError> {
+        task.with(|room| room.guests += 1);
+        let _visit = Visit(task.clone(), panics);
+        Ok(task.until(|_| false).await?)
+    }
+}
+
+#[test]
+fn a_killed_task_runs_its_destructors_and_their_panic_harms_no_other() {
+    let host = Host::new().with::<Room>();
+    let [stuck, leaving] = [true, false].map(|panics| host.start(host.prepare::<Room>("a").visit(panics)).unwrap());
+    let guests = || host.state("a", |room: &Room| room.guests).unwrap();
+    stuck.kill();
+    assert!(host.take_failures()[0].message.contains("the door is stuck"));
+    assert_eq!(guests(), 2);
+    leaving.kill();
+    assert_eq!(guests(), 1);
 }

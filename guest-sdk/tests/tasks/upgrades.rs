@@ -7,7 +7,7 @@ use granary_sdk::testing::Host;
 use crate::grains::SECOND;
 
 macro_rules! revision {
-    ($name:ident, $version:literal, $own:ident) => {
+    ($name:ident, $version:literal, $own:ident, $own_task:ident) => {
         #[derive(Default, Serialize, Deserialize)]
         pub struct $name {
             ticks: Vec<(u32, u32)>,
@@ -33,6 +33,28 @@ macro_rules! revision {
             pub async fn ask(task: Task<Self>) -> Result<u32, CallError> {
                 task.sleep(SECOND).await?;
                 task.grain::<Self>(task.key()).$own().await
+            }
+
+            #[task]
+            pub async fn $own_task(_task: Task<Self>) -> u32 {
+                $version
+            }
+
+            /// After a second, calls the first of `keys`, which passes the call on to the next. Returns the value or the
+            /// error's code of `method` at the last.
+            #[task]
+            pub async fn relay(task: Task<Self>, keys: Vec<String>, method: String) -> Result<String, CallError> {
+                task.sleep(SECOND).await?;
+                if keys.len() > 1 {
+                    return task
+                        .grain::<Self>(&keys[0])
+                        .relay(keys[1..].to_vec(), method)
+                        .await;
+                }
+                let reply = task
+                    .run(Call::<u32>::new("clock", &keys[0], &method, &[(); 0]))
+                    .await;
+                Ok(reply.map_or_else(|error| error.code().to_owned(), |value| value.to_string()))
             }
 
             /// Marks the wait of this name as a restart point.
@@ -69,8 +91,8 @@ macro_rules! revision {
     };
 }
 
-revision!(Old, 1, only_old);
-revision!(New, 2, only_new);
+revision!(Old, 1, only_old, old_task);
+revision!(New, 2, only_new, new_task);
 
 #[test]
 fn a_waiting_task_finishes_on_its_code_and_then_its_grain_is_upgraded() {
@@ -130,4 +152,42 @@ fn a_task_calls_its_own_grain_on_the_running_revision() {
     assert!(host.upgrade::<New>().contains_key("a"));
     host.advance(SECOND);
     assert_eq!(task.result(), Some(Ok(1)));
+}
+
+#[test]
+fn calls_that_need_the_new_code_wait_for_it() {
+    let host = Host::new().with::<Old>();
+    host.start(host.prepare::<Old>("a").nap()).unwrap();
+    assert!(host.upgrade::<New>().contains_key("a"));
+    let relay = |method: &str| host.start(host.prepare::<New>(method).relay(vec!["a".into()], method.into()));
+    let relays = ["only_new", "new_task"].map(|method| relay(method).unwrap());
+    let started = host.start(host.prepare::<New>("a").new_task()).unwrap();
+    host.advance(9 * SECOND);
+    assert!(relays.iter().all(|relay| relay.result().is_none()) && started.result().is_none());
+    host.advance(SECOND);
+    assert_eq!(started.result(), Some(Ok(2)));
+    assert!(relays.iter().all(|relay| relay.result() == Some(Ok("2".into()))));
+}
+
+#[test]
+fn a_call_that_would_wait_for_its_own_caller_fails() {
+    for method in ["only_new", "new_task"] {
+        let host = Host::new().with::<Old>();
+        let relay = |key: &str, keys: &[&str]| {
+            let keys = keys.iter().map(|key| (*key).to_owned()).collect();
+            host.start(host.prepare::<Old>(key).relay(keys, method.into())).unwrap()
+        };
+        let tasks = [
+            relay("parent", &["child", "parent"]),
+            relay("a", &["b"]),
+            relay("b", &["a"]),
+        ];
+        host.upgrade::<New>();
+        host.advance(2 * SECOND);
+        assert_eq!(
+            tasks.map(|task| task.result().unwrap().unwrap()),
+            ["deadlock", "2", "deadlock"],
+            "{method}"
+        );
+    }
 }

@@ -26,6 +26,13 @@ impl Run {
         task.sleep(100 * SECOND).await
     }
 
+    /// Ends at once, and leaves `part` running.
+    #[task]
+    pub async fn leave(task: Task<Self>) -> Result<(), CallError> {
+        task.with(|run| run.is_started = true);
+        Ok(task.send::<Self>(task.key()).part()?)
+    }
+
     #[task]
     #[users]
     pub async fn count(task: Task<Self>, from: u32) -> Result<u32, WaitError> {
@@ -70,6 +77,16 @@ fn a_workflow_runs_once_and_is_deleted_after_its_retention() {
     host.advance(SECOND);
     assert_eq!(is_started(), None);
     assert_ne!(start().unwrap().id(), task.id());
+}
+
+#[test]
+fn a_task_that_outlasts_the_retention_keeps_the_grain_until_it_ends() {
+    let host = Host::new().with::<Run>();
+    host.start(run("a").leave()).unwrap();
+    host.advance(99 * SECOND);
+    assert_eq!(host.tasks::<Run>("a").len(), 1);
+    host.advance(SECOND);
+    assert_eq!(host.state("a", |run: &Run| run.is_started), None);
 }
 
 #[test]

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use granary_core::api::{CallFailure, Code};
-use granary_core::id::{GrainKey, GrainName, GrainType, RequestId};
+use granary_core::id::{GrainKey, GrainName, GrainType, RequestId, Revision};
 use granary_core::message::{Reply, Work};
-use granary_core::system::{Encoding, SystemWork, TaskFilter, TaskId, TaskRequest, TaskState, TaskView};
+use granary_core::system::{
+    Control, Encoding, SystemWork, TASK_METHOD, TaskFilter, TaskId, TaskRequest, TaskState, TaskView,
+};
 use granary_protocol::format_level::FormatLevel;
 
 use crate::inspect::InspectService;
@@ -67,19 +69,37 @@ impl TaskService {
 
     /// Lists or changes tasks of one grain.
     pub async fn request(&self, grain: &GrainName, request: TaskRequest) -> Result<Vec<TaskView>, CallFailure> {
-        let is_stateless = self
-            .host
-            .parts
-            .modules
-            .revisions(&grain.kind)?
-            .current()
-            .contract
-            .description
-            .stateless;
-        if is_stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
+        let current = self.host.parts.modules.revisions(&grain.kind)?.current();
+        if current.contract.description.stateless || self.host.parts.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
         }
-        self.host.calls.peek(grain, SystemWork::Tasks(request)).await
+        let kills = request.control == Some(Control::Kill);
+        let views: Vec<TaskView> = self.host.calls.peek(grain, SystemWork::Tasks(request)).await?;
+        // If the current code has no tasks, the grain's upgrade frees them.
+        if kills && current.contract.tasks.is_some() {
+            self.drop_killed(grain, current.revision, &views).await;
+        }
+        Ok(views)
+    }
+
+    /// Lets the guest free killed tasks. That runs their destructors, so it is a turn of its own: a kill must work
+    /// whatever the guest does.
+    async fn drop_killed(&self, grain: &GrainName, revision: Revision, killed: &[TaskView]) {
+        let started = killed.iter().filter(|task| task.progress.steps > 0);
+        let ids: Vec<String> = started.map(|task| task.id.to_string()).collect();
+        if ids.is_empty() {
+            return;
+        }
+        let work = Work::Call {
+            method: TASK_METHOD.into(),
+            args: serde_json::to_vec(&ids).expect("strings can be serialized"),
+            read: false,
+            revision,
+        };
+        if let Err(failure) = self.host.calls.ask(grain, work, REQUEST_TIMEOUT).await {
+            let code = failure.code.as_str();
+            tracing::warn!(%grain, code, "killed tasks keep their memory until the grain's next upgrade");
+        }
     }
 
     /// Returns the task's result as a reply, or `None` if it has not ended in time. Fails if there is no such task.

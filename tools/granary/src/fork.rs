@@ -2,7 +2,7 @@
 
 use clap::Args;
 use granary_api::states::{CopiedTasks, LeftOutTask};
-use granary_api::tasks::TaskPage;
+use granary_api::tasks::Task;
 use ureq::http::Method;
 
 use crate::address::{Address, segment};
@@ -11,7 +11,7 @@ use crate::history::patiently;
 use crate::output::{Format, counted, note};
 use crate::when::When;
 use crate::workers::when_ready;
-use crate::{Failure, Target};
+use crate::{Failure, Target, tasks};
 
 /// Copy a grain's state to a new key or to another host
 #[derive(Args, Debug)]
@@ -53,7 +53,7 @@ impl Fork {
                 "the copy has the same type: give only its key, `{bare}`"
             )));
         }
-        let mut left_behind = CopiedTasks::default();
+        let mut left_behind = Vec::new();
         let answer = match self.to_host {
             None => {
                 let path = format!("{from}/fork?to={}&overwrite={overwrite}{when}", segment(key));
@@ -63,10 +63,10 @@ impl Fork {
                 let path = format!("{from}/image?{when}");
                 let image = when_ready(|| client.download(&path)?.map_err(|answer| answer.refusal()))?;
                 if when.is_empty() {
-                    left_behind = unfinished_tasks(&client, &self.grain).unwrap_or_else(|failure| {
+                    left_behind = tasks::unfinished(&client, &self.grain).unwrap_or_else(|failure| {
                         // The token may lack the right to list them, which a fork does not need.
                         note!("granary: cannot list the tasks that the copy will lack: {failure}");
-                        CopiedTasks::default()
+                        Vec::new()
                     });
                 }
                 let mut to = self.target.clone();
@@ -89,7 +89,8 @@ impl Fork {
         }
         self.format.print(&answer.text, || format!("forked to {kind}/{key}"));
         let mut tasks: CopiedTasks = answer.read()?;
-        tasks.tasks_left_out.append(&mut left_behind.tasks_left_out);
+        let left_out = |Task { id, method, .. }| LeftOutTask { id, method };
+        tasks.tasks_left_out.extend(left_behind.into_iter().map(left_out));
         for task in &tasks.tasks_left_out {
             note!("granary: the copy does not have the task {} ({})", task.id, task.method);
         }
@@ -101,32 +102,4 @@ impl Fork {
         }
         Ok(())
     }
-}
-
-/// The tasks that an image of the grain lacks. A host of a release without tasks has no such route.
-fn unfinished_tasks(client: &Client, grain: &Address) -> Result<CopiedTasks, Failure> {
-    let (first, mut copied) = (
-        format!("/v1/tasks/{}?unfinished=true", grain.segments()),
-        CopiedTasks::default(),
-    );
-    let mut next = Some(first.clone());
-    while let Some(path) = next {
-        let answer = client.answer(Method::GET, &path, Vec::new())?;
-        if answer.code() == "not_found" {
-            break;
-        }
-        if !answer.status.is_success() {
-            return Err(answer.refusal());
-        }
-        let TaskPage {
-            tasks, next: cursor, ..
-        } = answer.read()?;
-        let tasks = tasks.into_iter().map(|task| LeftOutTask {
-            id: task.id,
-            method: task.method,
-        });
-        copied.tasks_left_out.extend(tasks);
-        next = cursor.map(|cursor| format!("{first}&cursor={}", segment(&cursor)));
-    }
-    Ok(copied)
 }

@@ -8,9 +8,9 @@ use ureq::http::{Method, StatusCode};
 
 use crate::address::{Address, segment};
 use crate::client::Client;
-use crate::output::{note_part, out};
+use crate::output::{note, note_part, out};
 use crate::progress::Progress;
-use crate::{Failure, Target};
+use crate::{Failure, Target, tasks};
 
 /// Delete a grain, or a type with all its grains
 #[derive(Args, Debug)]
@@ -51,7 +51,16 @@ fn delete_grain(client: &Client, grain: &Address) -> Result<(), Failure> {
              {kind} --prefix TEXT`, or delete the type with all its grains with `granary rm --type {kind}`"
         )));
     }
-    client.send(Method::DELETE, &grain.path(), Vec::new()).map(drop)
+    // Neither a damaged grain nor a token that cannot list tasks may prevent the deletion.
+    let tasks = tasks::unfinished(client, grain);
+    client.send(Method::DELETE, &grain.path(), Vec::new())?;
+    match tasks {
+        Ok(tasks) => tasks
+            .iter()
+            .for_each(|task| note!("granary: killed the task {} ({})", task.id, task.method)),
+        Err(failure) => note!("granary: deleted, but cannot tell whether that has killed tasks: {failure}"),
+    }
+    Ok(())
 }
 
 /// Whether the host says that the grain does not exist.

@@ -254,3 +254,16 @@ fn details(task: &Task) -> String {
     );
     lines.join("\n")
 }
+
+/// A grain's tasks that have not ended. A host of a release without tasks has no such route.
+pub(crate) fn unfinished(client: &Client, grain: &Address) -> Result<Vec<Task>, Failure> {
+    let path = format!("/v1/tasks/{}?unfinished=true", grain.segments());
+    let answer = client.answer(Method::GET, &path, Vec::new())?;
+    if answer.code() == "not_found" {
+        return Ok(Vec::new());
+    }
+    if !answer.status.is_success() {
+        return Err(answer.refusal());
+    }
+    Ok(answer.read::<TaskPage>()?.tasks)
+}

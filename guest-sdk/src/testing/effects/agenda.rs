@@ -48,6 +48,8 @@ pub(in crate::testing) struct Agenda {
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The items that wait for another attempt.
     pub(super) retries: BTreeMap<Rank, Retry>,
+    /// The items that wait for a grain's new code, with that grain and the task's wait that they would end.
+    pub(in crate::testing) held: BTreeMap<Rank, (GrainName, Option<WaitId>)>,
     pub(in crate::testing) failures: Failures,
     pub(super) published: Published,
     /// Values by type and name.
@@ -180,7 +182,10 @@ impl Agenda {
 
     /// When an item's next attempt may run.
     fn ready_ms(&self, rank: Rank) -> u64 {
-        self.retries.get(&rank).map_or(rank.0, |retry| retry.next_ms)
+        match self.held.contains_key(&rank) {
+            true => u64::MAX,
+            false => self.retries.get(&rank).map_or(rank.0, |retry| retry.next_ms),
+        }
     }
 
     /// `None` if an earlier turn has cancelled or postponed the item.
@@ -267,7 +272,7 @@ impl Known {
 impl Catalog {
     /// Validates a message.
     pub(super) fn message(&self, call: &RawCall, delay_ms: u64) -> Result<Message, EffectError> {
-        self.message_for(call, delay_ms, None)
+        self.message_for(call, delay_ms, None, true)
     }
 
     /// Queues a task's call behind the messages that its grain has sent to the callee.
@@ -277,12 +282,19 @@ impl Catalog {
         call: &RawCall,
         wait: WaitId,
     ) -> Result<(), EffectError> {
-        let message = self.message_for(call, 0, Some(wait))?;
+        // The task holds its own grain back, so a call to that cannot wait for other code.
+        let message = self.message_for(call, 0, Some(wait), GrainName::from(call) != *from)?;
         self.known().agenda.enqueue(Some(from), message);
         Ok(())
     }
 
-    fn message_for(&self, call: &RawCall, delay_ms: u64, reply_to: Option<WaitId>) -> Result<Message, EffectError> {
+    fn message_for(
+        &self,
+        call: &RawCall,
+        delay_ms: u64,
+        reply_to: Option<WaitId>,
+        may_wait: bool,
+    ) -> Result<Message, EffectError> {
         if !(1..=1024).contains(&call.key.len()) {
             return Err(EffectError::new("bad_key", "a key must be 1 to 1,024 bytes long"));
         }
@@ -296,7 +308,10 @@ impl Catalog {
             method: self.current_name(&to, &call.method),
             ..call.clone()
         };
-        let mut call = StoredCall::new(&description, &call, 0)?;
+        let mut call = match (StoredCall::new(&description, &call, 0), self.awaited_kind(&to)) {
+            (Err(_), Some(new)) if may_wait => StoredCall::new(&self.describe(new), &call, 0)?,
+            (stored, _) => stored?,
+        };
         call.reply_to = reply_to;
         Ok(Message {
             call,

@@ -9,6 +9,7 @@ use crate::RawCall;
 use crate::describe::{Description, Method, Param};
 use crate::effects::EffectError;
 use crate::testing::catalog::Catalog;
+use crate::testing::kind::GrainKind;
 use crate::testing::name::GrainName;
 use crate::testing::tasks::WaitId;
 
@@ -65,8 +66,11 @@ impl StoredCall {
 
     fn values(&self, params: &[Param]) -> Result<Vec<&str>, EffectError> {
         let method = &self.method;
-        let mut names = self.args.keys();
-        if let Some(name) = names.find(|name| params.iter().all(|param| param.name != *name)) {
+        let given = self.args.iter().filter(|(_, value)| value.get() != "null");
+        if let Some(name) = given
+            .map(|(name, _)| name)
+            .find(|name| params.iter().all(|param| param.name != *name))
+        {
             return Err(bad_arguments(format!("`{method}` has no parameter `{name}`")));
         }
         let value = |Param { name, required, .. }: &Param| match self.args.get(*name) {
@@ -86,9 +90,13 @@ impl Catalog {
             let why = format!("the test host has no grain type `{name}`: register it with `.with::<...>()`");
             return Err(EffectError::new("unknown_type", why));
         };
+        Ok(self.describe(kind))
+    }
+
+    pub(super) fn describe(&self, kind: GrainKind) -> Arc<Description> {
         let mut known = self.known();
         let description = known.agenda.descriptions.entry(kind.type_id);
-        Ok(Arc::clone(description.or_insert_with(|| Arc::new((kind.describe)()))))
+        Arc::clone(description.or_insert_with(|| Arc::new((kind.describe)())))
     }
 
     /// Refuses a client's call of an internal method.

@@ -7,6 +7,7 @@ use crate::access::Caller;
 use crate::call::Failure;
 use crate::effects::{EffectError, FetchResult, Request, Schedule};
 use crate::error::ROLLED_BACK;
+use crate::testing::kind::GrainKind;
 use crate::testing::name::GrainName;
 use crate::testing::tasks::WaitId;
 use crate::testing::turn::{self, Place};
@@ -16,6 +17,7 @@ use crate::{Grain, RawCall};
 
 use super::Source;
 use super::agenda::{DeadLetter, Due, Item, Owned};
+use super::arguments::StoredCall;
 use super::failures::{DeliveryOutcome, FailedDelivery};
 use super::retry::Retry;
 
@@ -185,6 +187,12 @@ impl Place {
                 return;
             };
             drop(known);
+            if self
+                .new_code_for(&item)
+                .is_some_and(|new| !self.is_new_task(&item, new))
+            {
+                return self.hold(due, &item);
+            }
             let kind = self.catalog.kind(&item.grain);
             let is_reported = kind.is_some_and(|kind| kind.edition >= 2);
             let report = |outcome, code: &str, message: &str| {
@@ -228,6 +236,41 @@ impl Place {
         }
     }
 
+    /// The revision that a task keeps the item's grain from, if the item fits only that one.
+    fn new_code_for(&self, item: &Item) -> Option<GrainKind> {
+        let new = self.catalog.awaited_kind(&item.grain)?;
+        let fits = |kind| {
+            let call = self.renamed(item);
+            call.positional(&self.catalog.describe(kind), item.result.as_deref())
+                .is_ok()
+        };
+        (!fits(self.catalog.kind(&item.grain)?) && fits(new)).then_some(new)
+    }
+
+    /// Such a task is queued in its grain, where it holds up no message.
+    fn is_new_task(&self, item: &Item, new: GrainKind) -> bool {
+        let (method, old) = (&item.call.method, self.catalog.kind(&item.grain));
+        new.is_task(method) && !old.is_some_and(|old| old.is_task(method))
+    }
+
+    fn renamed(&self, item: &Item) -> StoredCall {
+        let mut call = item.call.clone();
+        call.method = self.catalog.current_name(&item.grain, &call.method);
+        call
+    }
+
+    /// Keeps an item until its grain's upgrade, unless that would never come.
+    fn hold(&self, due: &Due, item: &Item) {
+        let (mut known, wait) = (self.catalog.known(), item.call.reply_to);
+        match wait.and_then(|wait| Some((wait, known.upgrade_deadlock(&item.grain, wait)?))) {
+            Some((wait, deadlock)) => {
+                drop(known);
+                self.fail_call(due, wait, deadlock);
+            }
+            None => drop(known.agenda.held.insert(item.rank, (item.grain.clone(), wait))),
+        }
+    }
+
     /// Ends a task's call that would otherwise become a dead letter.
     fn fail_call(&self, due: &Due, wait: WaitId, mut failure: Failure) {
         if failure.code == "guest_error" {
@@ -260,9 +303,11 @@ impl Place {
     }
 
     fn request(&self, due: &Due, item: &Item, is_background: bool) -> Result<turn::Request, EffectError> {
-        let description = self.catalog.description(&item.grain)?;
-        let mut call = item.call.clone();
-        call.method = self.catalog.current_name(&item.grain, &call.method);
+        let description = match self.new_code_for(item) {
+            Some(new) => self.catalog.describe(new),
+            None => self.catalog.description(&item.grain)?,
+        };
+        let call = self.renamed(item);
         let (due_ms, number) = item.rank;
         let id = format!("effect-{number}-{due_ms}");
         Ok(turn::Request {

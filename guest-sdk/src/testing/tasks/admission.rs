@@ -147,7 +147,7 @@ impl Known {
             return self.queue_task(request);
         }
         let (grain, call) = (GrainName::from(&request.call), Invocation::new(kind, request));
-        let Some(run) = self.tasks.workflows.get_mut(&grain) else {
+        let Some(run) = self.tasks.workflows.get(&grain) else {
             let run = Workflow {
                 task: self.queue_task(request)?,
                 first: call,
@@ -166,10 +166,7 @@ impl Known {
                     call.method
                 )
             }
-            true => {
-                run.expiry_ms = None;
-                return self.queue_task(request);
-            }
+            true => return self.queue_task(request),
         };
         Err(refuse(request, failure("task_exists", &why)))
     }
@@ -177,14 +174,25 @@ impl Known {
     fn queue_task(&mut self, request: &Request) -> Result<u64, Failure> {
         let args = String::from_utf8(request.call.args.clone());
         let args = args.map_err(|_| failure("bad_arguments", "the arguments must be UTF-8 JSON"))?;
+        let grain = GrainName::from(&request.call);
+        let lacks_method = self
+            .grains
+            .get(&grain)
+            .is_some_and(|kept| !kept.kind.is_task(&request.call.method));
+        let awaits_upgrade = lacks_method && self.tasks.pinned.contains(&grain);
+        let caller = request.tracking.reply_to.filter(|_| awaits_upgrade);
+        if let Some(deadlock) = caller.and_then(|caller| self.upgrade_deadlock(&grain, caller)) {
+            return Err(refuse(request, deadlock));
+        }
         let record = Record {
-            grain: GrainName::from(&request.call),
+            grain,
             method: request.call.method.clone(),
             request_id: request.id.clone(),
             caller: request.caller.clone(),
             parents: Vec::new(),
             stage: Stage::Queued(args),
-            is_ready: true,
+            is_ready: !awaits_upgrade,
+            awaits_upgrade,
             steps: 0,
             cancels: 0,
             waits: BTreeMap::new(),

@@ -16,7 +16,7 @@ use crate::tasks::protocol::{self, Kind, NewWait, Outcome, Report, Step};
 use crate::testing::caller::Caller;
 use crate::testing::catalog::Known;
 use crate::testing::effects::{self, DeliveryOutcome, Source};
-use crate::testing::kind::{AnyInstance, GrainKind};
+use crate::testing::kind::AnyInstance;
 use crate::testing::name::GrainName;
 use crate::testing::turn::{Request, call_error, failure, panic_text};
 use crate::testing::undo::Tracking;
@@ -25,7 +25,7 @@ use crate::{Context, Fault, RawCall, access};
 
 use super::Waiting;
 use super::requests::{self, Outgoing};
-use super::table::{self, Awaited, Stage, Table, WaitId, Workflow};
+use super::table::{self, Awaited, Stage, Table, WaitId};
 
 /// Each grain's futures. They are kept apart from its instance, which a rollback or a seeded host discards.
 pub(in crate::testing) type Memories = RefCell<BTreeMap<GrainName, Suspended>>;
@@ -87,6 +87,42 @@ impl Host {
             }
             Err(Aborted::Refused(failure)) => catalog.known().refuse_task(number, failure),
             Err(Aborted::Panicked(why)) => catalog.known().pause_task(number, &why),
+        }
+    }
+
+    /// Like a real host, drops the future in a turn of its own, whose failure does not undo the kill.
+    pub(super) fn kill(&self, number: u64) {
+        let catalog = &self.place().catalog;
+        let mut known = catalog.known();
+        let started = known
+            .tasks
+            .running
+            .get(&number)
+            .filter(|task| task.stage == Stage::Live);
+        let started = started.map(|task| {
+            (
+                task.grain.clone(),
+                task.failure(DeliveryOutcome::TaskFailed, "trap", ""),
+            )
+        });
+        known.kill_task(number, "the task was killed");
+        let Some((grain, mut report)) = started else { return };
+        let step = Step {
+            live: known.tasks.live(&grain).into_iter().map(table::id).collect(),
+            drop: vec![table::id(number)],
+            ..Step::default()
+        };
+        drop(known);
+        match self.call_guest(
+            &request(&grain, "drop", "test", access::Caller::Service { name: None }),
+            step,
+        ) {
+            Ok(Stepped { deletes: true, .. }) => catalog.known().delete_tasks(&grain),
+            Ok(Stepped { report, .. }) => catalog.known().tasks.mark_ready(&report.ready),
+            Err(Aborted::Refused(Failure { message, .. }) | Aborted::Panicked(message)) => {
+                report.message = format!("a destructor of the killed task has panicked: {message}");
+                catalog.known().agenda.failures.add_task(number, report);
+            }
         }
     }
 
@@ -239,61 +275,20 @@ impl Host {
     fn delete_expired_workflows(&self) {
         let mut known = self.place().catalog.known();
         let now_ms = known.now_ms();
-        let is_expired = |_: &GrainName, run: &mut Workflow| run.expiry_ms.is_some_and(|ms| ms <= now_ms);
-        let expired: Vec<_> = known.tasks.workflows.extract_if(.., is_expired).collect();
-        for (grain, _) in &expired {
+        let expired = known.tasks.expiries().filter(|(_, ms)| *ms <= now_ms);
+        let expired: Vec<GrainName> = expired.map(|(grain, _)| grain.clone()).collect();
+        for grain in &expired {
             known.delete_tasks(grain);
             known.agenda.delete(grain);
             known.grains.remove(grain);
         }
         drop(known);
-        for (grain, _) in &expired {
+        for grain in &expired {
             self.place()
                 .resident
                 .iter()
                 .for_each(|all| drop(all.borrow_mut().remove(grain)));
         }
-    }
-
-    /// Upgrades a grain unless a task holds it back, and starts the tasks again that waited at restart points.
-    pub(in crate::testing) fn upgrade_with_tasks(&self, grain: &GrainName, kind: GrainKind) -> Result<(), Fault> {
-        let catalog = &self.place().catalog;
-        let mut known = catalog.known();
-        known.tasks.pinned.remove(grain);
-        if let Some(why) = known.tasks.pin(grain) {
-            known.tasks.pinned.insert(grain.clone());
-            return Err(Fault {
-                code: Some("held_back".to_owned()),
-                ..Fault::state(why)
-            });
-        }
-        drop(known);
-        self.upgrade_state(grain, kind)?;
-        self.memories.borrow_mut().remove(grain);
-        for task in catalog
-            .known()
-            .tasks
-            .running
-            .values_mut()
-            .filter(|task| task.grain == *grain)
-        {
-            let renamed = kind.former_names.iter().find(|(former, _)| *former == task.method);
-            task.method = renamed.map_or(task.method.as_str(), |(_, current)| current).to_owned();
-            if let Some((point, args)) = task.restart() {
-                task.stage = Stage::Queued(args.clone());
-                task.waits
-                    .retain(|number, wait| *number == point && matches!(wait.what, Waiting::Sleep(_)));
-                task.is_ready = task.waits.is_empty();
-                task.consumed.clear();
-            }
-        }
-        Ok(())
-    }
-
-    /// A grain whose state then fails to load stays on its revision, as after [`Host::upgrade`].
-    fn upgrade_if_unpinned(&self, grain: &GrainName) -> bool {
-        let current = self.place().catalog.known().types.get(&grain.grain_type).copied();
-        current.is_some_and(|kind| self.upgrade_with_tasks(grain, kind).is_ok())
     }
 }
 
@@ -320,6 +315,7 @@ impl Table {
                 .cloned()
                 .collect(),
             cancels: task.cancels,
+            drop: Vec::new(),
         };
         Some((request, step))
     }
@@ -355,18 +351,6 @@ impl Table {
             }
         }
         task.consumed = results.into_iter().map(|(result, _)| result).collect();
-    }
-
-    /// Why a grain cannot be upgraded now.
-    fn pin(&self, grain: &GrainName) -> Option<String> {
-        let mut started = self
-            .of(grain)
-            .filter(|(_, task)| !matches!(task.stage, Stage::Queued(_)));
-        let (number, task) = started.find(|(_, task)| task.restart().is_none())?;
-        let (id, method) = (table::id(number), &task.method);
-        Some(format!(
-            "task {id} (`{method}`) keeps {grain} on its revision until it ends or reaches a restart point"
-        ))
     }
 }
 

@@ -45,7 +45,7 @@ pub(super) struct Workflow {
     pub(super) task: u64,
     /// The call that has started it, which a restart point does not change.
     pub(super) first: Invocation,
-    /// When the grain is deleted. `None` while it has an unfinished task.
+    /// When the run's result expires.
     pub(super) expiry_ms: Option<u64>,
 }
 
@@ -59,6 +59,8 @@ pub(super) struct Record {
     pub(super) parents: Vec<WaitId>,
     pub(super) stage: Stage,
     pub(super) is_ready: bool,
+    /// Whether only the revision that its grain is held back from has the method.
+    pub(super) awaits_upgrade: bool,
     pub(super) steps: u64,
     pub(super) cancels: u64,
     pub(super) waits: BTreeMap<u64, Awaited>,
@@ -146,10 +148,16 @@ impl Table {
         let tasks = self.running.values().filter(|task| task.stage != Stage::Paused);
         let sleeps = tasks.flat_map(Record::sleeps).map(|(until_ms, _)| until_ms);
         let requests = self.requests.values().map(|request| request.due_ms);
-        sleeps
-            .chain(requests)
-            .chain(self.workflows.values().filter_map(|run| run.expiry_ms))
-            .min()
+        sleeps.chain(requests).chain(self.expiries().map(|(_, ms)| ms)).min()
+    }
+
+    /// When the grains of workflows are deleted. One stays while it has another task.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (&GrainName, u64)> {
+        let expiries = self
+            .workflows
+            .iter()
+            .filter_map(|(grain, run)| Some((grain, run.expiry_ms?)));
+        expiries.filter(|(grain, _)| self.of(grain).next().is_none())
     }
 }
 
@@ -298,7 +306,7 @@ impl Known {
             return false;
         };
         self.tasks.outcomes.insert(number, outcome.clone());
-        if self.tasks.workflows.contains_key(&grain) && self.tasks.of(&grain).next().is_none() {
+        if self.tasks.workflows.get(&grain).is_some_and(|run| run.task == number) {
             let kind = self.grains.get(&grain).map(|kept| kept.kind);
             let retention_ms = kind.and_then(|kind| retry::millis(kind.tasks?.retention?));
             let expiry_ms = self.now_ms() + retention_ms.unwrap_or(DEFAULT_RETENTION_MS);

@@ -10,6 +10,8 @@ use crate::codec::{DecodeError, Reader};
 pub const REPLY: &str = "#reply";
 /// The method of a message that cancels the task which a wait has started.
 pub(super) const CANCEL: &str = "#cancel";
+/// The method under which a guest runs steps and polls.
+pub const TASK_METHOD: &str = "#task";
 
 /// Identifies a task within its grain. Random, so that no deletion or restore makes one come again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -23,7 +23,7 @@ pub use self::table::{TaskEdit, Tasks};
 use super::encoding::{fields, variants};
 use super::entries::Message;
 pub(super) use super::task_ids::CANCEL;
-pub use super::task_ids::{REPLY, TaskId, WaitId};
+pub use super::task_ids::{REPLY, TASK_METHOD, TaskId, WaitId};
 use crate::api::{CallFailure, Code, Committed};
 use crate::id::{GrainName, Revision};
 

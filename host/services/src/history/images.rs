@@ -84,7 +84,14 @@ impl HistoryService {
     ) -> Result<Vec<TaskView>, CallFailure> {
         let current = self.stateful(&grain.kind).await?;
         let has_tasks = current.contract.tasks.or(revision.contract.tasks).is_some();
-        if !has_tasks || self.host.parts.format_level() < FormatLevel::EDITIONS {
+        match has_tasks {
+            true => self.ask_for_tasks(grain).await,
+            false => Ok(Vec::new()),
+        }
+    }
+
+    async fn ask_for_tasks(&self, grain: &GrainName) -> Result<Vec<TaskView>, CallFailure> {
+        if self.host.parts.format_level() < FormatLevel::EDITIONS {
             return Ok(Vec::new());
         }
         let (mut all, mut request) = (Vec::<TaskView>::new(), TaskRequest::default());
@@ -103,7 +110,8 @@ impl HistoryService {
     /// How many tasks replacing a grain's state would kill. That is how a damaged grain is repaired, so it must not fail
     /// because the grain cannot be asked.
     pub async fn doomed_tasks(&self, grain: &GrainName) -> u64 {
-        let tasks = async { self.unfinished_tasks(grain, &*self.stateful(&grain.kind).await?).await }.await;
+        // Even a type without tasks may have a grain that one holds back on an older revision.
+        let tasks = self.ask_for_tasks(grain).await;
         let unknown = |failure: &CallFailure| tracing::warn!(%grain, %failure, "cannot count a grain's tasks");
         tasks.inspect_err(unknown).map_or(0, |tasks| tasks.len() as u64)
     }

@@ -30,6 +30,18 @@ pub enum Refusal {
     Wait(WaitError),
 }
 
+/// Subtracts 1 when it is dropped, and then panics if the worker is broken.
+struct Lease(Task<Worker>);
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.0.with(|worker| {
+            worker.total -= 1;
+            assert!(!worker.broken, "the worker is broken");
+        });
+    }
+}
+
 #[grain(name = "worker", edition = 2, task_drain = "3s")]
 impl Worker {
     /// Adds `n` and returns the total.
@@ -194,6 +206,15 @@ impl Worker {
     pub async fn hold(task: Task<Self>) -> Result<(), WaitError> {
         let slept = task.sleep(DAY).restart_with([(); 0]).await;
         slept.inspect_err(|_| task.with(|worker| worker.total -= i64::from(VERSION)))
+    }
+
+    /// Adds 1 for as long as it waits for `open`, and holds a mebibyte meanwhile.
+    #[task]
+    pub async fn lease(task: Task<Self>) -> Result<usize, WaitError> {
+        task.with(|worker| worker.total += 1);
+        let (_lease, ballast) = (Lease(task.clone()), std::hint::black_box(vec![1_u8; 1 << 20]));
+        task.until(|worker| worker.open).await?;
+        Ok(ballast.len())
     }
 
     /// Adds 1 in each of `n` steps, and returns `n`.

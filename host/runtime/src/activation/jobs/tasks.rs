@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use granary_base::clock::wall_millis;
 use granary_core::id::Revision;
-use granary_core::system::{Signal, TaskId};
+use granary_core::system::{Signal, TASK_METHOD, TaskId};
 use granary_wasm::{Answer, FaultKind, Instance, TurnFailure};
 
 pub(super) use self::admission::{Admitted, Plan, admit};
-use self::protocol::{METHOD, Reply};
+use self::protocol::Reply;
 use super::turn_calls::TurnCalls;
 
 /// The guest of one turn.
@@ -37,6 +37,12 @@ impl Guest<'_> {
             Plan::Step(task, revision) => return self.step(task, revision, (method, args)).await,
             Plan::Signal(task, value) => Some((task, value)),
             Plan::Ordinary => None,
+            Plan::Drop(killed) => {
+                self.calls.set_in_step(true);
+                let polled = self.poll(killed).await;
+                self.calls.set_in_step(false);
+                return polled.map(|()| Ok(b"null".to_vec()));
+            }
         };
         let answer = self.call(method, args).await?;
         match (&answer, signal) {
@@ -56,14 +62,14 @@ impl Guest<'_> {
             }
             _ => {}
         }
-        self.poll().await.map(|()| answer)
+        self.poll(Vec::new()).await.map(|()| answer)
     }
 
     /// Asks which tasks the turn has made ready.
-    async fn poll(&mut self) -> Result<(), TurnFailure> {
+    async fn poll(&mut self, killed: Vec<String>) -> Result<(), TurnFailure> {
         let live = self.calls.effects().live_tasks();
-        if !live.is_empty() {
-            let reply = Reply::read(self.call(METHOD, &protocol::poll(&live)).await?)?;
+        if !live.is_empty() || !killed.is_empty() {
+            let reply = Reply::read(self.call(TASK_METHOD, &protocol::poll(&live, killed)).await?)?;
             self.calls.effects().wake_tasks(reply.ready()?);
         }
         Ok(())
@@ -76,7 +82,7 @@ impl Guest<'_> {
         };
         let input = input.ok_or_else(|| TurnFailure::Abi(format!("the table of tasks lacks {task}")))?;
         self.calls.set_in_step(true);
-        let answer = self.call(METHOD, &protocol::step(&live, task, &input, call)).await;
+        let answer = self.call(TASK_METHOD, &protocol::step(&live, task, &input, call)).await;
         self.calls.set_in_step(false);
         let mut reply = match answer? {
             Err(fault) if input.is_start && !matches!(fault.kind, FaultKind::GuestError | FaultKind::CallFailed) => {

@@ -8,7 +8,7 @@ use granary_core::api::{CallFailure, Code};
 use granary_core::id::Revision;
 use granary_core::identity::Identity;
 use granary_core::message::{Caller, Request, Work};
-use granary_core::system::{Message, Task, TaskId, Tasks};
+use granary_core::system::{Message, TASK_METHOD, Task, TaskId, Tasks};
 use granary_schema::description::{Method, TaskOptions};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -35,6 +35,8 @@ pub(in crate::activation::jobs) enum Plan {
     Signal(TaskId, Option<Box<[u8]>>),
     /// Run the task's next step on this revision.
     Step(TaskId, Revision),
+    /// Free the memory of these killed tasks.
+    Drop(Vec<String>),
 }
 
 pub(in crate::activation::jobs) async fn admit(
@@ -46,6 +48,14 @@ pub(in crate::activation::jobs) async fn admit(
     let step = calls.effects().step;
     if let Some(task) = step.filter(|task| calls.effects().is_live(*task)) {
         return Ok(Admitted::Runs(request, Some(Plan::Step(task, running.revision))));
+    }
+    // Only the host makes this call: a contract has no such method, so every other caller is refused earlier.
+    if let (TASK_METHOD, killed, _) = call_of(&request) {
+        if calls.is_new {
+            return Err(CallFailure::before(Code::UnknownTask, "the grain has been deleted"));
+        }
+        let killed = serde_json::from_slice(killed).map_err(|error| bad_arguments(error.to_string()))?;
+        return Ok(Admitted::Runs(request, Some(Plan::Drop(killed))));
     }
     if step.is_none()
         && let Some(task) = queue(grain, calls, &request, running).await?

@@ -3,14 +3,11 @@
 use std::borrow::Cow;
 
 use granary_core::identity::Identity;
-use granary_core::system::{StepInput, TaskError, TaskId, TaskResult};
+use granary_core::system::{StepInput, TASK_METHOD, TaskError, TaskId, TaskResult};
 use granary_wasm::{Answer, TurnFailure};
 use serde::{Deserialize, Serialize};
 
 use crate::activation::jobs::answer::check_json;
-
-/// The method under which a guest runs steps and polls.
-pub(super) const METHOD: &str = "#task";
 
 #[derive(Default, Serialize)]
 struct Request<'a> {
@@ -23,6 +20,8 @@ struct Request<'a> {
     args: Option<Cow<'a, str>>,
     results: Vec<WaitResult<'a>>,
     cancels: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    drop: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -96,8 +95,13 @@ pub(super) enum What {
     },
 }
 
-pub(super) fn poll(live: &[TaskId]) -> Vec<u8> {
-    Request::default().encode(live)
+/// The guest may free the `killed` tasks, and run their destructors.
+pub(super) fn poll(live: &[TaskId], killed: Vec<String>) -> Vec<u8> {
+    let request = Request {
+        drop: killed,
+        ..Request::default()
+    };
+    request.encode(live)
 }
 
 /// `method` and `args` are used if the task starts.
@@ -127,6 +131,7 @@ pub(super) fn step(live: &[TaskId], task: TaskId, input: &StepInput, (method, ar
         args: input.is_start.then(|| String::from_utf8_lossy(args)),
         results: results.collect(),
         cancels: input.is_cancelled.into(),
+        drop: Vec::new(),
     };
     request.encode(live)
 }
@@ -163,5 +168,5 @@ impl Reply {
 }
 
 pub(super) fn invalid(why: impl std::fmt::Display) -> TurnFailure {
-    TurnFailure::Abi(format!("the reply to `{METHOD}` is invalid: {why}"))
+    TurnFailure::Abi(format!("the reply to `{TASK_METHOD}` is invalid: {why}"))
 }
