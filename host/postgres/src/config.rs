@@ -251,9 +251,15 @@ impl Options {
         if let Some(roots) = file("root.crt").filter(|_| verifies && self.get("sslrootcert").is_none()) {
             self.0.insert("sslrootcert", roots);
         }
+        let wants_identity =
+            self.get("sslmode") != Some("disable") && self.get("sslcert").or(self.get("sslkey")).is_none();
         let identity = file("postgresql.crt").zip(file("postgresql.key"));
-        if let Some((certificate, key)) = identity.filter(|_| self.get("sslcert").or(self.get("sslkey")).is_none()) {
-            self.0.extend([("sslcert", certificate), ("sslkey", key)]);
+        if let Some((certificate, key)) = identity.filter(|_| wants_identity) {
+            // These files may be meant only for psql, which can ask for a passphrase.
+            match crate::tls::identity(certificate.as_ref(), key.as_ref()) {
+                Ok(_) => self.0.extend([("sslcert", certificate), ("sslkey", key)]),
+                Err(why) => tracing::warn!(why, "ignoring the client certificate in ~/.postgresql"),
+            }
         }
     }
 

@@ -42,6 +42,14 @@ impl Postgres {
         Ok(Postgres { pool, compactor })
     }
 
+    /// Object IDs that standbys and physical backups share with this database, and a dump does not.
+    pub async fn origin(&self) -> Result<String, Error> {
+        let statement =
+            "SELECT oid || '-' || 'granary.grains'::regclass::oid FROM pg_database WHERE datname = current_database()";
+        let rows = self.query(statement, Vec::new()).await?;
+        Ok(rows.first().map(|row| row.get(0)).unwrap_or_default())
+    }
+
     /// Counters for metrics.
     pub fn stats(&self) -> &Stats {
         &self.pool.stats

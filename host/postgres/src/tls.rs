@@ -49,14 +49,23 @@ pub(crate) fn connector(settings: &TlsSettings) -> Result<MakeRustlsConnect, Str
     let mut config = match &settings.identity {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
-            let parsed = PrivateKeyDer::from_pem_slice(read("sslkey", key)?.as_bytes());
-            let key = parsed.map_err(|_| format!("sslkey {} has no unencrypted private key", key.display()))?;
-            let config = builder.with_client_auth_cert(certificates("sslcert", chain)?, key);
+            let (chain, key) = identity(chain, key)?;
+            let config = builder.with_client_auth_cert(chain, key);
             config.map_err(|error| format!("cannot use sslcert with sslkey: {error}"))?
         }
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(MakeRustlsConnect::new(config))
+}
+
+/// Reads a client certificate and its key.
+pub(crate) fn identity(
+    chain: &Path,
+    key: &Path,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+    let parsed = PrivateKeyDer::from_pem_slice(read("sslkey", key)?.as_bytes());
+    let key = parsed.map_err(|_| format!("sslkey {} has no unencrypted private key", key.display()))?;
+    Ok((certificates("sslcert", chain)?, key))
 }
 
 fn read(option: &str, path: &Path) -> Result<String, String> {

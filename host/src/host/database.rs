@@ -1,5 +1,7 @@
 //! The part of a host's start that `--storage` adds: connecting to PostgreSQL, and its metrics.
 
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -16,6 +18,9 @@ const START_WAIT: Duration = Duration::from_secs(15);
 const RETRY: Duration = Duration::from_millis(250);
 /// A grain's image and commits are read as one value, which PostgreSQL limits to 1 GB.
 const MEMORY_LIMIT: usize = 256 << 20;
+
+/// The file in the data directory that names the database of the last start.
+const ORIGIN: &str = "database-origin";
 
 /// `None` on a host without a database, which reports zeros.
 type Watched = Option<(Arc<Postgres>, Arc<Link>)>;
@@ -95,12 +100,36 @@ pub(super) async fn connect(
         return Ok(None);
     };
     let database = Arc::new(open(url, cluster, is_restart).await?);
+    check_origin(&config.data, url, &database).await?;
     tracing::info!(database = %url, "connected to the database");
     let limit = config.storage.pending_limit_bytes as u64;
     let link = Arc::new(Link::new(database.clone(), parts.clock, limit));
     let watched = Some((database, link.clone()));
     parts.metrics.watch(&FIGURES, move || watched.clone());
     Ok(Some(link))
+}
+
+/// Refuses a copy of the database at another URL, where this host would serve the original's clients from other data. A
+/// failover changes only the URL, and a dump that is restored in place only the origin.
+async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) -> Result<(), String> {
+    let origin = database
+        .origin()
+        .await
+        .map_err(|error| format!("cannot use the database {url}: {error}"))?;
+    let (path, now) = (data.join(ORIGIN), format!("{origin} {url}"));
+    let failed = |error| format!("cannot use {}: {error}", path.display());
+    let before = match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        read => read.map_err(failed)?,
+    };
+    match before.split_once(' ') {
+        Some((earlier, at)) if earlier != origin && at != url.to_string() => Err(format!(
+            "the data directory was used with another database, {at}: check --storage, or empty the directory, which \
+             holds only caches"
+        )),
+        _ if before == now => Ok(()),
+        _ => std::fs::write(&path, now).map_err(failed),
+    }
 }
 
 async fn open(url: &DatabaseConfig, cluster: &ClusterConfig, is_restart: bool) -> Result<Postgres, String> {

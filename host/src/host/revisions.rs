@@ -279,6 +279,16 @@ impl Follower {
         let Some(link) = self.revisions.cluster.link() else {
             return true;
         };
+        // Grains may have committed on the displaced revisions, and cannot be read without them.
+        if let Some(lost) = link
+            .take_displaced(table_id(Table::NAME))
+            .and_then(|bytes| table(&bytes))
+        {
+            self.unchecked.lock().await.extend(lost.modules());
+            if let Err(failure) = self.revisions.edit(Arc::new(move |table| table.restoring(&lost))).await {
+                tracing::error!(why = failure.detail, "cannot store lost deploys again: repeat them");
+            }
+        }
         if link.take_loss() {
             let named = table(&self.revisions.newest().1).unwrap_or_default().modules();
             self.unchecked.lock().await.extend(named);

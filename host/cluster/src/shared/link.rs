@@ -29,8 +29,16 @@ const VERSIONS_KEPT: usize = 256;
 struct KnownTable {
     version: u64,
     bytes: Arc<[u8]>,
-    /// The hashes of this version and of those before it.
-    seen: VecDeque<blake3::Hash>,
+    /// This version and those before it that this process has read, with their hashes.
+    seen: VecDeque<(u64, blake3::Hash)>,
+}
+
+impl KnownTable {
+    /// Whether a stored table was made after a failover. One that this process has merely never read is taken to be older.
+    fn is_contradicted_by(&self, version: u64, bytes: &[u8]) -> bool {
+        let hash = blake3::hash(bytes);
+        self.seen.iter().any(|seen| seen.0 == version) && self.seen.iter().all(|seen| seen.1 != hash)
+    }
 }
 
 /// This host's connection to the shared store of its cluster.
@@ -47,6 +55,8 @@ pub struct Link {
     /// The newest version of each table that the store has confirmed.
     newest: Mutex<HashMap<GrainId, KnownTable>>,
     has_lost: AtomicBool,
+    /// The lost version of each table that a change after the failover has displaced.
+    displaced: Mutex<HashMap<GrainId, Arc<[u8]>>>,
     /// Whether this host has changed a table since its last heartbeat.
     pub(crate) has_edited: AtomicBool,
     pub(crate) is_member: AtomicBool,
@@ -70,6 +80,7 @@ impl Link {
             failure: Mutex::default(),
             newest: Mutex::default(),
             has_lost: AtomicBool::new(false),
+            displaced: Mutex::default(),
             has_edited: AtomicBool::new(false),
             is_member: AtomicBool::new(true),
             proposals: Proposals::default(),
@@ -158,6 +169,11 @@ impl Link {
         self.has_lost.swap(false, Ordering::Relaxed)
     }
 
+    /// The version of a table that a failover has lost, if another change was made before it could be written back.
+    pub fn take_displaced(&self, table: GrainId) -> Option<Arc<[u8]>> {
+        self.displaced.lock().expect("no panic under this lock").remove(&table)
+    }
+
     /// Reads a table, after writing back what an asynchronous failover has lost of it. Hosts never go back to an older
     /// version, so their grains would otherwise use revisions that the store does not know.
     async fn read_table(&self, table: GrainId) -> Result<(u64, Option<Vec<u8>>), StorageError> {
@@ -167,6 +183,7 @@ impl Link {
             .expect("no panic under this lock")
             .get(&table)
             .cloned();
+        let mut has_diverged = false;
         loop {
             let (version, bytes) = self.store.table(table).await?;
             let is_behind = |known: &&KnownTable| {
@@ -176,17 +193,25 @@ impl Link {
                 bytes.iter().for_each(|bytes| self.remember(table, version, bytes));
                 return Ok((version, bytes));
             };
-            let next = bytes.filter(|bytes| !known.seen.contains(&blake3::hash(bytes)));
-            if next.is_some() {
-                // That change was acknowledged too. A higher version makes all hosts follow it.
+            if !has_diverged
+                && bytes
+                    .as_ref()
+                    .is_some_and(|bytes| known.is_contradicted_by(version, bytes))
+            {
                 tracing::error!(
-                    "a failover has lost deploys or configuration changes, and others were made since: repeat the lost ones"
+                    "a failover has lost deploys or configuration changes, and others were made since: check both, and \
+                     repeat those that are missing"
                 );
+                let mut displaced = self.displaced.lock().expect("no panic under this lock");
+                displaced.insert(table, known.bytes.clone());
+                has_diverged = true;
             }
-            let next = next.unwrap_or_else(|| known.bytes.to_vec());
+            // The other change was acknowledged too. A higher version makes all hosts follow it.
+            let next = bytes.filter(|_| has_diverged).unwrap_or_else(|| known.bytes.to_vec());
             if !self.has_lost.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
-                    "the database has lost deploys or configuration changes in a failover; storing them again"
+                    "the database has lost deploys or configuration changes in a failover; storing them again. Repeat \
+                     any change that was made in the seconds since"
                 );
             }
             self.store.replace_table(table, version, next).await?;
@@ -199,7 +224,7 @@ impl Link {
         if known.version < version {
             (known.version, known.bytes) = (version, bytes.into());
             known.seen.truncate(VERSIONS_KEPT);
-            known.seen.push_front(blake3::hash(bytes));
+            known.seen.push_front((version, blake3::hash(bytes)));
         }
     }
 

@@ -118,3 +118,15 @@ fn a_password_file_gives_the_first_matching_line() {
     assert_eq!(stored_password(file, ["db", "1", "shop", "app"]).unwrap(), "any");
     assert_eq!(stored_password("db:5432:shop:app", ["db", "5432", "shop", "app"]), None);
 }
+
+#[test]
+fn an_unusable_default_identity_is_ignored() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join(".postgresql")).unwrap();
+    for name in ["postgresql.crt", "postgresql.key"] {
+        let encrypted = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+        std::fs::write(home.path().join(".postgresql").join(name), encrypted).unwrap();
+    }
+    let config = parse("postgres://u@db/d", &[("HOME", home.path().to_str().unwrap())]).unwrap();
+    assert!(config.tls.identity.is_none());
+}

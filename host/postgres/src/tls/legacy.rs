@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorit
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::{Decode, Encode};
+use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, NameConstraints, SubjectAltName};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
@@ -60,13 +61,19 @@ impl Legacy {
         ))
     }
 
-    /// Whether the subject has this name. As in libpq, that counts only without alternative names.
+    /// Whether the subject has this name. As in libpq, that counts only without alternative names of the same kind.
     pub(super) fn has_common_name(&self, name: &ServerName<'_>) -> bool {
         let own = &self.0.tbs_certificate;
         let mut attributes = own.subject.0.iter().flat_map(|names| names.0.iter());
         let common = attributes
             .find(|it| it.oid == COMMON_NAME)
             .and_then(|it| str::from_utf8(it.value.value()).ok());
+        let is_same_kind = |other: &GeneralName| match name {
+            ServerName::IpAddress(_) => matches!(other, GeneralName::IpAddress(_)),
+            _ => matches!(other, GeneralName::DnsName(_)),
+        };
+        let alternatives = own.get::<SubjectAltName>();
+        let counts = alternatives.is_ok_and(|found| found.is_none_or(|(_, names)| !names.0.iter().any(is_same_kind)));
         let name = name.to_str();
         let matches = |common: &str| match common.strip_prefix("*.") {
             Some(domain) => name
@@ -74,7 +81,7 @@ impl Legacy {
                 .is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain)),
             None => common.eq_ignore_ascii_case(&name),
         };
-        matches!(own.get::<SubjectAltName>(), Ok(None)) && common.is_some_and(matches)
+        counts && common.is_some_and(matches)
     }
 
     pub(super) fn verify_handshake(

@@ -195,6 +195,18 @@ impl Table {
         Some(next)
     }
 
+    /// The table with the deploys of `lost` to the types that have had no other deploy since. `None` if there are none.
+    pub fn restoring(&self, lost: &Table) -> Option<Table> {
+        let mut next = self.clone();
+        for (kind, row) in &lost.rows {
+            let last = self.rows.get(kind).and_then(|own| own.entries.last());
+            if last != row.entries.last() && last.is_none_or(|last| row.entries.contains(last)) {
+                next.rows.insert(kind.clone(), row.clone());
+            }
+        }
+        (next != *self).then_some(next)
+    }
+
     /// The revisions to which `edits` have led, if they were made. A deploy counts even if another has followed it.
     pub(super) fn results(&self, edits: &[TypeEdit], at_ms: u64) -> Option<Vec<ModuleRecord>> {
         let result = |edit: &TypeEdit| {
@@ -253,6 +265,19 @@ mod tests {
             to: EditTarget::Revision(Revision(to)),
             ..deploy(name, from, 0)
         }
+    }
+
+    #[test]
+    fn lost_deploys_are_restored_beside_later_ones() {
+        let first = Table::default()
+            .edited(&[deploy("a", 0, 1), deploy("b", 0, 1)], 5)
+            .unwrap();
+        let lost = first
+            .edited(&[deploy("a", 1, 2), deploy("b", 1, 2), deploy("c", 0, 2)], 6)
+            .unwrap();
+        let restored = first.edited(&[deploy("b", 1, 3)], 7).unwrap().restoring(&lost).unwrap();
+        let modules = ["a", "b", "c"].map(|name| restored.current(&kind(name)).unwrap().module.0[0]);
+        assert_eq!((modules, restored.restoring(&lost)), ([2, 3, 2], None));
     }
 
     #[test]
