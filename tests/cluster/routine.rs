@@ -1,9 +1,10 @@
-//! Rolling updates that wait only for `/readyz`.
+//! Rolling updates that wait only for `/readyz`, and what they and new hosts do to the archive.
 
 use granary_tests::bucket::text;
+use granary_tests::cluster::prepared_member;
 use granary_tests::recovery::{archive, next_point};
 use granary_tests::secrets::{self, Key};
-use granary_tests::{Cluster, Host, cli, wait};
+use granary_tests::{Cluster, Host, cli, port, wait};
 
 fn restart(host: &mut Host) {
     assert!(host.stop().success());
@@ -30,6 +31,68 @@ fn a_rolling_update_leaves_no_gap_in_the_archive() {
     }
     next_point(&cluster.hosts[0]);
     assert_eq!(archive(&cluster.hosts[0])["gaps"], gaps);
+}
+
+#[test]
+fn hosts_that_join_together_leave_no_gap_in_the_archive() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--archive", text(directory.path()), "--archive-interval", "100ms"];
+    let mut cluster = Cluster::start_with(3, &flags);
+    cluster.deploy("counter");
+    cluster.hosts[0].client().call("counter/a/add", "[1]").expect(200);
+    let is_imaged = |host: &Host| {
+        next_point(host);
+        (archive(host)["writing_images"] == false).then_some(())
+    };
+    wait::until("the base is complete", || is_imaged(&cluster.hosts[0]));
+    let gaps = archive(&cluster.hosts[0])["gaps"].take();
+    // Long enough that both get into one configuration.
+    for host in &mut cluster.hosts {
+        host.set_flag("--cluster-join-after", "2s");
+        restart(host);
+    }
+    let mut new = [(); 2].map(|()| prepared_member(port::own(), &flags));
+    std::thread::scope(|scope| {
+        for host in &mut new {
+            host.set_flag("--cluster-join-after", "2s");
+            host.join_with(&cluster.token());
+            scope.spawn(|| host.start_again());
+        }
+    });
+    cluster.hosts.extend(new);
+    cluster.settle();
+    wait::until("the base is complete", || is_imaged(&cluster.hosts[0]));
+    assert_eq!(archive(&cluster.hosts[0])["gaps"], gaps);
+}
+
+#[test]
+fn a_copy_of_a_whole_cluster_stays_away_from_the_archive_when_its_writer_changes() {
+    let directory = tempfile::tempdir().unwrap();
+    let flags = ["--archive", text(directory.path()), "--archive-interval", "100ms"];
+    let mut cluster = Cluster::start_with(3, &flags);
+    cluster.deploy("counter");
+    next_point(&cluster.hosts[0]);
+    let writer = (0..3).min_by_key(|at| cluster.id(*at)).unwrap();
+    let (data, copy) = (
+        cluster.hosts[writer].data(),
+        cluster.hosts[writer].scratch().join("archive-writer"),
+    );
+    wait::until("the lowest host has written", || {
+        std::fs::copy(data.join("archive-writer"), &copy).ok()
+    });
+    restart(&mut cluster.hosts[writer]);
+    next_point(&cluster.hosts[writer]);
+    // Another host writes last. The copy's host then has only its own entry in the manifest to go by.
+    assert!(cluster.hosts[writer].stop().success());
+    next_point(&cluster.hosts[(writer + 1) % 3]);
+    std::fs::copy(copy, data.join("archive-writer")).unwrap();
+    cluster.hosts[writer].start_again();
+    wait::until("the host knows that it is a copy", || {
+        archive(&cluster.hosts[writer])["error"]
+            .as_str()
+            .filter(|it| it.contains("is a copy"))
+            .map(drop)
+    });
 }
 
 #[test]

@@ -45,9 +45,9 @@ pub use self::reader::{Archive, GrainPage, RecoveryPoint};
 pub use self::replay::{Grains, Rebuilt};
 pub use self::restore::{Images, Restored, UNFINISHED};
 pub use self::seal::Key;
-pub use self::verify::Verified;
 #[doc(hidden)]
 pub use self::verify::fuzz_archive;
+pub use self::verify::{ReadBack, Verified};
 pub use self::writer::{Garbage, Writer};
 
 /// Formats Unix milliseconds as RFC 3339 in UTC.

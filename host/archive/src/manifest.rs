@@ -29,6 +29,9 @@ pub(crate) struct Manifest {
     pub(crate) age_ms: Option<u64>,
     #[serde(default)]
     pub(crate) timeline: Timeline,
+    /// The session and number of each host's last manifest, newest first. Earlier releases leave it out.
+    #[serde(default)]
+    pub(crate) writers: Vec<(HostId, u64, u64)>,
     /// What is wrong with the newest manifest, if this is the one before it.
     #[serde(skip)]
     pub(crate) damaged_successor: Option<String>,

@@ -581,6 +581,35 @@ async fn a_truncated_run_is_found_without_reading_it() {
 }
 
 #[tokio::test]
+async fn each_new_run_is_read_back_once() {
+    let directory = TempDir::new().unwrap();
+    let url = directory.path().to_str().unwrap();
+    let base = resumed_with_point(url, 1, true).await.reader();
+    let read = base.read_back(&ReadBack::default()).await.unwrap();
+    let mut writer = resumed_with_point(url, 2, false).await;
+    let later = writer.reader().read_back(&read).await.unwrap();
+    let newest = files(&directory.path().join("runs")).into_iter().max().unwrap();
+    let mut bytes = fs::read(&newest).unwrap();
+    bytes[8] ^= 1;
+    fs::write(&newest, bytes).unwrap();
+    assert!(writer.reader().read_back(&later).await.is_ok());
+    let (point, damage) = writer.reader().read_back(&read).await.unwrap_err();
+    assert!(matches!(damage, ArchiveError::Damaged(_)), "{damage}");
+    assert!(writer.give_up(point) && writer.is_broken() && !writer.give_up(point));
+}
+
+#[tokio::test]
+async fn at_most_one_of_two_backups_to_one_place_succeeds() {
+    let directory = TempDir::new().unwrap();
+    let (url, options) = (directory.path().to_str().unwrap(), Options::default());
+    let mut first = Writer::create(url, &options).await.unwrap();
+    let mut second = Writer::create(url, &options).await.unwrap();
+    let results = <[_; 2]>::from(tokio::join!(first.publish_backup(), second.publish_backup()));
+    let kept = files(&directory.path().join("manifests")).len();
+    assert!(kept <= 1 && results.iter().flatten().count() == kept, "{results:?}");
+}
+
+#[tokio::test]
 async fn unused_objects_are_deleted_although_every_writer_fails() {
     let (directory, retention) = (TempDir::new().unwrap(), Duration::from_millis(50));
     let (url, mut garbage) = (directory.path().to_str().unwrap(), Garbage::default());

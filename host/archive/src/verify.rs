@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::manifest::Manifest;
 use crate::replay::Replay;
-use crate::run::{Cursor, Index, decode_block};
+use crate::run::{Cursor, Index, Run, decode_block};
 use crate::{Archive, ArchiveError, Batch, Catalog, Window, seal};
 
 /// What [`Archive::verify`] has read.
@@ -23,6 +23,13 @@ pub struct Verified {
     pub commits: u64,
     /// The number of grains at the newest recovery point.
     pub grains: u64,
+}
+
+/// What [`Archive::read_back`] has read so far.
+#[derive(Clone, Debug, Default)]
+pub struct ReadBack {
+    base: Option<u64>,
+    runs: BTreeSet<String>,
 }
 
 impl Archive {
@@ -46,14 +53,9 @@ impl Archive {
             self.object(name).await?;
         }
         for run in self.manifest.runs() {
-            let index = self.index(run).await?;
-            let mut cursor = Cursor::new(&self.bucket, run, index.clone(), 0..index.block_count());
-            while let Some((summary, record)) = cursor.next_if(|_| true).await? {
-                let decoded = Commit::decode(record.entry.commit.as_bytes());
-                decoded.map_err(|error| ArchiveError::damaged(summary.grain, error))?;
-                verified.commits += 1;
-                progress(verified.bytes + cursor.done_bytes, total);
-            }
+            verified.commits += self
+                .verify_run(run, |done| progress(verified.bytes + done, total))
+                .await?;
             verified.bytes += run.bytes;
         }
         let points = self.recovery_points().await?;
@@ -69,8 +71,50 @@ impl Archive {
         Ok(verified)
     }
 
+    /// Returns the number of the run's commits.
+    async fn verify_run(&self, run: &Run, mut progress: impl FnMut(u64)) -> Result<u64, ArchiveError> {
+        let (index, mut commits) = (self.index(run).await?, 0);
+        let mut cursor = Cursor::new(&self.bucket, run, index.clone(), 0..index.block_count());
+        while let Some((summary, record)) = cursor.next_if(|_| true).await? {
+            let decoded = Commit::decode(record.entry.commit.as_bytes());
+            decoded.map_err(|error| ArchiveError::damaged(summary.grain, error))?;
+            commits += 1;
+            progress(cursor.done_bytes);
+            // The writer may share this thread.
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(commits)
+    }
+
+    /// Reads what the newest point needs and `read` does not have: everything for a new base, and otherwise the runs that
+    /// were written since. An error comes with a point of the segment at fault.
+    pub async fn read_back(&self, read: &ReadBack) -> Result<ReadBack, (u64, ArchiveError)> {
+        let segments = &self.manifest.segments;
+        let Some(first) = segments.iter().rposition(|segment| segment.sound_base().is_some()) else {
+            return Ok(ReadBack::default());
+        };
+        let base = segments[first].base.map_or(0, |(number, _)| number);
+        let runs = segments[first..]
+            .iter()
+            .filter(|it| !it.is_broken)
+            .flat_map(|it| &it.runs);
+        if read.base != Some(base) {
+            self.verify_newest().await.map_err(|error| (base, error))?;
+        } else {
+            for run in runs.clone().filter(|run| !read.runs.contains(&run.id)) {
+                self.verify_run(run, drop)
+                    .await
+                    .map_err(|error| (run.first_point, error))?;
+            }
+        }
+        Ok(ReadBack {
+            base: Some(base),
+            runs: runs.map(|run| run.id.clone()).collect(),
+        })
+    }
+
     /// Reads all that a restore of the newest point would.
-    pub async fn verify_newest(&self) -> Result<(), ArchiveError> {
+    async fn verify_newest(&self) -> Result<(), ArchiveError> {
         let point = self.recovery_point(None).await?;
         let catalog = self.catalog(&point).await?;
         for module in catalog

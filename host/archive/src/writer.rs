@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use granary_core::commit::Commit;
-use granary_core::id::{GrainName, ModuleHash};
+use granary_core::id::{GrainName, HostId, ModuleHash};
 use tokio::task::JoinSet;
 
 use crate::batch::encode;
@@ -26,6 +26,8 @@ use crate::{ArchiveError, Batch, Entry, Options, Owner, Window};
 const FAN_IN: usize = if cfg!(test) { 4 } else { 16 };
 /// Old manifests are deleted in batches of this size.
 const OLD_MANIFESTS: usize = 16;
+/// Hosts whose last manifest is remembered.
+const WRITERS: usize = 64;
 /// How long an object stays after the manifest has dropped it, so that a restore in progress can finish.
 const GRACE: Duration = Duration::from_secs(6 * 60 * 60);
 
@@ -39,7 +41,7 @@ pub struct Writer {
     /// The catalog of the last point.
     catalog: String,
     /// At most one per level. Each returns the runs that it has merged, and their replacement.
-    compactions: JoinSet<Result<(Vec<Run>, Run), ArchiveError>>,
+    compactions: JoinSet<(Vec<Run>, Result<Run, ArchiveError>)>,
     compacting: BTreeSet<u32>,
     /// When the last batch was appended.
     appended: Option<Instant>,
@@ -110,9 +112,15 @@ impl Writer {
         self.manifest.windows()
     }
 
-    /// Who wrote the newest manifest, and its number.
-    pub fn last_writer(&self) -> Option<(&Owner, u64)> {
-        Some((self.manifest.owner.as_ref()?, self.manifest.number))
+    /// Who wrote the newest manifest.
+    pub fn last_writer(&self) -> Option<&Owner> {
+        self.manifest.owner.as_ref()
+    }
+
+    /// The session and number of the last manifest that `host` has written.
+    pub fn last_of(&self, host: HostId) -> Option<(u64, u64)> {
+        let found = self.manifest.writers.iter().find(|(writer, ..)| *writer == host);
+        found.map(|(_, session, number)| (*session, *number))
     }
 
     /// The number of the manifest that [`Writer::publish`] would write.
@@ -230,6 +238,12 @@ impl Writer {
 
     /// Writes the manifest, which makes all appended batches visible. A backup has no `owner`.
     pub async fn publish(&mut self, owner: Option<Owner>, progress: serde_json::Value) -> Result<(), ArchiveError> {
+        if let Some((host, session)) = owner.as_ref().and_then(|owner| Some((owner.host, owner.session?))) {
+            let writers = &mut self.manifest.writers;
+            writers.retain(|(writer, ..)| *writer != host);
+            writers.insert(0, (host, session, self.manifest.number));
+            writers.truncate(WRITERS);
+        }
         (self.manifest.owner, self.manifest.progress) = (owner, progress);
         let name = format!("{MANIFESTS}/{:012}-{}", self.manifest.number, random_id());
         let bytes = serde_json::to_vec(&self.manifest).expect("a manifest is JSON");
@@ -238,19 +252,35 @@ impl Writer {
         Ok(())
     }
 
+    /// Completes a backup, unless another one to the same place has. Of two that finish together, at most one succeeds.
+    pub async fn publish_backup(&mut self) -> Result<(), ArchiveError> {
+        if self.bucket.list(MANIFESTS).await?.is_empty() {
+            self.publish(None, serde_json::Value::Null).await?;
+            if self.bucket.list(MANIFESTS).await?.len() == 1 {
+                return Ok(());
+            }
+            self.bucket.delete(self.published.take().into_iter().collect()).await?;
+        }
+        let url = &self.bucket.url;
+        Err(ArchiveError::Store(format!(
+            "another backup was written to {url} at the same time: give each its own place"
+        )))
+    }
+
     /// Takes over finished compactions and starts new ones in the background. The next manifest has the result.
+    /// After [`ArchiveError::Damaged`], the segment is given up.
     pub fn compact(&mut self) -> Result<(), ArchiveError> {
         while let Some(done) = self.compactions.try_join_next() {
-            let merged = done.expect("compaction does not panic").inspect_err(|_| {
-                (self.compactions, self.compacting) = Default::default();
-            });
-            self.replace(merged?);
+            self.finish(done.expect("compaction does not panic"))?;
         }
         for segment in self.manifest.segments.iter().filter(|segment| !segment.is_broken) {
             for runs in segment.runs.chunk_by(|a, b| a.level == b.level) {
                 if runs.len() >= FAN_IN && self.compacting.insert(runs[0].level) {
-                    self.compactions
-                        .spawn(merge(self.bucket.clone(), runs[..FAN_IN].to_vec()));
+                    let (bucket, runs) = (self.bucket.clone(), runs[..FAN_IN].to_vec());
+                    self.compactions.spawn(async move {
+                        let merged = merge(&bucket, &runs).await;
+                        (runs, merged)
+                    });
                 }
             }
         }
@@ -261,14 +291,22 @@ impl Writer {
     pub async fn finish_compaction(&mut self) -> Result<(), ArchiveError> {
         self.compact()?;
         while let Some(done) = self.compactions.join_next().await {
-            self.replace(done.expect("compaction does not panic")?);
+            self.finish(done.expect("compaction does not panic"))?;
             self.compact()?;
         }
         Ok(())
     }
 
-    fn replace(&mut self, (old, new): (Vec<Run>, Run)) {
+    fn finish(&mut self, (old, merged): (Vec<Run>, Result<Run, ArchiveError>)) -> Result<(), ArchiveError> {
         self.compacting.remove(&old[0].level);
+        match merged {
+            // Retention has dropped the runs meanwhile, or another check has found the damage.
+            Err(ArchiveError::Damaged(_)) if self.published.is_some() && !self.give_up(old[0].first_point) => Ok(()),
+            merged => merged.map(|new| self.replace(old, new)),
+        }
+    }
+
+    fn replace(&mut self, old: Vec<Run>, new: Run) {
         if self.published.is_none() {
             self.merged.extend(old.iter().flat_map(Run::objects));
         }
@@ -337,14 +375,14 @@ async fn write_run(bucket: &Bucket, point: Point, entries: Vec<Entry>) -> Result
     writer.finish(0).await
 }
 
-async fn merge(bucket: Bucket, runs: Vec<Run>) -> Result<(Vec<Run>, Run), ArchiveError> {
+async fn merge(bucket: &Bucket, runs: &[Run]) -> Result<Run, ArchiveError> {
     let (mut cursors, mut points) = (Vec::new(), Vec::new());
-    for run in &runs {
-        let index = Arc::new(run.index(&bucket).await?);
+    for run in runs {
+        let index = Arc::new(run.index(bucket).await?);
         points.extend(index.points.iter().cloned());
-        cursors.push(Cursor::new(&bucket, run, index.clone(), 0..index.block_count()));
+        cursors.push(Cursor::new(bucket, run, index.clone(), 0..index.block_count()));
     }
-    let mut writer = RunWriter::new(&bucket, points);
+    let mut writer = RunWriter::new(bucket, points);
     while let Some(grain) = next_grain(&mut cursors).await? {
         for cursor in &mut cursors {
             while let Some((_, record)) = cursor.next_if(|next| *next == grain).await? {
@@ -352,6 +390,5 @@ async fn merge(bucket: Bucket, runs: Vec<Run>) -> Result<(Vec<Run>, Run), Archiv
             }
         }
     }
-    let merged = writer.finish(runs[0].level + 1).await?;
-    Ok((runs, merged))
+    writer.finish(runs[0].level + 1).await
 }

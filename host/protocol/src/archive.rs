@@ -11,7 +11,8 @@
 //!    done so. A mark counts only if its host was still stopped then ([`Freeze`]). Whatever a commit before a mark has
 //!    observed was chosen before that instant, be it a message, an acknowledgement or a call's reply.
 //! 2. **The marked hosts cover every slot**, so one of them has each commit that was chosen before that instant. Only
-//!    *trusted* hosts count: those whose tapes are unbroken since they took part in a base ([`Progress`]).
+//!    *trusted* hosts count: those whose tapes are unbroken since they took part in a base, or since before they had
+//!    slots ([`Progress`]).
 //! 3. **A grain is cut at its highest commit before a mark that is known to be chosen**, because a quorum has accepted
 //!    it or a descendant under one ballot. Acceptances after the marks count too.
 //! 4. **A higher commit is left out only if it is refuted**: so many replicas have restated something lower after the

@@ -198,7 +198,7 @@ impl BackupService {
             .damage()
             .grains(1)
             .first()
-            .filter(|_| parts.cluster().is_none())
+            .filter(|_| !parts.has_replicas())
         {
             return Err(parts.damaged(grain));
         }
@@ -220,7 +220,7 @@ impl BackupService {
             let batch = this.collect_point(&mut series, false, &cursor.modules).await;
             if batch.as_ref().map_or(cursor.reader == 0, |batch| batch.ends_base) {
                 let close = this
-                    .live_holders()
+                    .live_hosts()
                     .into_iter()
                     .map(|host| (host, tapes::CloseTape { reader }));
                 this.request_each(close, Duration::from_secs(2)).count().await;

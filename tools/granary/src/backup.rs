@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use granary_host::archive::{Batch, Writer, format_time};
 use granary_host::services::backup::BackupCursor;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::archive::block_on;
 use crate::archive_flags::ArchiveAccess;
@@ -41,7 +41,7 @@ impl Backup {
         let client = Client::new(&self.target).waiting_longer(Duration::from_secs(600));
         let progress = Progress::new("backing up");
         // Before the destination is touched, so that a wrong --host or token leaves nothing behind.
-        let (mut batch, mut cursor) = next_batch(&client, &BackupCursor::default())?;
+        let (mut batch, mut cursor) = next_batch(&client, &BackupCursor::default(), &progress)?;
         let (time_ms, bytes) = block_on(async {
             let mut writer = Writer::create(&self.dest, &options).await?;
             let (mut starts, mut entries) = (0, 0);
@@ -52,9 +52,7 @@ impl Backup {
                 if is_last {
                     writer.retain_for(Duration::ZERO);
                     writer.finish_compaction().await?;
-                    // Another backup to the same place may have finished first.
-                    writer.check().await?;
-                    writer.publish(None, Value::Null).await?;
+                    writer.publish_backup().await?;
                     // Credentials that cannot delete are no reason to fail.
                     let _ = writer.delete_merged().await;
                     return Ok((time_ms, writer.bytes()));
@@ -72,7 +70,7 @@ impl Backup {
                     units::size(writer.bytes())
                 ));
                 cursor.modules = writer.modules();
-                (batch, cursor) = next_batch(&client, &cursor)?;
+                (batch, cursor) = next_batch(&client, &cursor, &progress)?;
             }
         })?;
         drop(progress);
@@ -94,11 +92,16 @@ impl Backup {
     }
 }
 
-fn next_batch(client: &Client, cursor: &BackupCursor) -> Result<(Batch, BackupCursor), Failure> {
-    let limit = Instant::now() + RETRY_FOR;
+fn next_batch(client: &Client, cursor: &BackupCursor, progress: &Progress) -> Result<(Batch, BackupCursor), Failure> {
+    let (limit, mut has_waited) = (Instant::now() + RETRY_FOR, false);
     let mut response = loop {
         match client.lines("/v1/cluster/backup", json!(cursor).to_string().into_bytes()) {
-            Err(Failure::NotNow(_)) if Instant::now() < limit => std::thread::sleep(PAUSE),
+            Err(failure @ Failure::NotNow(_)) if Instant::now() < limit => {
+                if !std::mem::replace(&mut has_waited, true) {
+                    progress.note(format_args!("granary: waiting for the cluster: {failure}"));
+                }
+                std::thread::sleep(PAUSE);
+            }
             response => break response?,
         }
     };

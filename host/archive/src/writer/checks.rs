@@ -40,17 +40,22 @@ impl Writer {
         Ok(first)
     }
 
-    /// The archive as of the last [`Writer::publish`], for [`Archive::verify_newest`].
+    /// The archive as of the last [`Writer::publish`], for [`Archive::read_back`].
     pub fn reader(&self) -> Archive {
         Archive::with(self.bucket.clone(), Arc::new(self.manifest.clone()))
     }
 
-    /// Gives up the segment of the base that the point `base` has completed.
-    pub fn give_up(&mut self, base: u64) {
-        let segments = self.manifest.segments.iter_mut();
-        segments
-            .filter(|segment| segment.base.is_some_and(|(number, _)| number == base))
-            .for_each(|segment| (segment.is_broken, segment.is_unreadable) = (true, true));
+    /// Gives up the segment that has this point. Returns false if there is none, or it was given up before.
+    pub fn give_up(&mut self, point: u64) -> bool {
+        let Some(segment) = self
+            .manifest
+            .segment_of(point)
+            .map(|at| &mut self.manifest.segments[at])
+        else {
+            return false;
+        };
+        segment.is_unreadable = true;
+        !std::mem::replace(&mut segment.is_broken, true)
     }
 
     /// Whether points that continue the last one could not be restored, so that a new base must start.

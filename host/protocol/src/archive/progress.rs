@@ -110,6 +110,12 @@ impl Progress {
         }
     }
 
+    /// Trusts the hosts that held no slot when they made these marks: all that they will ever accept is on their tapes.
+    /// Otherwise two hosts that join together would be a quorum of some slots before any base has included them.
+    pub fn welcome(&mut self, marks: &BTreeMap<HostId, Mark>, holders: &BTreeSet<HostId>) {
+        self.trusted.extend(marks.keys().filter(|host| !holders.contains(host)));
+    }
+
     /// Forgets the hosts that have left the cluster.
     pub fn retain(&mut self, hosts: &BTreeSet<HostId>) {
         self.marks.retain(|(host, _)| hosts.contains(host));

@@ -22,9 +22,7 @@ use super::tapes::{ARCHIVE_READER, GetArchiveStatus};
 use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
-const PAUSE: Duration = Duration::from_secs(1);
-/// A host that takes over waits for the last writer's interval and this margin, to see whether another writer is still at work.
-const QUIET_MARGIN: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a standalone host that shuts down tries to archive its last commits.
 const LAST_POINT: Duration = Duration::from_secs(5);
@@ -127,7 +125,9 @@ impl BackupService {
         };
         // A host that has just started knows less than this one.
         if status.writer.is_some() {
-            self.set_status(status);
+            let known = self.archive_status().and_then(|own| own.newest_ms);
+            let newest_ms = status.newest_ms.or(known);
+            self.set_status(ArchiveStatus { newest_ms, ..status });
         }
         false
     }
@@ -154,7 +154,9 @@ impl BackupService {
         }
         let mut status = ArchiveStatus {
             writer: Some(self.host.id),
-            error: outcome.clone().err().or(upkeep.damage.clone()),
+            error: (outcome.clone().err())
+                .or(upkeep.damage.clone())
+                .or_else(|| upkeep.checks.failure()),
             ..before
         };
         if let Some(Writing { writer, series, .. }) = &state {
@@ -183,7 +185,7 @@ impl BackupService {
     /// Checks the bucket before any host is asked, so that an outage costs them nothing. Takes the state out of
     /// `writing`, so that a point that is cancelled halfway leaves none behind.
     async fn resume_archive(
-        &self,
+        self: &Arc<Self>,
         config: &ArchiveConfig,
         writing: &mut Option<Writing>,
         lineage: &mut Lineage,
@@ -207,6 +209,18 @@ impl BackupService {
             None => owner.host == ours.host || cluster.iter().any(|config| config.holders().contains(&owner.host)),
         };
         let writer = Writer::resume(&config.url, &config.options, is_ours).await?;
+        if let Some(status) = self
+            .archive_status()
+            .filter(|it| it.newest_ms.is_some() && writer.number() == 0)
+        {
+            tracing::error!("the archive has been emptied, and all its recovery points are lost; starting a new one");
+            self.damage.fetch_add(1, Ordering::Relaxed);
+            self.set_status(ArchiveStatus {
+                oldest_ms: None,
+                newest_ms: None,
+                ..status
+            });
+        }
         self.check_lineage(config, &writer, lineage).await?;
         let series = Series {
             reader: ARCHIVE_READER,
@@ -221,40 +235,6 @@ impl BackupService {
         })
     }
 
-    /// Fails if this host or its whole cluster is a copy of the one that writes the archive.
-    async fn check_lineage(
-        &self,
-        config: &ArchiveConfig,
-        writer: &Writer,
-        lineage: &mut Lineage,
-    ) -> Result<(), ArchiveError> {
-        let Some((owner, number)) = writer
-            .last_writer()
-            .filter(|(owner, _)| owner.session != Some(lineage.session))
-        else {
-            return Ok(());
-        };
-        if owner.host == self.host.id
-            && owner
-                .session
-                .is_some_and(|session| !lineage.has_written((session, number)))
-        {
-            return Err(ArchiveError::Invalid(format!(
-                "another process has written to {} as this host, so this data directory is a copy or an older snapshot: \
-                 give --archive a new directory or prefix",
-                config.url
-            )));
-        }
-        // A copy that was made a moment ago looks like a restart, until the original writes its next point.
-        let quiet = match owner.next_within_ms.map_or(config.interval, Duration::from_millis) {
-            Duration::ZERO => return Ok(()),
-            interval => interval.saturating_add(QUIET_MARGIN),
-        };
-        let newest_ms = writer.windows().last().map_or(u64::MAX, |window| window.through_ms);
-        tokio::time::sleep(quiet.saturating_sub(Duration::from_millis(wall_millis().saturating_sub(newest_ms)))).await;
-        writer.check().await
-    }
-
     /// The outer error is the archive's and spoils `writing`. The inner one is the hosts'.
     async fn write_point(
         self: &Arc<Self>,
@@ -266,8 +246,8 @@ impl BackupService {
         if writer.is_broken() {
             series.progress = Progress::default();
         }
-        // A standalone host cannot image a damaged grain. The last base still has it, and stays until it is restored.
-        let can_image = self.host.cluster().is_some() || self.host.parts.storage.damage().count() == 0;
+        // A damaged grain without replicas has no image. The last base still has it, and stays until it is restored.
+        let can_image = self.host.parts.has_replicas() || self.host.parts.storage.damage().count() == 0;
         let base_age = writer.newest_base().map(|(_, age)| age);
         if !can_image && writer.continues_base() {
             series.progress.base = None;
@@ -280,14 +260,19 @@ impl BackupService {
         let ends_base = batch.ends_base;
         if batch.follows_gap && !writer.windows().is_empty() {
             tracing::warn!(
-                "the archive has a gap, because hosts restarted or their buffers overflowed; writing images"
+                "the archive has a gap, because hosts crashed or were replaced, or their buffers overflowed; writing images"
             );
         }
         writer.append(batch).await?;
-        // Not compacting makes reads slower, but must not stop the archive.
-        if let Err(error) = writer.compact() {
-            tracing::warn!(%error, "cannot compact the archive");
-        }
+        let unreadable = match writer.compact() {
+            Ok(()) => None,
+            Err(damage @ ArchiveError::Damaged(_)) => Some(damage),
+            // Not compacting makes reads slower, but must not stop the archive.
+            Err(error) => {
+                tracing::warn!(%error, "cannot compact the archive");
+                None
+            }
+        };
         writer.retain_for(config.retention);
         let progress = serde_json::to_value(&series.progress).expect("progress is JSON");
         let unclaimed =
@@ -299,7 +284,7 @@ impl BackupService {
         };
         writer.publish(Some(owner), progress).await?;
         upkeep.damage.take_if(|_| ends_base);
-        if let Some(damage) = upkeep.checks.run(writer, config.retention).await {
+        if let Some(damage) = upkeep.checks.run(writer, config.retention).await.or(unreadable) {
             tracing::error!(%damage, "recovery points are lost: check the bucket's lifecycle rules, and who else can write to it");
             self.damage.fetch_add(1, Ordering::Relaxed);
             upkeep.damage = writer.is_broken().then(|| format!("{damage}; writing new images"));

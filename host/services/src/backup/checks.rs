@@ -1,10 +1,10 @@
 //! Checks regularly that the archive's newest point can be restored.
 //!
-//! A listing finds missing and truncated objects within minutes. Each base is also read back once, in the background.
+//! A listing finds missing and truncated objects. After each one, whatever is new is read back in the background.
 
 use std::time::{Duration, Instant};
 
-use granary_archive::{ArchiveError, Garbage, Writer};
+use granary_archive::{ArchiveError, Garbage, ReadBack, Writer};
 use tokio::task::JoinSet;
 
 /// The longest time between two listings of the archive.
@@ -13,14 +13,18 @@ const LIST_EVERY: Duration = Duration::from_secs(600);
 /// A host that restarts often still checks.
 const LIST_FIRST: Duration = Duration::from_secs(30);
 
+/// Consecutive failures of the checks themselves at which the archive counts as failing.
+const FAILURE_LIMIT: u32 = 3;
+
 #[derive(Debug)]
 pub(super) struct Checks {
     listed: Instant,
     pause: Duration,
     garbage: Garbage,
-    /// The last base that was read back, or is being read.
-    base: Option<u64>,
-    reading: JoinSet<(u64, Result<(), ArchiveError>)>,
+    read: ReadBack,
+    reading: JoinSet<Result<ReadBack, (u64, ArchiveError)>>,
+    /// The number of failures since the last complete check, and the last of them.
+    failures: (u32, String),
 }
 
 impl Checks {
@@ -29,9 +33,16 @@ impl Checks {
             listed: Instant::now(),
             pause: LIST_FIRST,
             garbage: Garbage::default(),
-            base: None,
+            read: ReadBack::default(),
             reading: JoinSet::new(),
+            failures: Default::default(),
         }
+    }
+
+    /// Why nothing is known about the newest point, if that has lasted.
+    pub(super) fn failure(&self) -> Option<String> {
+        let (count, error) = &self.failures;
+        (*count >= FAILURE_LIMIT).then(|| format!("cannot check that the archive can be restored: {error}"))
     }
 
     /// Deletes expired objects and runs the checks that are due. Returns damage, which `writer` has then given up. Call
@@ -42,18 +53,11 @@ impl Checks {
             .try_join_next()
             .map(|read| read.expect("reading an archive does not panic"))
         {
-            // Retention may have deleted an older base under the reader.
-            Some((base, Err(damage @ ArchiveError::Damaged(_))))
-                if writer.newest_base().is_some_and(|it| it.0 == base) =>
-            {
-                writer.give_up(base);
-                return Some(damage);
-            }
-            Some((_, Err(error))) => {
-                tracing::warn!(%error, "cannot read the archive back; will retry");
-                self.base = None;
-            }
-            Some((_, Ok(()))) | None => {}
+            Some(Ok(read)) => (self.read, self.failures) = (read, Default::default()),
+            // Retention may have deleted the segment under the reader.
+            Some(Err((point, damage @ ArchiveError::Damaged(_)))) => return writer.give_up(point).then_some(damage),
+            Some(Err((_, error))) => self.fail(&error),
+            None => {}
         }
         if self.listed.elapsed() < self.pause.min(retention) {
             return None;
@@ -65,16 +69,16 @@ impl Checks {
         {
             tracing::warn!(%error, "cannot delete expired objects of the archive");
         }
-        let missing = writer.find_missing().await;
-        let missing = missing
-            .inspect_err(|error| tracing::warn!(%error, "cannot check the archive; will retry"))
-            .ok()?;
-        let newest = writer.newest_base().map(|(base, _)| base);
-        if let Some(base) = newest.filter(|_| missing.is_none() && newest != self.base && self.reading.is_empty()) {
-            let archive = writer.reader();
-            self.base = newest;
-            self.reading.spawn(async move { (base, archive.verify_newest().await) });
+        let missing = writer.find_missing().await.inspect_err(|error| self.fail(error)).ok()?;
+        if missing.is_none() && !writer.is_broken() && self.reading.is_empty() {
+            let (archive, read) = (writer.reader(), self.read.clone());
+            self.reading.spawn(async move { archive.read_back(&read).await });
         }
         missing
+    }
+
+    fn fail(&mut self, error: &ArchiveError) {
+        tracing::warn!(%error, "cannot check the archive; will retry");
+        self.failures = (self.failures.0 + 1, error.to_string());
     }
 }

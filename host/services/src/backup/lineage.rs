@@ -1,14 +1,29 @@
 //! Tells the host that has been writing an archive from a copy of it.
 //!
 //! Before each manifest, the writer notes its session and the manifest's number in its data directory. A copy of that
-//! directory soon finds a manifest in its own name that it knows nothing of, and never writes.
+//! directory soon finds a manifest in its own name that it knows nothing of, and never writes. A host that has never
+//! written has no such evidence: it is part of a copied cluster if the archive grows without any of its peers knowing.
 
 use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use granary_archive::{ArchiveError, Writer};
+use granary_base::clock::wall_millis;
+
+use super::archiver::PAUSE;
+use super::tapes::GetArchiveStatus;
+use super::{ArchiveConfig, BackupService};
 
 const FILE: &str = "archive-writer";
+/// A host that takes over waits for the last writer's interval and this margin, to see whether that is still at work.
+const QUIET_MARGIN: Duration = Duration::from_secs(1);
+/// A peer yields to a returning host before it has interrupted that host's wait so often.
+const INTERRUPTIONS: u32 = 3;
 
 /// A session, and the highest manifest that it may have written.
 type Claim = (u64, u64);
@@ -20,6 +35,10 @@ pub(super) struct Lineage {
     pub(super) session: u64,
     /// The claims of earlier processes that may have written the newest manifest.
     earlier: Vec<Claim>,
+    /// The highest manifest that this process may have written.
+    number: u64,
+    /// How often in a row another host has written while this one waited to take over, and the newest point before that.
+    rival: Option<(u32, u64)>,
 }
 
 impl Lineage {
@@ -48,7 +67,13 @@ impl Lineage {
         }
         // Few enough bits for JSON.
         let session = getrandom::u64().expect("the operating system has random bytes") >> 11;
-        Lineage { path, session, earlier }
+        Lineage {
+            path,
+            session,
+            earlier,
+            number: 0,
+            rival: None,
+        }
     }
 
     /// Whether a process on this directory has written the manifest `number` of `session`. Without the file, it may have.
@@ -61,11 +86,16 @@ impl Lineage {
         if let Some(claim) = claim {
             self.earlier = vec![claim];
         }
-        claim.is_some() || session == self.session || self.earlier.is_empty()
+        match session == self.session {
+            // A snapshot of a running machine has the same session.
+            true => number <= self.number,
+            false => claim.is_some() || self.earlier.is_empty(),
+        }
     }
 
     /// Notes durably that this process is about to write the manifest `number`.
-    pub(super) fn claim(&self, number: u64) -> io::Result<()> {
+    pub(super) fn claim(&mut self, number: u64) -> io::Result<()> {
+        self.number = self.number.max(number);
         // In place and of one size, so that it needs no new space on a full disk.
         let earlier = self.earlier.first().copied().unwrap_or_default();
         let bytes = [self.session, number, earlier.0, earlier.1].map(u64::to_le_bytes);
@@ -80,6 +110,67 @@ impl Lineage {
     }
 }
 
+impl BackupService {
+    /// Fails if this host or its whole cluster is a copy of the one that writes the archive.
+    pub(super) async fn check_lineage(
+        self: &Arc<Self>,
+        config: &ArchiveConfig,
+        writer: &Writer,
+        lineage: &mut Lineage,
+    ) -> Result<(), ArchiveError> {
+        let url = &config.url;
+        if writer
+            .last_of(self.host.id)
+            .is_some_and(|claim| !lineage.has_written(claim))
+        {
+            return Err(ArchiveError::Invalid(format!(
+                "another process has written to {url} as this host, so this data directory is a copy or an older snapshot: \
+                 give --archive a new directory or prefix"
+            )));
+        }
+        let Some(owner) = writer
+            .last_writer()
+            .filter(|owner| owner.session != Some(lineage.session))
+        else {
+            return Ok(());
+        };
+        if let Some((INTERRUPTIONS.., since_ms)) = lineage.rival
+            && !self.has_heard_of_points_after(since_ms).await
+        {
+            return Err(ArchiveError::Invalid(format!(
+                "host {} has been writing to {url} unknown to this cluster, which therefore is a copy: give --archive a \
+                 new directory or prefix. If that host was only cut off and is gone, restart this one",
+                owner.host
+            )));
+        }
+        // A copy that was made a moment ago looks like a restart, until the original writes its next point.
+        let quiet = match owner.next_within_ms.map_or(config.interval, Duration::from_millis) {
+            Duration::ZERO => return Ok(()),
+            interval => interval.saturating_add(QUIET_MARGIN),
+        };
+        let newest_ms = writer.windows().last().map_or(u64::MAX, |window| window.through_ms);
+        tokio::time::sleep(quiet.saturating_sub(Duration::from_millis(wall_millis().saturating_sub(newest_ms)))).await;
+        let checked = writer.check().await;
+        match &checked {
+            // A host of an earlier release forgets its points when it yields.
+            Err(ArchiveError::Superseded) if owner.session.is_some() && newest_ms < u64::MAX => {
+                lineage.rival.get_or_insert((0, newest_ms)).0 += 1;
+            }
+            Ok(()) => lineage.rival = None,
+            Err(_) => {}
+        }
+        checked
+    }
+
+    async fn has_heard_of_points_after(self: &Arc<Self>, since_ms: u64) -> bool {
+        let peers = self.live_holders().into_iter().filter(|host| *host != self.host.id);
+        let responses = self.request_each(peers.map(|host| (host, GetArchiveStatus)), 2 * PAUSE);
+        let theirs: Vec<_> = responses.map(|(_, status)| status.ok().flatten()).collect().await;
+        let mut statuses = theirs.into_iter().chain([self.archive_status()]).flatten();
+        statuses.any(|status| status.newest_ms > Some(since_ms))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,10 +178,11 @@ mod tests {
     #[test]
     fn a_copy_knows_nothing_of_the_manifests_after_it_was_made() {
         let data = tempfile::tempdir().unwrap();
-        let original = Lineage::open(data.path());
+        let mut original = Lineage::open(data.path());
         original.claim(7).unwrap();
         let mut copy = Lineage::open(data.path());
         assert!(!copy.has_written((original.session, 8)));
+        assert!(!original.has_written((original.session, 8)), "restored with its memory");
 
         // A restart whose first manifest fails leaves the earlier process's manifest as the newest.
         assert!(copy.has_written((original.session, 7)));

@@ -106,6 +106,9 @@ impl BackupService {
         };
 
         round.progress.end(&round.marks, ends_base);
+        if let Some(config) = &round.config {
+            round.progress.welcome(&round.marks, &config.holders());
+        }
         (series.progress, series.floors) = (round.progress, floors);
         Ok(batch)
     }
@@ -150,6 +153,12 @@ impl BackupService {
         let mut hosts = config.map_or_else(BTreeSet::new, |(config, others)| &config.holders() & &*others);
         hosts.insert(self.host.id);
         hosts
+    }
+
+    /// Also those that are about to join, so that their tapes run before they accept a commit.
+    pub(super) fn live_hosts(&self) -> BTreeSet<HostId> {
+        let others = self.host.cluster().map(|cluster| BTreeSet::clone(&cluster.others()));
+        others.into_iter().flatten().chain([self.host.id]).collect()
     }
 
     /// Sends requests to hosts, which may include this one. The responses come as they are ready.
@@ -214,7 +223,7 @@ impl<'a> Round<'a> {
             let (reader, mark) = (series.reader, series.progress.mark(host));
             (host, OpenTape { reader, mark })
         };
-        let mut responses = service.request_each(service.live_holders().into_iter().map(open), QUICK);
+        let mut responses = service.request_each(service.live_hosts().into_iter().map(open), QUICK);
         while let Some((host, response)) = responses.next().await {
             match response {
                 Ok(next) => {
@@ -237,7 +246,8 @@ impl<'a> Round<'a> {
     fn begin(&mut self, wants_base: bool) -> Result<Start, String> {
         let config = self.config.clone();
         if let Some(config) = &config {
-            self.progress.retain(&config.holders());
+            self.progress
+                .retain(&config.holders().into_iter().chain(self.tapes.keys().copied()).collect());
         }
         let opened = self.tapes.iter().map(|(host, tape)| (*host, tape.next)).collect();
         let start = (self.progress).begin(&opened, config.is_some(), wants_base, covers(config.as_deref()));
