@@ -4,9 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 use granary_tests::bucket::text;
+use granary_tests::cluster::prepared_member;
 use granary_tests::flip::flip_in;
 use granary_tests::recovery::{archive, next_point, start_restored};
-use granary_tests::{Host, Request, cli, tasks, wait};
+use granary_tests::{Host, Request, cli, port, tasks, wait};
 
 fn prepared(directory: &Path, more: &[&str]) -> Host {
     Host::prepared(&[&["--archive", text(directory), "--archive-interval", "100ms"], more].concat())
@@ -89,15 +90,74 @@ fn lost_objects_are_reported_and_written_again() {
 }
 
 #[test]
-fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
+fn an_emptied_archive_and_a_flipped_bit_are_reported_and_written_again() {
     let directory = tempfile::tempdir().unwrap();
-    let mut host = prepared(directory.path(), &["--scrub-interval", "200ms"]);
+    let place = directory.path().join("archive");
+    let mut host = prepared(&place, &[]);
     host.start_again();
+    host.deploy("counter");
+    add(&host, 1);
+    next_point(&host);
+    std::fs::rename(&place, directory.path().join("lost")).unwrap();
+    host.until_metric("granary_archive_damage_total", 1.0);
+    next_point(&host);
+
+    add(&host, 1);
+    next_point(&host);
+    let runs = std::fs::read_dir(place.join("runs")).unwrap();
+    let newest = runs.map(|entry| entry.unwrap().path()).max().unwrap();
+    let mut bytes = std::fs::read(&newest).unwrap();
+    bytes[40] ^= 1;
+    std::fs::write(newest, bytes).unwrap();
+    // Enough runs for a compaction, which reads the damaged one.
+    for _ in 0..20 {
+        add(&host, 1);
+        next_point(&host);
+    }
+    host.until_metric("granary_archive_damage_total", 2.0);
+    next_point(&host);
+    assert_eq!(restored(&host, &place, &[]), 22);
+}
+
+#[test]
+fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
+    damage_the_only_copy(Host::prepared);
+}
+
+#[test]
+fn a_cluster_of_one_host_restores_a_damaged_grain_too() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, "a1b2c3d4".repeat(8)).unwrap();
+    let listen = port::own();
+    let seed = listen.to_string();
+    let own = [
+        "--cluster-secret-file",
+        text(secret.path()),
+        "--cluster-size",
+        "1",
+        "--seed",
+        &seed,
+    ];
+    damage_the_only_copy(|flags| prepared_member(listen, &[flags, &own].concat()));
+}
+
+fn damage_the_only_copy(prepare: impl Fn(&[&str]) -> Host) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = prepare(&[
+        "--archive",
+        text(directory.path()),
+        "--archive-interval",
+        "100ms",
+        "--scrub-interval",
+        "200ms",
+    ]);
+    host.start_again();
+    let before = next_point(&host);
     host.deploy("probe");
     host.client().call("probe/large/churn", "[7, 20000]").expect(200);
     host.client().call("probe/large/fill", "[4000000, 1]").expect(200);
     host.client().call("probe/large/add", "[5]").expect(200);
-    let time = next_point(&host);
+    next_point(&host);
     assert!(host.stop().success());
     flip_in(&host.data().join("images"));
     host.start_again();
@@ -114,9 +174,16 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
     assert_eq!(host.client().call("probe/other/add", "[1]").integer(), 1);
     next_point(&host);
 
-    cli::granary(&host, &["restore", "--grain", "probe/large", "--at", &time]).ok();
+    let restore = |host: &Host, at: &str| cli::granary(host, &["restore", "--grain", "probe/large", "--at", at]);
+    assert!(restore(&host, &before).expect(1).stderr.contains("did not exist"));
+    restore(&host, "0s").ok();
     assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 6);
     assert_eq!(host.metric("granary_damaged_grains"), Some(0.0));
+    next_point(&host);
+    cli::granary(&host, &["archive", "verify", text(directory.path())]).ok();
+    host.kill();
+    host.start_again();
+    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 7);
 
     flip_in(&host.data().join("modules"));
     host.until_metric("granary_damaged_modules", 1.0);
@@ -125,6 +192,29 @@ fn a_damaged_grain_fails_alone_and_is_restored_from_the_archive() {
     host.client()
         .send(&Request::new("DELETE", "/v1/grains/probe/large"))
         .expect(204);
+}
+
+#[test]
+fn a_restore_that_is_refused_leaves_a_damaged_grain_damaged() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut host = Host::start_with(&["--archive", text(directory.path())]);
+    host.deploy("probe");
+    host.client().call("probe/large/churn", "[7, 20000]").expect(200);
+    host.client().call("probe/large/fill", "[4000000, 1]").expect(200);
+    let time = next_point(&host);
+    assert!(host.stop().success());
+    flip_in(&host.data().join("images"));
+    host.sabotage(Some("disk-full"));
+    host.start_again();
+    let refused = cli::granary(&host, &["restore", "--grain", "probe/large", "--at", &time]);
+    assert!(refused.expect(1).stderr.contains("disk_reserve"), "{refused:?}");
+    assert!(
+        host.client()
+            .call("probe/large/checksum", "[]")
+            .expect(500)
+            .text()
+            .contains("is damaged")
+    );
 }
 
 #[test]

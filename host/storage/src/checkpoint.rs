@@ -154,7 +154,10 @@ impl Checkpointer {
         all.sort_unstable();
         all.dedup();
         match self.round(segments, &all, &listed) {
-            Ok(stuck) if stuck.is_empty() => true,
+            Ok(stuck) if stuck.is_empty() => {
+                *self.failing_since.lock().expect("no panic under this lock") = None;
+                true
+            }
             Ok(stuck) => {
                 let again = listed.iter().filter(|(grain, _)| stuck.contains(&grain));
                 again.for_each(|(grain, segment)| self.index.enlist(grain, *segment));

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use granary_core::id::{GrainName, ModuleHash};
+use granary_core::message::Work;
 
 /// More damaged grains than this are not listed until some are repaired. A lost image file holds at most 16,384.
 const GRAIN_LIMIT: usize = 100_000;
@@ -29,8 +30,8 @@ pub struct Damage {
 
 #[derive(Default)]
 struct Known {
-    /// For each grain, whether an operator has asked to discard its state.
-    grains: BTreeMap<GrainName, bool>,
+    /// For each grain, the request with which an operator wants to delete or replace its state.
+    grains: BTreeMap<GrainName, Option<Work>>,
     modules: BTreeSet<ModuleHash>,
     listener: Option<Listener>,
 }
@@ -82,14 +83,14 @@ impl Damage {
         known.listener = Some(Box::new(listener));
     }
 
-    /// Lets the next activation of a damaged grain delete its state. Returns false if the grain is not damaged.
-    pub fn condemn(&self, grain: &GrainName) -> bool {
-        self.count() > 0 && self.lock().grains.get_mut(grain).map(|is| *is = true).is_some()
+    /// Lets the next activation of a damaged grain discard its state for `work`. Returns false if it is not damaged.
+    pub fn condemn(&self, grain: &GrainName, work: Work) -> bool {
+        self.count() > 0 && self.lock().grains.get_mut(grain).map(|it| *it = Some(work)).is_some()
     }
 
-    /// Whether [`Damage::condemn`] was called for the grain since the last call of this.
-    pub fn take_condemned(&self, grain: &GrainName) -> bool {
-        self.count() > 0 && self.lock().grains.get_mut(grain).is_some_and(std::mem::take)
+    /// What was passed to [`Damage::condemn`] for the grain since the last call of this.
+    pub fn take_condemned(&self, grain: &GrainName) -> Option<Work> {
+        (self.count() > 0).then(|| self.lock().grains.get_mut(grain)?.take())?
     }
 
     /// Records a damaged file that was written again from a good source.
@@ -112,7 +113,7 @@ impl Damage {
             return;
         }
         tracing::error!(%grain, cause, "a grain's stored state is damaged");
-        known.grains.insert(grain.clone(), false);
+        known.grains.insert(grain.clone(), None);
         self.found.fetch_add(1, Ordering::Relaxed);
         known.tell(grain, true);
     }

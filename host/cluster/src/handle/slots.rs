@@ -1,10 +1,10 @@
 //! Which slots can be served, and the removal of hosts that are down.
 
-use granary_core::id::HostId;
+use granary_core::id::{GrainId, HostId};
 use granary_protocol::availability::{Availability, slots_without_replica};
 use granary_protocol::cluster::Input;
 use granary_protocol::configuration::config::Config;
-use granary_protocol::slot::SlotSet;
+use granary_protocol::slot::{Slot, SlotSet};
 
 use super::Handle;
 
@@ -21,6 +21,15 @@ impl Handle {
     pub fn slots_without_replica(&self, is_left: impl Fn(HostId) -> bool) -> usize {
         self.config().map_or(0, |config| {
             slots_without_replica(&config, &self.served(&config), is_left)
+        })
+    }
+
+    /// Whether the grain's slot has only ever been served by `host`, which is handing it over to others.
+    pub fn is_only_source(&self, host: HostId, grain: GrainId) -> bool {
+        self.config().filter(|_| self.link.is_none()).is_some_and(|config| {
+            let (slot, served) = (Slot::of(grain), self.served(&config));
+            let source = config.slot(slot).sources.first();
+            !served.contains(slot) && source.is_some_and(|source| source.replicas.hosts() == [host])
         })
     }
 

@@ -12,6 +12,7 @@
 //!
 //! **Not here:** which reply waits for which commit (the machine), how replicas agree (`granary_protocol::replication`).
 
+mod discard;
 pub(super) mod replicated;
 
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use std::time::Duration;
 
 use granary_cluster::ActivationListener;
 use granary_core::api::CallFailure;
-use granary_core::commit::{Commit, CommitChange};
+use granary_core::commit::Commit;
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
 use granary_storage::{Appended, StorageError, Stored};
 
+use self::discard::Discard;
 use self::replicated::Replicas;
 use super::Parts;
-use super::parts::unreadable;
 use super::release::AwaitsDurable;
 
 /// An activation's way to durability.
@@ -118,8 +119,8 @@ impl CommitPath {
                 state: None,
             }),
             (CommitPath::Log, None) => {
-                if parts.storage.damage().take_condemned(grain) {
-                    discard(parts, grain).await?;
+                if let Some(work) = parts.storage.damage().take_condemned(grain) {
+                    Discard::prepare(parts, grain, &work).await?.in_log(parts);
                 }
                 let stored = parts.stored_state(grain).await?;
                 let head = stored.as_ref().map(|stored| &stored.head);
@@ -190,26 +191,4 @@ impl CommitPath {
             replicas.leave_for(target);
         }
     }
-}
-
-/// Deletes a damaged grain without reading it. Only its own activation may do that, or the two would both append.
-async fn discard(parts: &Parts, grain: &GrainName) -> Result<(), CallFailure> {
-    let name = grain.clone();
-    let found = parts.read(move |storage| storage.head(&name)).await.map_err(|error| {
-        tracing::error!(%grain, %error, "cannot discard a damaged grain");
-        unreadable()
-    })?;
-    if let Some(head) = found.map(|found| found.head) {
-        tracing::warn!(%grain, "discarding a damaged grain's state, schedules and pending messages");
-        parts.storage.append(&Commit {
-            ballot: parts.ballot(head.ballot.counter),
-            seq: head.seq.next(),
-            prev_hash: head.hash,
-            module: head.module,
-            revision: head.revision,
-            change: CommitChange::Delete,
-            ..Commit::absence(grain.clone())
-        });
-    }
-    Ok(())
 }

@@ -128,16 +128,30 @@ impl Parts {
             })
     }
 
+    /// Whether other hosts, or a shared store, may have what this host has.
+    pub fn has_replicas(&self) -> bool {
+        let has_others = |cluster: &cluster::Handle| cluster.config().is_none_or(|config| config.holders().len() > 1);
+        self.shared_store().is_some() || self.cluster().is_some_and(has_others)
+    }
+
+    /// Whether no other host can have the grain: there is none, or its slot is being handed over from this one alone.
+    pub fn has_only_copy(&self, grain: &GrainName) -> bool {
+        !self.has_replicas()
+            || self
+                .cluster()
+                .is_some_and(|cluster| cluster.is_only_source(self.storage.host(), grain.id()))
+    }
+
     /// The failure of a request that needs a grain's damaged state. The log has named the damage.
     pub fn damaged(&self, grain: &GrainName) -> CallFailure {
-        let detail = match self.cluster() {
-            Some(_) => format!(
+        let detail = match self.has_only_copy(grain) {
+            false => format!(
                 "this host's replica of {grain} is damaged, and no host with a good one has responded: check `granary \
                  status`"
             ),
-            None => format!(
+            true => format!(
                 "the stored state of {grain} is damaged. Bring it back from the archive with `granary restore --grain \
-                 {grain} --at 1m`. From a backup, run `granary restore` into a new directory, start a host there, and move the \
+                 {grain} --at 0s`. From a backup, run `granary restore` into a new directory, start a host there, and move the \
                  grain with `granary export` and `granary import --overwrite`. `granary rm` discards it. Either \
                  way, its schedules, tasks and pending messages are lost"
             ),

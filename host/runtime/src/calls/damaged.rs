@@ -1,9 +1,11 @@
-//! What a host without replicas does about a grain whose stored state is damaged: it stores the grain again if that is in
-//! memory, and otherwise lets an operator delete or overwrite it.
+//! What a host does about a damaged grain that has no other replica. An operator can delete or overwrite it, and a
+//! standalone host stores it again if it is in memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use granary_cluster::Handle;
+use granary_core::api::{CallFailure, Code};
 use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
@@ -66,6 +68,12 @@ impl Calls {
 
     /// Serves a request that does not depend on the grain's state. If that is damaged, it is discarded first.
     pub async fn serve_discarding(&self, envelope: Envelope) -> Reply {
+        if let Some(cluster) = self.parts().cluster() {
+            return match Box::pin(self.discard_here(cluster, &envelope)).await {
+                Ok(()) => self.serve(envelope).await,
+                Err(failure) => Reply::refused(failure),
+            };
+        }
         let mut reply = self.serve(envelope.clone()).await;
         for _ in 0..REPEATS {
             let (parts, grain) = (self.parts(), &envelope.grain);
@@ -73,7 +81,7 @@ impl Calls {
                 .result
                 .as_ref()
                 .is_err_and(|failure| failure.detail.contains(&parts.damaged(grain).detail));
-            if !is_unreadable || parts.cluster().is_some() || !parts.storage.damage().condemn(grain) {
+            if !is_unreadable || !parts.storage.damage().condemn(grain, envelope.work.clone()) {
                 return reply;
             }
             self.catalog.find(grain.id()).inspect(|driver| driver.evict());
@@ -83,5 +91,34 @@ impl Calls {
         // The request has failed, so no later call may discard the state.
         self.parts().storage.damage().take_condemned(&envelope.grain);
         reply
+    }
+
+    /// Discards the grain's state if it is damaged and only this host has it. That needs an activation on this host,
+    /// wherever routing would place one.
+    async fn discard_here(&self, cluster: &Handle, envelope: &Envelope) -> Result<(), CallFailure> {
+        let (parts, grain, mut envelope) = (self.parts(), &envelope.grain, envelope.clone());
+        let damage = parts.storage.damage();
+        if !damage.has(grain) || !parts.has_only_copy(grain) {
+            return Ok(());
+        }
+        if let Work::Memory(work) = &envelope.work
+            && let MemoryWork::Replace { image, overwrites } = MemoryWork::clone(work)
+        {
+            let image = self.redeem(image).await?;
+            envelope.work = Work::Memory(Arc::new(MemoryWork::Replace { image, overwrites }));
+        }
+        for _ in 0..REPEATS {
+            if !damage.condemn(grain, envelope.work.clone()) {
+                break;
+            }
+            let result = self.serve_here(cluster, &envelope, None).await.result;
+            // If the order is still there, the request has met an activation that had begun before it.
+            match (damage.take_condemned(grain), result) {
+                (None, Err(failure)) if failure.code != Code::Moved => return Err(failure),
+                (None, _) | (_, Ok(_)) => break,
+                (Some(_), Err(_)) => tokio::time::sleep(PAUSE).await,
+            }
+        }
+        Ok(())
     }
 }

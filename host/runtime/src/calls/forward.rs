@@ -138,7 +138,7 @@ impl Calls {
                 Code::Moved,
                 "this host is shutting down: retry on another host",
             )),
-            Route::Refused(why) => Attempt::Unsent(unrouted(why)),
+            Route::Refused(why) => Attempt::Unsent(cluster.check_available().err().unwrap_or_else(|| unrouted(why))),
         }
     }
 

@@ -132,7 +132,7 @@ impl Calls {
     }
 
     /// The reverse of [`Calls::offer`].
-    async fn redeem(&self, sent: Bytes) -> Result<Bytes, CallFailure> {
+    pub(super) async fn redeem(&self, sent: Bytes) -> Result<Bytes, CallFailure> {
         let (Some((&TICKET, ticket)), Some(cluster)) = (sent.split_first(), self.parts().cluster()) else {
             return Ok(sent);
         };

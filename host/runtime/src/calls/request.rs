@@ -199,7 +199,10 @@ impl Calls {
     pub async fn ask(&self, grain: &GrainName, work: Work, timeout: Duration) -> Result<(), CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
         let envelope = self.envelope(RequestId([0; 16]), grain.clone(), work, None, timeout);
-        let reply = self.serve(envelope).await;
+        let reply = match envelope.work {
+            Work::Delete => Box::pin(self.serve_discarding(envelope)).await,
+            _ => self.serve(envelope).await,
+        };
         if let Some(driver) = self.catalog.find(grain.id()).filter(|_| !was_here) {
             // Nobody has called the grain: it doesn't take the place of one that is called.
             driver.evict();

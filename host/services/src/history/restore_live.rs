@@ -142,6 +142,10 @@ impl HistoryService {
             let result = match step.then.clone() {
                 Some(image) if options.is_dry => self.upgrade_image(&step.grain, image).await.map(drop),
                 Some(image) => self.replace(&step.grain, image, true).await.map(drop),
+                None if !options.deletes_new && self.host.parts.storage.damage().has(&step.grain) => {
+                    let detail = "the grain is damaged, and did not exist at that time: restore it to a later one";
+                    Err(CallFailure::before(Code::NotFound, detail))
+                }
                 None if options.is_dry || !options.deletes_new => Ok(()),
                 None => self.host.calls.ask(&step.grain, Work::Delete, RETRY_TIME).await,
             };

@@ -45,7 +45,7 @@ impl Checkpointer {
         self.wait_for(last.position.lsn)?;
         // A restore or a whole copy may have come since the round began, and a read may have failed only once.
         match self.write_grain(grain, &Records::default(), last.position.lsn, chunk) {
-            Err(StorageError::Corrupt(_)) => {}
+            Err(StorageError::Corrupt(cause)) => self.wait_out_read_fault(cause)?,
             written => return written,
         }
         let old = self.sources().head_value(grain)?;
@@ -95,20 +95,19 @@ impl Checkpointer {
     }
 
     /// Keeps a grain whose bytes the disk does not return at all, until that has lasted too long for a passing fault.
-    fn after_failed_read(&self, grain: &GrainName, error: &dyn std::fmt::Display) -> Result<(), StorageError> {
-        let (error, mut failing) = (
-            error.to_string(),
-            self.failing_since.lock().expect("no panic under this lock"),
-        );
-        let since = failing
-            .filter(|since| since.elapsed() < 10 * READ_FAULT_LIMIT)
-            .unwrap_or_else(Instant::now);
-        if error.contains(&io::Error::from_raw_os_error(libc::EIO).to_string())
-            && failing.insert(since).elapsed() < READ_FAULT_LIMIT
-        {
-            return Err(StorageError::Corrupt(error));
+    /// The time is shared, so that a bad disk costs one wait and not one for each grain. A complete round resets it.
+    fn wait_out_read_fault(&self, cause: String) -> Result<(), StorageError> {
+        let mut failing = self.failing_since.lock().expect("no panic under this lock");
+        let is_read_fault = cause.contains(&io::Error::from_raw_os_error(libc::EIO).to_string());
+        match is_read_fault && failing.get_or_insert_with(Instant::now).elapsed() < READ_FAULT_LIMIT {
+            true => Err(StorageError::Corrupt(cause)),
+            false => Ok(()),
         }
-        tracing::error!(%grain, error, "a part of a damaged grain cannot be read, and is missing from the quarantine");
+    }
+
+    fn after_failed_read(&self, grain: &GrainName, error: &dyn std::fmt::Display) -> Result<(), StorageError> {
+        self.wait_out_read_fault(error.to_string())?;
+        tracing::error!(%grain, %error, "a part of a damaged grain cannot be read, and is missing from the quarantine");
         Ok(())
     }
 

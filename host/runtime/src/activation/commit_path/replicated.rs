@@ -14,13 +14,15 @@ use granary_protocol::replication::messages::{Payload, Proposal};
 use granary_storage::{Appended, StorageError, Stored};
 use tokio::sync::watch;
 
-use super::{LastCommit, Recovered};
+use super::{Discard, LastCommit, Recovered};
 use crate::activation::Parts;
 use crate::activation::parts::unreadable;
 
 /// How long replicas have to promise. Waiting longer than the lease of a holder that has just died is of no use:
 /// callers wait.
 const PROMISE_PATIENCE: Duration = Duration::from_secs(4);
+/// A handover that a damaged grain has held up must finish before that grain can be opened.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes that hold the commit of a small turn.
 const SMALL_COMMIT: usize = 256;
 
@@ -102,8 +104,17 @@ impl Replicas {
             return Err(CallFailure::moved());
         }
         self.admit()?;
-        let open = self.cluster.open(name, listener);
-        let opened = match tokio::time::timeout(PROMISE_PATIENCE, open).await {
+        let discard = match parts.storage.damage().take_condemned(name) {
+            Some(work) => Some(Discard::prepare(parts, name, &work).await?),
+            None if parts.storage.damage().has(name) && !parts.has_replicas() => return Err(parts.damaged(name)),
+            None => None,
+        };
+        if let Some(discard) = &discard {
+            discard.store_placeholder(parts).await?;
+        }
+        let open = self.cluster.open(name, listener.clone());
+        let timeout = discard.as_ref().map_or(PROMISE_PATIENCE, |_| DISCARD_TIMEOUT);
+        let opened = match tokio::time::timeout(timeout, open).await {
             Err(_) => {
                 self.cluster.close(self.grain, None);
                 let detail = match parts.storage.damage().has(name) {
@@ -121,6 +132,15 @@ impl Replicas {
         // Only now: a state that is loaded again after a failed turn may have commits of this activation that no quorum
         // has yet.
         self.status.send_modify(|status| status.committed = seq);
+        if let Some(discard) = discard {
+            let commits = discard.commits(opened.ballot);
+            let last = commits.iter().map(|commit| Seq(self.propose(commit).lsn.0)).max();
+            let settled = self.settled(last.unwrap_or(seq), timeout).await;
+            // The next activation loads the result like any other state.
+            self.cluster.close(self.grain, None);
+            listener.on_event(ActivationEvent::Over);
+            return Err(settled.map_or_else(CallFailure::in_doubt, |()| CallFailure::moved()));
+        }
         Ok(Recovered {
             ballot: opened.ballot,
             last: (seq, hash),

@@ -36,9 +36,11 @@ impl Driver {
             }
             MemoryWork::Snapshot => Ok(Vec::new()),
             MemoryWork::Rewrite if exists && self.grain.parts.storage.damage().has(&self.grain.name) => {
-                match self.grain.commits.has_room(&self.grain.parts) {
-                    Ok(()) => return self.rewrite(old),
-                    Err(error) => Err(CallFailure::before(Code::Overloaded, error.to_string())),
+                let room = reservation::of_bytes(&self.grain.parts.budget, old.memory_bytes()).await;
+                match (room, self.grain.commits.has_room(&self.grain.parts)) {
+                    (Ok(_room), Ok(())) => return self.rewrite(old),
+                    (Err(failure), _) => Err(failure),
+                    (_, Err(error)) => Err(CallFailure::before(Code::Overloaded, error.to_string())),
                 }
             }
             MemoryWork::Rewrite => Ok(Vec::new()),

@@ -1,0 +1,159 @@
+//! Deletes or replaces the damaged state of a grain that has no replica, without reading it.
+//!
+//! Only the grain's own activation may do that, while it loads. Otherwise the two would both append, and a call could
+//! see the grain between its old state and its new one.
+
+use std::time::Duration;
+
+use granary_core::api::{CallFailure, Code};
+use granary_core::commit::{Commit, CommitChange, Delta, Head, NOTHING};
+use granary_core::id::{Ballot, GrainName};
+use granary_core::image::Image;
+use granary_core::message::{MemoryWork, Work};
+
+use crate::activation::Parts;
+use crate::activation::jobs::admission::not_admitted;
+use crate::activation::parts::unreadable;
+
+/// How often, and with what pause, to look whether storage has written a placeholder.
+const POLLS: usize = 400;
+const POLL: Duration = Duration::from_millis(10);
+
+pub(super) struct Discard {
+    grain: GrainName,
+    /// The last commit of the damaged state.
+    head: Head,
+    replacement: Option<Image>,
+}
+
+impl Discard {
+    /// Makes every check that could refuse `work`, because a grain that was discarded in vain would answer as a new one.
+    pub(super) async fn prepare(parts: &Parts, grain: &GrainName, work: &Work) -> Result<Discard, CallFailure> {
+        let replacement = match work {
+            Work::Memory(work) => Some(replacement(parts, grain, work)?),
+            _ => None,
+        };
+        let name = grain.clone();
+        let found = parts.read(move |storage| storage.head(&name)).await.map_err(|error| {
+            tracing::error!(%grain, %error, "cannot discard a damaged grain");
+            unreadable()
+        })?;
+        let head = found.ok_or_else(unreadable)?.head;
+        tracing::warn!(%grain, "discarding a damaged grain's state, schedules and pending messages");
+        let grain = grain.clone();
+        Ok(Discard {
+            grain,
+            head,
+            replacement,
+        })
+    }
+
+    /// On a standalone host, one commit does it.
+    pub(super) fn in_log(self, parts: &Parts) {
+        let deletion = self.deletion(parts.ballot(self.head.ballot.counter));
+        let commit = match self.replacement {
+            None => deletion,
+            Some(Image {
+                revision,
+                module,
+                memory,
+            }) => Commit {
+                prev_hash: NOTHING,
+                module,
+                revision,
+                change: CommitChange::Whole {
+                    // Any hash that no other commit has.
+                    hash: Commit::hash(&encoded(&deletion)),
+                    state: Some(memory),
+                },
+                ..deletion
+            },
+        };
+        parts.storage.append(&commit);
+    }
+
+    /// A replica promises only with a state that it can read, so a cluster of one host first stores one in its place.
+    pub(super) async fn store_placeholder(&self, parts: &Parts) -> Result<(), CallFailure> {
+        let fits = |image: &&Image| image.module == self.head.module;
+        let state = self.replacement.as_ref().filter(fits).map(|image| image.memory.clone());
+        let placeholder = Commit {
+            seq: self.head.seq,
+            prev_hash: NOTHING,
+            change: CommitChange::Whole {
+                hash: self.head.hash,
+                state: Some(state.unwrap_or_else(Delta::vacancy)),
+            },
+            ..self.deletion(self.head.ballot)
+        };
+        parts.storage.repair(&self.grain, encoded(&placeholder).into());
+        for _ in 0..POLLS {
+            if !parts.storage.damage().has(&self.grain) {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Err(CallFailure::before(
+            Code::Overloaded,
+            "storage is too busy to discard the damaged state: retry",
+        )
+        .in_doubt())
+    }
+
+    /// The commits that follow the placeholder. The archive has the real state, which only a deletion clears.
+    pub(super) fn commits(self, ballot: Ballot) -> Vec<Commit> {
+        let deletion = self.deletion(ballot);
+        let replacement = self.replacement.map(
+            |Image {
+                 revision,
+                 module,
+                 memory,
+             }| Commit {
+                seq: deletion.seq.next(),
+                prev_hash: Commit::hash(&encoded(&deletion)),
+                module,
+                revision,
+                change: CommitChange::Delta(memory),
+                ..deletion.clone()
+            },
+        );
+        [deletion].into_iter().chain(replacement).collect()
+    }
+
+    fn deletion(&self, ballot: Ballot) -> Commit {
+        Commit {
+            ballot,
+            seq: self.head.seq.next(),
+            prev_hash: self.head.hash,
+            module: self.head.module,
+            revision: self.head.revision,
+            change: CommitChange::Delete,
+            ..Commit::absence(self.grain.clone())
+        }
+    }
+}
+
+fn replacement(parts: &Parts, grain: &GrainName, work: &MemoryWork) -> Result<Image, CallFailure> {
+    let MemoryWork::Replace { image, .. } = work else {
+        return Err(parts.damaged(grain));
+    };
+    parts.storage.admit().map_err(|error| not_admitted(&error))?;
+    let invalid = |error| CallFailure::before(Code::Internal, format!("invalid memory image: {error}"));
+    let (image, current) = (
+        Image::decode(image).map_err(invalid)?,
+        parts.modules.revisions(&grain.kind)?.deployed()?,
+    );
+    if image.module != current.module {
+        return Err(CallFailure::before(
+            Code::Overloaded,
+            "the type's current revision is changing: retry the request",
+        ));
+    }
+    let revision = current.revision;
+    Ok(Image { revision, ..image })
+}
+
+fn encoded(commit: &Commit) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    commit.encode(&mut bytes);
+    bytes
+}
