@@ -127,13 +127,12 @@ impl Host {
         let binary = (restarter.clone(), before.is_some_and(Handover::is_back));
         let background = Background::start().map_err(StartError::Threads)?;
         let services = Services::new(calls, member.clone(), binary, config.archive.clone(), background);
-        let tasks = start_tasks(&config, &services);
+        let tasks = start_tasks(&config, &services).map_err(StartError::Storage)?;
         let membership = match (&member, handle) {
             (Some(member), Some(handle)) => Some(take_part(&services, member, handle, &audit).await?),
             _ => None,
         };
 
-        granary_storage::rejoined(&config.data).map_err(|error| at("rejoin", error))?;
         let port = restarting::port(&config, before).await;
         let listening = port.and_then(|port| Ok((port.local_addr()?, port)));
         let (address, port) = listening.map_err(|error| StartError::Listen(config.listen, error))?;
@@ -343,7 +342,7 @@ fn check_member(config: &HostConfig) -> Result<(), StartError> {
 }
 
 /// Starts the tasks that run as long as the host does.
-fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
+fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> Result<JoinSet<()>, StorageError> {
     let (catalog, parts) = (services.calls.catalog.clone(), services.parts());
     archive::watch(services);
     health::watch(services);
@@ -370,7 +369,19 @@ fn start_tasks(config: &HostConfig, services: &Arc<Services>) -> JoinSet<()> {
     if config.cluster.as_ref().is_some_and(|cluster| cluster.balances) {
         tasks.spawn(threads::task("balance", services.balance.clone().run()));
     }
-    tasks
+    if config.cluster.is_some() && config.database.is_none() {
+        tasks.spawn(threads::task("given up", services.cluster.clone().spread_given_up()));
+    }
+    if let Some(previous) = granary_storage::pending_rejoin(&config.data)?.and_then(|rejoin| rejoin.previous) {
+        let (succeeded, data) = (services.cluster.succeed(previous), config.data.clone());
+        tasks.spawn(async move {
+            succeeded.await;
+            if let Err(error) = granary_storage::rejoined(&data) {
+                tracing::warn!(%error, "cannot delete the file rejoin");
+            }
+        });
+    }
+    Ok(tasks)
 }
 
 /// Takes the network's address and gets ready for other hosts; `None` for a host that is to be alone.

@@ -73,12 +73,7 @@ fn a_host_returns_after_one_peer_took_its_outdated_copy_for_it() {
     cluster.freeze(2, false);
 
     // Only the first host learns of the last host's newest commits.
-    let add = |host: &Host| {
-        wait::until("a call succeeds", || {
-            Some(host.client().call("counter/a/add", "[1]")).filter(|it| it.status == 200)
-        })
-        .integer()
-    };
+    let add = |host: &Host| host.served("counter/a/add", "[1]").integer();
     assert!(cluster.hosts[1].stop().success());
     let value = (0..3).map(|_| add(&cluster.hosts[0])).max().unwrap();
     cluster.hosts[2].kill();

@@ -134,6 +134,13 @@ fn a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
             !is_new || kept().any(|entry| entry.unwrap().path().join(kind).exists()),
             "nothing is deleted"
         );
+        // A rolling update stops the next host as soon as this one is ready.
+        wait::until("the host is ready", || {
+            (host.client().fetch("/readyz").status == 200).then_some(())
+        });
+        let members = host.view()["members"].take();
+        let holds = |it: &Value| it["host"] == id && (it["slots"] != 0 || it["slots_handing_over"] != 0);
+        assert_eq!(members.as_array().unwrap().iter().any(holds), !is_new, "{members}");
         host.until_metric("granary_scrub_passes_total", 1.0);
         until_whole(&cluster);
         check_alone(cluster, &expected);
@@ -144,12 +151,7 @@ fn a_host_that_cannot_start_on_its_directory_sets_it_aside_and_rejoins() {
 fn a_restored_snapshot_never_votes_although_its_peers_have_restarted() {
     let mut cluster = Cluster::start(3);
     cluster.deploy("counter");
-    let add = |host: &Host| {
-        wait::until("a call succeeds", || {
-            Some(host.client().call("counter/a/add", "[1]")).filter(|it| it.status == 200)
-        })
-        .integer()
-    };
+    let add = |host: &Host| host.served("counter/a/add", "[1]").integer();
     let (id, snapshot) = (cluster.id(2), cluster.hosts[2].scratch().join("snapshot"));
     cluster.freeze(2, true);
     cli::run(Command::new("cp").arg("-a").arg(cluster.hosts[2].data()).arg(&snapshot)).ok();
@@ -164,4 +166,22 @@ fn a_restored_snapshot_never_votes_although_its_peers_have_restarted() {
     cluster.hosts.iter_mut().for_each(Host::start_again);
     assert_ne!(cluster.id(2), id);
     assert_eq!(add(&cluster.hosts[2]), value + 1);
+}
+
+#[test]
+fn a_damaged_grain_that_holds_up_the_first_handover_can_be_deleted() {
+    let mut cluster = Cluster::start_with(1, &["--scrub-interval", "200ms"]);
+    cluster.deploy("probe");
+    let first = &mut cluster.hosts[0];
+    first.client().call("probe/large/churn", "[7, 20000]").expect(200);
+    first.client().call("probe/large/fill", "[4000000, 1]").expect(200);
+    assert!(first.stop().success());
+    flip_in(&first.data().join("images"));
+    first.start_again();
+    first.until_metric("granary_damaged_grains", 1.0);
+    cluster.join();
+    cluster.join();
+    cli::granary(&cluster.hosts[0], &["rm", "probe/large"]).ok();
+    until_whole(&cluster);
+    assert_eq!(cluster.hosts[1].client().call("probe/large/add", "[1]").integer(), 1);
 }

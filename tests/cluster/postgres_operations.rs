@@ -3,16 +3,10 @@
 use std::process::Command;
 
 use granary_tests::postgres::{self, Postgres};
-use granary_tests::{Host, Reply, built, cli, wait};
+use granary_tests::{Host, built, cli, wait};
 
 fn start(url: &str) -> Host {
     Host::start_with(&["--storage", url, "--no-balance", "--http-deadline", "20s"])
-}
-
-fn call(host: &Host, path: &str, args: &str) -> Reply {
-    wait::until("the call succeeds", || {
-        Some(host.client().call(path, args)).filter(|reply| reply.status == 200)
-    })
 }
 
 #[test]
@@ -34,8 +28,8 @@ fn a_publication_a_statement_timeout_and_a_large_grain_stop_nothing() {
     postgres.set("statement_timeout", "500ms");
     assert_eq!(host.client().call("probe/a/add", "[1]").integer(), 1);
     host.has_logged("raising statement_timeout");
-    call(&host, "probe/a/fill", "[1000000, 7]");
-    let checksum = call(&host, "probe/a/checksum", "[]").json();
+    host.served("probe/a/fill", "[1000000, 7]");
+    let checksum = host.served("probe/a/checksum", "[]").json();
     host.kill();
 
     // The size that the row claims decides whether a grain is streamed.
@@ -45,12 +39,12 @@ fn a_publication_a_statement_timeout_and_a_large_grain_stop_nothing() {
     );
     host.wipe();
     host.start_again();
-    assert_eq!(call(&host, "probe/a/checksum", "[]").json(), checksum);
-    assert_eq!(call(&host, "probe/a/add", "[1]").integer(), 2);
+    assert_eq!(host.served("probe/a/checksum", "[]").json(), checksum);
+    assert_eq!(host.served("probe/a/add", "[1]").integer(), 2);
     wait::until_equal("the grain is compacted", "1".to_owned(), || {
         postgres.sql(&database, "SELECT count(*) FROM granary.chunks")
     });
-    assert_eq!(call(&host, "probe/a/add", "[1]").integer(), 3);
+    assert_eq!(host.served("probe/a/add", "[1]").integer(), 3);
 }
 
 #[test]
@@ -63,15 +57,20 @@ fn a_deploy_that_a_failover_has_lost_is_stored_again_and_a_copy_stays_apart() {
     let both = format!("{},{}", primary.address(), standby.address());
     let mut host = start(&primary.url(&database).replace(&primary.address(), &both));
     host.deploy("counter");
-    call(&host, "counter/a/add", "[1]");
+    host.served("counter/a/add", "[1]");
 
     let copy = primary.create();
     primary.load(&copy, &primary.write("dump.sql", &primary.dump(&database)));
     let staging = start(&primary.url(&copy));
-    assert_eq!(call(&staging, "counter/a/add", "[100]").integer(), 101);
-    assert_eq!(call(&host, "counter/a/get", "[]").integer(), 1);
+    assert_eq!(staging.served("counter/a/add", "[100]").integer(), 101);
+    assert_eq!(host.served("counter/a/get", "[]").integer(), 1);
     assert_eq!(host.view()["members"].as_array().unwrap().len(), 1);
     drop(staging);
+    host.kill();
+    host.set_flag("--storage", &primary.url(&copy));
+    assert!(host.try_start().unwrap_err().contains("another database"));
+    host.set_flag("--storage", &primary.url(&database).replace(&primary.address(), &both));
+    host.start_again();
 
     wait::until_equal("the standby has the grain", "1".to_owned(), || {
         standby.sql(&database, "SELECT max(seq) FROM granary.grains")
@@ -83,17 +82,20 @@ fn a_deploy_that_a_failover_has_lost_is_stored_again_and_a_copy_stays_apart() {
             &[&built::module_bytes("counter")[..], b"\0\x02\x01x"].concat(),
         )
         .expect(201);
+    // A new process has never read the table that the standby has.
+    host.kill();
+    host.start_again();
     primary.kill();
     standby.start_again();
     standby.promote();
     wait::until_equal("the module is back", "2".to_owned(), || {
         standby.sql(&database, "SELECT count(*) FROM granary.modules")
     });
-    call(&host, "counter/a/add", "[0]");
+    host.served("counter/a/add", "[0]");
     host.kill();
     host.wipe();
     host.start_again();
-    assert_eq!(call(&host, "counter/a/get", "[]").integer(), 1);
+    assert_eq!(host.served("counter/a/get", "[]").integer(), 1);
     assert_eq!(host.client().fetch("/v1/modules/counter").json()["revision"], 2);
 }
 
@@ -156,7 +158,7 @@ fn a_schedule_resumes_after_its_host_has_died_with_a_clock_that_was_ahead() {
     host.set_clock(30 * 24 * 3600);
     host.start_again();
     host.deploy("courier");
-    call(&host, "courier/a/schedule", r#"["often", { "every": 100 }, "often"]"#);
+    host.served("courier/a/schedule", r#"["often", { "every": 100 }, "often"]"#);
     host.kill();
 
     // Only the database is watched, because a call would wake the grain.

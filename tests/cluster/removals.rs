@@ -37,9 +37,7 @@ fn until_down(host: &Host, count: usize) {
 
 fn check(host: &Host) {
     for key in 0..KEYS {
-        let add =
-            || Some(host.client().call(&format!("counter/k{key}/add"), "[0]")).filter(|reply| reply.status == 200);
-        assert_eq!(wait::until("the grain is served", add).integer(), key as i64);
+        assert_eq!(host.served(&format!("counter/k{key}/add"), "[0]").integer(), key as i64);
     }
 }
 
@@ -119,22 +117,88 @@ fn a_dead_host_is_removed_by_a_command_and_the_last_host_recovers_its_cluster() 
 }
 
 #[test]
-fn hosts_that_were_given_up_follow_the_recovered_one_when_they_start_again() {
+fn hosts_that_were_given_up_keep_their_data_and_rejoin_as_new_ones() {
     let mut cluster = start(3, &["--cluster-remove-after", "1h"]);
+    let ids = [1, 2].map(|at| cluster.id(at));
+    let set = |host: &Host, value: &str| _ = cli::granary(host, &["config", "set", "counter", "name", value]).ok();
+    // The survivor misses changes, so the others' tables have higher versions than its own will.
+    assert!(cluster.hosts[0].stop().success());
+    ["a", "b", "lost"]
+        .into_iter()
+        .for_each(|value| set(&cluster.hosts[1], value));
     cluster.hosts[1..].iter_mut().for_each(Host::kill);
+    cluster.hosts[0].start_again();
     until_down(&cluster.hosts[0], 2);
     cli::granary(&cluster.hosts[0], &["recover", "--yes"]).ok();
-    let add = |host: &Host| {
-        let reply = || Some(host.client().call("counter/k0/add", "[1]")).filter(|reply| reply.status == 200);
-        wait::until("the grain is served", reply).integer()
-    };
-    assert_eq!(add(&cluster.hosts[0]), 1);
+    set(&cluster.hosts[0], "kept");
+
     cluster.hosts[1..].iter_mut().for_each(Host::start_again);
-    assert_eq!([2, 1, 0].map(|at| add(&cluster.hosts[at])), [2, 3, 4]);
     cluster.settle();
+    for (at, id) in [1, 2].into_iter().zip(ids) {
+        assert_ne!(cluster.id(at), id);
+        assert!(cluster.hosts[at].data().join("quarantine").exists());
+        wait::until("the new host knows who was given up", || {
+            cluster.hosts[at].data().join("cluster/given-up").exists().then_some(())
+        });
+    }
     for host in &cluster.hosts {
+        check(host);
+        assert!(cli::granary(host, &["config", "ls", "counter"]).ok().contains("kept"));
         assert_eq!(host.metric("granary_cluster_conflicting_hosts"), Some(0.0));
     }
+}
+
+#[test]
+fn a_majority_that_was_given_up_by_mistake_keeps_its_writes_and_reports_the_split() {
+    let cluster = start(3, &["--cluster-remove-after", "1h"]);
+    (0..2).for_each(|at| cluster.freeze(at, true));
+    until_down(&cluster.hosts[2], 2);
+    cli::granary(&cluster.hosts[2], &["recover", "--yes"]).ok();
+    (0..2).for_each(|at| cluster.freeze(at, false));
+    let add = |host: &Host, n: &str| host.served("counter/k0/add", n).integer();
+    assert_eq!(
+        (add(&cluster.hosts[0], "[5]"), add(&cluster.hosts[2], "[100]")),
+        (5, 100)
+    );
+    for host in &cluster.hosts {
+        host.until_metric("granary_cluster_conflicting_hosts", 1.0);
+    }
+    assert_eq!((add(&cluster.hosts[1], "[0]"), add(&cluster.hosts[2], "[0]")), (5, 100));
+}
+
+#[test]
+fn a_host_whose_clock_is_days_ahead_says_so_and_cannot_be_recovered() {
+    let mut cluster = start(3, &[]);
+    let host = &mut cluster.hosts[2];
+    host.kill();
+    host.bend_clock();
+    host.set_clock(3 * 86_400);
+    host.start_again();
+    host.until_metric("granary_cluster_skewed_hosts", 2.0);
+    let status = cli::granary(host, &["status"]).ok().to_owned();
+    assert!(
+        status.contains("more than a day apart") && !status.contains("recover"),
+        "{status}"
+    );
+    assert!(
+        cli::granary(host, &["recover", "--yes"])
+            .expect(1)
+            .stderr
+            .contains("is running")
+    );
+}
+
+#[test]
+fn a_drain_beside_a_dead_host_is_refused() {
+    let mut cluster = start(3, &[]);
+    cluster.hosts[2].kill();
+    until_down(&cluster.hosts[1], 1);
+    assert!(
+        cli::granary(&cluster.hosts[1], &["drain"])
+            .expect(1)
+            .stderr
+            .contains("single replica")
+    );
 }
 
 #[test]

@@ -101,6 +101,13 @@ impl Host {
         self.variables.push((name, value));
     }
 
+    /// Repeats a call until it succeeds, as a client would while the cluster changes.
+    pub fn served(&self, path: &str, args: &str) -> Reply {
+        wait::until("the grain is served", || {
+            Some(self.client().call(path, args)).filter(|reply| reply.status == 200)
+        })
+    }
+
     /// Sets the binary for the next start.
     pub fn set_binary(&mut self, binary: &Path) {
         self.binary = Some(binary.to_owned());

@@ -101,6 +101,10 @@ responses! {
         pub slots_without_quorum: usize,
         /// Running hosts that have a conflicting configuration, and so form a second cluster.
         pub conflicting_hosts: Vec<String>,
+        /// Running hosts whose clocks are too far from this host's to connect.
+        pub skewed_hosts: Vec<String>,
+        /// The replicas that each slot is meant to have: three, or one on each host of a smaller cluster.
+        pub replicas: Option<u8>,
         /// Grain replicas on this host.
         pub copies: usize,
         pub activations: usize,

@@ -52,6 +52,7 @@ pub(super) async fn consent(keys: &Keys, host: HostId, is_at_home: bool) -> Cons
     if cluster.has_damage() {
         return Err("other replicas are damaged or still catching up".to_owned());
     }
+    keys.quic.note_estranged(host, None);
     tracing::warn!(%host, "a host is setting its damaged or outdated data directory aside");
     match is_at_home {
         true => keys.token(TOKEN_LIFETIME).await.map(Some),

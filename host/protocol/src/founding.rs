@@ -305,8 +305,8 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::SilentCandidate(host) => write!(
                 f,
-                "host {host} was chosen to create the cluster and does not respond; start it again, or wipe all hosts \
-                 if its data directory is lost"
+                "host {host} was chosen to create the cluster and has not responded yet; if that lasts, start it again, \
+                 or wipe all hosts if its data directory is lost"
             ),
             Obstacle::Election => f.write_str("the hosts are choosing which of them creates the cluster"),
         }

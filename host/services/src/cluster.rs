@@ -7,6 +7,7 @@ mod readiness;
 mod removal;
 mod secret_keys;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub struct ClusterService {
     host: Arc<LocalHost>,
     backup: Arc<BackupService>,
     http_address: OnceLock<HttpAddress>,
+    /// Whether the identity whose directory this host has set aside still holds slots.
+    is_succeeding: AtomicBool,
 }
 
 impl ClusterService {
@@ -36,6 +39,7 @@ impl ClusterService {
             host: host.clone(),
             backup: backup.clone(),
             http_address: OnceLock::new(),
+            is_succeeding: AtomicBool::new(false),
         })
     }
 

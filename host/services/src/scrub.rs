@@ -2,7 +2,7 @@
 //!
 //! **Not here:** what is verified and repaired (`granary_storage`, `granary_cluster`).
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -85,7 +85,9 @@ impl ScrubService {
         storage.scrub(&mut pace).map_err(|error| error.to_string())?;
         let member = self.host.member.as_ref().filter(|_| pace());
         member.map_or(Ok(()), |member| {
-            member.scrub(storage.damage()).map_err(|error| error.to_string())
+            member
+                .scrub(storage.damage(), || stopped.try_recv() == Err(TryRecvError::Empty))
+                .map_err(|error| error.to_string())
         })
     }
 

@@ -121,7 +121,7 @@ pub(super) const UPGRADE_FIGURES: [Figure<u64>; 1] = [(
 )];
 
 /// Figures in `/metrics` of the cluster.
-pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 19] = [
+pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 21] = [
     (
         "granary_cluster_broken_links",
         "Links between live hosts that do not work directly.",
@@ -216,5 +216,15 @@ pub(super) const CLUSTER_FIGURES: [Figure<MemberCounts>; 19] = [
         "granary_cluster_conflicting_hosts",
         "Running hosts with a configuration that conflicts with this host's.",
         |counts| counts.conflicting,
+    ),
+    (
+        "granary_cluster_skewed_hosts",
+        "Running hosts whose clocks are too far from this host's to connect.",
+        |counts| counts.skewed,
+    ),
+    (
+        "granary_cluster_replicas",
+        "Replicas that each slot is meant to have.",
+        |counts| counts.replicas,
     ),
 ];

@@ -47,7 +47,7 @@ pub use self::folder::type_config;
 pub use self::formats::check_formats;
 pub use self::memory::MemoryStorage;
 pub use self::repair::DATA_LOSS_MARKER;
-pub use self::repair::set_aside::{pending_rejoin, rejoined, set_aside};
+pub use self::repair::set_aside::{Rejoin, pending_rejoin, rejoined, set_aside};
 pub use self::repair::{LostGrain, LostRevision, Repair, RepairReport, Whose};
 pub use self::shared::{
     DueGrain, Enrolled, Heartbeat, LocalGrains, Roster, SharedStore, Snapshot, StoreFuture, StoredGrains,

@@ -36,7 +36,7 @@ impl Drain {
         }
         client.send(Method::POST, "/v1/cluster/drain", Vec::new())?;
         let limit = Instant::now() + wait;
-        let progress = Progress::new("draining");
+        let (progress, mut is_last) = (Progress::new("draining"), false);
         while Instant::now() < limit {
             let view: HostStatus = client.get("/v1/cluster")?;
             let (grains, slots) = (view.cluster.as_ref().map(|it| it.activations), own_slots(&view));
@@ -46,12 +46,25 @@ impl Drain {
                 return Ok(());
             }
             let (grains, slots) = (grains.unwrap_or(0), slots.unwrap_or(0));
-            progress.say(format!("draining: {grains} grains and {slots} slots left"));
+            let others = view.members.iter().filter(|member| member.host != view.host);
+            is_last = !others
+                .filter_map(|member| member.status.as_ref())
+                .any(|it| it.state == "alive");
+            let waits = if is_last {
+                ", and no other host can take them"
+            } else {
+                ""
+            };
+            progress.say(format!("draining: {grains} grains and {slots} slots left{waits}"));
             std::thread::sleep(PAUSE);
         }
-        Err(Failure::Refused(
-            "--wait expired and the host is still draining; run `granary drain` again to keep waiting".to_owned(),
-        ))
+        let advice = match is_last {
+            true => "no other host can take its replicas: add one, or run `granary drain --cancel`",
+            false => "run `granary drain` again to keep waiting",
+        };
+        Err(Failure::Refused(format!(
+            "--wait expired and the host is still draining; {advice}"
+        )))
     }
 }
 

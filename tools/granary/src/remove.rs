@@ -8,7 +8,7 @@ use serde_json::json;
 use ureq::http::Method;
 
 use crate::client::Client;
-use crate::output::{confirms, out};
+use crate::output::{confirms, counted, out};
 use crate::progress::Progress;
 use crate::{Failure, Target, units};
 
@@ -56,7 +56,15 @@ impl Remove {
             (Method::DELETE, &format!("/v1/cluster/hosts/{host}"), Vec::new()),
             wait,
         )?;
-        out!("removed host {host}; its replicas are rebuilt");
+        let is_left =
+            |member: &&Member| member.host != *host && member.status.as_ref().is_some_and(|it| it.in_configuration);
+        match view.members.iter().filter(is_left).count() {
+            3.. => out!("removed host {host}; its replicas are rebuilt"),
+            left => out!(
+                "removed host {host}. With {} left, the cluster cannot survive another failure: add a host",
+                counted(left as u64, "host")
+            ),
+        }
         Ok(())
     }
 }
@@ -105,7 +113,13 @@ impl Recover {
             ),
             wait,
         )?;
-        out!("recovered: all slots have a quorum. Never start the lost hosts on their old data directories");
+        out!("recovered: all slots have a quorum, and the lost hosts are refused from now on");
+        if let Some(count @ 1..) = view.disk.as_ref().map(|disk| disk.damaged_grains as u64) {
+            out!(
+                "this host has {}, which `granary status` lists: restore or delete them here",
+                counted(count, "damaged grain")
+            );
+        }
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use granary_host::config::HostConfig;
 use granary_host::host::{ask_to_replace, certified_host, is_member};
 use granary_host::restart;
-use granary_host::storage::{StorageError, pending_rejoin, set_aside};
+use granary_host::storage::{Rejoin, StorageError, pending_rejoin, set_aside};
 use granary_host::threads;
 
 use crate::Failure;
@@ -32,6 +32,10 @@ pub(crate) async fn prepare(config: &mut HostConfig) -> Result<(), Failure> {
         return Ok(());
     };
     let refused = |error: StorageError| Failure::Refused(error.to_string());
+    let given = cluster
+        .join
+        .as_ref()
+        .map(|token| blake3::hash(token.as_bytes()).to_string());
     let wish = std::env::var(VARIABLE).unwrap_or_default();
     let wish = Some(wish).filter(|it| !it.is_empty()).and_then(|wish| {
         let (kind, reason) = wish
@@ -42,7 +46,8 @@ pub(crate) async fn prepare(config: &mut HostConfig) -> Result<(), Failure> {
     if let Some((is_outdated, reason)) = wish {
         match ask_to_replace(data, cluster).await {
             Ok(token) => {
-                let kept = set_aside(data, &token).map_err(refused)?;
+                let (previous, spent) = (certified_host(data), given.clone().unwrap_or_default());
+                let kept = set_aside(data, &Rejoin { token, previous, spent }).map_err(refused)?;
                 tracing::warn!(reason, kept = %kept.display(), "set the data directory aside; rejoining as a new host");
             }
             Err(why) if is_outdated => {
@@ -56,9 +61,13 @@ pub(crate) async fn prepare(config: &mut HostConfig) -> Result<(), Failure> {
             }
         }
     }
-    if let Some(token) = pending_rejoin(data).map_err(refused)? {
+    if let Some(Rejoin { token, spent, .. }) = pending_rejoin(data).map_err(refused)? {
+        // An operator has passed a new token, because the stored one has expired or its issuer is gone.
+        if given.is_none_or(|given| given == spent) {
+            cluster.join = Some(token).filter(|token| !token.is_empty());
+        }
         // Without a size, the empty directory can never take part in founding another cluster.
-        (cluster.join, cluster.size) = (Some(token).filter(|token| !token.is_empty()), None);
+        cluster.size = None;
         if cluster.join.is_none() && cluster.secret.is_none() {
             let what = "the data directory was set aside, and the new host needs --cluster-secret-file to rejoin";
             return Err(Failure::Refused(what.to_owned()));

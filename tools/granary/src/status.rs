@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use granary_api::cluster::{BrokenLink, Clock, Database, Disk, HostStatus, Member, Paused};
+use granary_api::cluster::{BrokenLink, Clock, Database, Disk, HostStatus, Member, MemberStatus, Paused};
 use granary_api::effects::StuckWork;
 use granary_api::modules::{Module, ModuleList};
 use ureq::http::{Method, StatusCode};
@@ -51,7 +51,10 @@ impl Status {
             recovery(&view),
             match work {
                 Ok(work) => work.map(|work| deliveries::lines(&work)).unwrap_or_default(),
-                Err(failure) => vec![format!("cannot check for dead letters and backlogs: {failure}")],
+                Err(failure) => {
+                    let cause = failure.to_string().replace(": check `granary status`", "");
+                    vec![format!("cannot check for dead letters and backlogs: {cause}")]
+                }
             },
             list.modules.iter().map(module).collect(),
         ];
@@ -167,8 +170,14 @@ fn cluster(view: &HostStatus) -> Vec<String> {
     let mut rows = vec![HEAD.map(str::to_owned)];
     rows.extend(view.members.iter().map(|of| member(of, of.host == view.host)));
     let mut lines = table(&rows);
+    let is_suspect = |status: &MemberStatus| status.state == "suspect" && status.slots > 0;
     let copies = match cluster.slots_degraded.filter(|_| view.database.is_none()) {
         None => String::new(),
+        Some(0) if view.members.iter().filter_map(|it| it.status.as_ref()).any(is_suspect) => {
+            "; a host with replicas is not responding".to_owned()
+        }
+        Some(0) if cluster.replicas == Some(1) => "; each slot has a single replica".to_owned(),
+        Some(0) if cluster.replicas == Some(2) => "; all slots are fully replicated, but on only two hosts".to_owned(),
         Some(0) => "; all slots are fully replicated".to_owned(),
         Some(1) => "; 1 slot is under-replicated".to_owned(),
         Some(lacking) => format!("; {lacking} slots are under-replicated"),
@@ -185,12 +194,28 @@ fn cluster(view: &HostStatus) -> Vec<String> {
         lines.push(format!("slots without a quorum: {count}; their grains are unavailable"));
     }
     let split = |host| {
-        format!(
-            "the cluster is split: {host} has a conflicting configuration, and serves the same grains. Stop one side"
-        )
+        format!("the cluster is split: {host} has another history, and may serve the same grains. Stop one side")
     };
     lines.extend(cluster.conflicting_hosts.iter().map(split));
-    lines.extend(view.members.iter().filter_map(needed_disk));
+    let skewed =
+        |host| format!("{host} is running, but its clock and this host's are more than a day apart: set the wrong one");
+    lines.extend(cluster.skewed_hosts.iter().map(skewed));
+    let is_apart = |member: &&Member| {
+        [&cluster.skewed_hosts, &cluster.conflicting_hosts]
+            .iter()
+            .any(|it| it.contains(&member.host))
+    };
+    let absent = view.members.iter().filter(|member| !is_apart(member));
+    lines.extend(absent.clone().filter_map(needed_disk));
+    let is_awaited = |status: &&MemberStatus| status.state == "down" && status.slots_needed > 0;
+    let advice = match absent.filter_map(|it| it.status.as_ref()).filter(is_awaited).count() {
+        0 => None,
+        1 => Some("start that host, or run `granary recover` if its disk is lost"),
+        _ => Some(
+            "start any of these hosts that you can: one may be enough. Run `granary recover` only if all their disks are lost",
+        ),
+    };
+    lines.extend(advice.map(str::to_owned));
     lines.extend(cluster.broken_links.iter().map(broken_link));
     lines
 }
@@ -205,11 +230,9 @@ fn needed_disk(member: &Member) -> Option<String> {
     match (status.slots_needed, status.slots_handing_over) {
         (0, 0) => None,
         (0, slots) => Some(format!(
-            "keep the disk of {host}: {slots} of its slots are still being handed over"
+            "keep the disk of {host}, or its quarantine/ if it has rejoined: {slots} of its slots are still being handed over"
         )),
-        (slots, _) if status.state == "down" => Some(format!(
-            "{slots} slots need the disk of {host}: start that host, or run `granary recover` if its disk is lost"
-        )),
+        (slots, _) if status.state == "down" => Some(format!("{slots} slots need the disk of {host}")),
         (slots, _) => Some(format!("{slots} slots have no quorum without the disk of {host}")),
     }
 }
@@ -319,6 +342,18 @@ mod tests {
             "slots without a quorum: 9; their grains are unavailable"
         );
         assert_eq!(lines(0).len() + 1, lines(9).len());
+    }
+
+    #[test]
+    fn fewer_than_three_replicas_and_silent_hosts_are_named() {
+        let last = |replicas: u8, state: &str| {
+            let members = json!([{ "host": "bb", "state": state, "in_configuration": true, "slots": 1 }]);
+            let view = json!({ "cluster": { "slots_degraded": 0, "replicas": replicas }, "members": members });
+            cluster(&parsed(view)).pop().unwrap()
+        };
+        assert!(last(1, "alive").ends_with("each slot has a single replica"));
+        assert!(last(2, "alive").ends_with("on only two hosts"));
+        assert!(last(3, "suspect").ends_with("is not responding"));
     }
 
     #[test]

@@ -245,6 +245,15 @@ groups:
             A host is down and has not been replaced, or replication is slow. Check `granary status`, then restart the missing hosts or add
             a new one. Slots are re-replicated automatically.
 
+      - alert: GranaryReplicasReduced
+        expr: granary_cluster_replicas > 0 and granary_cluster_replicas < max_over_time(granary_cluster_replicas[1d])
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} has shrunk to {{ $value }} replicas of each grain"
+          description: >-
+            It cannot survive the loss of another host. Add one. If the cluster was shrunk on purpose, this alert resolves within a day.
+
       - alert: GranaryHostBehind
         expr: granary_cluster_configuration < on (job, cluster) group_left () max by (job, cluster) (granary_cluster_configuration)
         for: 5m
@@ -282,7 +291,7 @@ groups:
             `granary status` lists them. Check firewalls and routes for UDP in both directions.
 
       - alert: GranaryClockWrong
-        expr: granary_clock_wrong + granary_clock_disputed > 0
+        expr: granary_clock_wrong + granary_clock_disputed > 0 or granary_cluster_skewed_hosts > 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -317,6 +317,18 @@ tests:
           - labels: 'ALERTS{alertname="GranarySlotsWithoutQuorum", alertstate="firing", instance="a", job="granary", severity="critical"}'
             value: 1
 
+  - name: GranaryReplicasReduced fires
+    interval: 30s
+    input_series:
+      - { series: 'up{job="granary", instance="a"}', values: "1x60" }
+      - { series: 'granary_cluster_replicas{job="granary", instance="a"}', values: "3x10 1x50" }
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 25m
+        exp_samples:
+          - labels: 'ALERTS{alertname="GranaryReplicasReduced", alertstate="firing", instance="a", job="granary", severity="warning"}'
+            value: 1
+
   - name: GranaryClusterSplit fires
     interval: 30s
     input_series:

@@ -15,7 +15,7 @@ use granary_protocol::slot::{SLOTS, Slot, SlotSet};
 
 use super::{ClusterMember, VIEW_PATIENCE};
 use crate::commands::TaskStatus;
-use crate::transport::quic::TrafficBytes;
+use crate::transport::quic::{Estrangement, TrafficBytes};
 
 /// Counters of a host's part in its cluster.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +35,8 @@ pub struct MemberCounts {
     pub degraded: u64,
     pub without_quorum: u64,
     pub conflicting: u64,
+    pub skewed: u64,
+    pub replicas: u64,
     pub broken_links: u64,
 }
 
@@ -83,6 +85,10 @@ pub struct ClusterView {
     pub without_quorum: usize,
     /// Running hosts that have a conflicting configuration, and so form a second cluster.
     pub conflicting: Vec<HostId>,
+    /// Running hosts whose clocks are too far from this host's to connect.
+    pub skewed: Vec<HostId>,
+    /// The replicas of each slot; 0 before the first configuration.
+    pub replicas: u8,
     /// Grains of which this host has a copy.
     pub copies: usize,
     /// Activations on this host.
@@ -122,6 +128,8 @@ impl ClusterMember {
             degraded: config.as_ref().map_or(0, |config| self.degraded(config, &members)) as u64,
             without_quorum: self.availability().without_quorum as u64,
             conflicting: self.conflicting(&members).len() as u64,
+            skewed: self.skewed().len() as u64,
+            replicas: config.as_ref().map_or(0, |config| config.r.into()),
             broken_links: self.quic.broken_links().len() as u64,
         }
     }
@@ -145,6 +153,16 @@ impl ClusterMember {
     fn conflicting(&self, seen: &membership::MembershipView) -> Vec<HostId> {
         let mut hosts = self.handle.conflicting();
         hosts.retain(|host| seen.is_active(*host));
+        hosts.extend(self.quic.estranged(Estrangement::GivenUp));
+        hosts.sort_unstable();
+        hosts.dedup();
+        hosts
+    }
+
+    /// The hosts that are running, but whose clocks are too far from this host's to connect.
+    pub fn skewed(&self) -> Vec<HostId> {
+        let mut hosts = self.quic.estranged(Estrangement::Clock);
+        hosts.sort_unstable();
         hosts
     }
 
@@ -198,6 +216,7 @@ impl ClusterMember {
                     member.map(|member| member.address)
                 },
                 status: match member {
+                    _ if is_me && self.has_left() => MemberStatus::Left,
                     _ if is_me => MemberStatus::Alive,
                     Some(member) => member.status,
                     None => MemberStatus::Down,
@@ -224,6 +243,8 @@ impl ClusterMember {
             degraded: config.map_or(0, |config| self.degraded(config, seen)),
             without_quorum: slots.without_quorum,
             conflicting: self.conflicting(seen),
+            skewed: self.skewed(),
+            replicas: config.map_or(0, |config| config.r),
             copies: cluster_task.registers,
             activations: cluster_task.activations,
             isolated: cluster_task.isolated,

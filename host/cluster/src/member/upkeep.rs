@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use granary_core::id::HostId;
 use granary_storage::Damage;
 
 use super::ClusterMember;
@@ -25,33 +26,47 @@ impl ClusterMember {
         }
     }
 
+    /// Refuses these hosts for good, because an operator has given up their disks. Waits for the disk.
+    pub fn give_up(&self, hosts: &[HostId]) -> std::io::Result<()> {
+        self.quic.give_up(hosts)
+    }
+
+    /// The hosts that were given up.
+    pub fn given_up(&self) -> Vec<HostId> {
+        self.quic.given_up()
+    }
+
     /// Verifies the files that this host needs to start again, and writes damaged ones from memory. Waits for the disk.
-    pub fn scrub(&self, damage: &Damage) -> Result<(), MemberError> {
+    ///
+    /// Ends early if `is_wanted` returns false.
+    pub fn scrub(&self, damage: &Damage, is_wanted: impl FnMut() -> bool) -> Result<(), MemberError> {
         if self.handle.link().is_some() {
             return Ok(());
         }
         let repaired = |name: &str| damage.file_repaired(&format!("cluster/{name}"));
         self.quic.verify_files()?.into_iter().for_each(repaired);
-        if self.members.get().is_some() && journal::is_damaged(&self.folder) {
-            self.rewrite_journal()?;
+        if self.members.get().is_some() && journal::is_damaged(&self.folder) && self.rewrite_journal(is_wanted)? {
             repaired(journal::NAME);
         }
         Ok(())
     }
 
-    /// Returns once the new journal is in place: until then, a restart would still find the damage.
-    fn rewrite_journal(&self) -> Result<(), MemberError> {
+    /// Returns true once the new journal is in place: until then, a restart would still find the damage.
+    fn rewrite_journal(&self, mut is_wanted: impl FnMut() -> bool) -> Result<bool, MemberError> {
         self.handle.counts().is_journal_damaged.store(true, Ordering::Relaxed);
         let began = Instant::now();
         while journal::is_damaged(&self.folder) {
+            if !is_wanted() {
+                return Ok(false);
+            }
             if began.elapsed() > REWRITE_TIMEOUT {
                 let cause = std::io::Error::other("it is damaged and has not been rewritten yet");
                 return Err(MemberError::File(self.folder.join(journal::NAME), cause));
             }
             // Each check reads the whole file.
-            std::thread::sleep(Duration::from_millis(10) + began.elapsed() / 4);
+            std::thread::sleep(Duration::from_millis(10) + (began.elapsed() / 4).min(Duration::from_secs(1)));
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Stores the lives of other hosts whenever they have changed. With a shared store no host's disk matters.

@@ -72,6 +72,7 @@ use tokio::sync::Notify;
 use self::allowance::Allowance;
 use self::desk::Desk;
 use self::incoming::Refusals;
+pub(crate) use self::known::Estrangement;
 use self::known::Known;
 use self::peers::Peers;
 use self::relay::Relay;

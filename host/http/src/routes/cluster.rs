@@ -126,6 +126,8 @@ fn cluster(view: &ClusterView) -> body::Cluster {
         slots_degraded: Some(view.degraded),
         slots_without_quorum: view.without_quorum,
         conflicting_hosts: view.conflicting.iter().map(ToString::to_string).collect(),
+        skewed_hosts: view.skewed.iter().map(ToString::to_string).collect(),
+        replicas: Some(view.replicas).filter(|count| *count > 0),
         copies: view.copies,
         activations: view.activations,
         activations_without_quorum: view.isolated,

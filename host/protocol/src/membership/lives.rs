@@ -13,6 +13,8 @@
 //!   repaired log. Quorums count on acknowledged commits that this life hasn't got. The host that finds a rewound life
 //!   tells the others. Otherwise a host that missed the last acknowledgement would take this life for the host, and
 //!   refuse the host itself from then on.
+//! - No life of a host counts once an operator has **given up** its disk. The cluster has gone on without its commits, so
+//!   its numbers and versions belong to another history.
 //!
 //! A machine that is resumed from a snapshot with its memory keeps its life. It is rewound if a new connection calls its
 //! log durable up to an earlier place than an older connection did.
@@ -23,7 +25,7 @@
 //! **Not here:** connections and certificates, and the file that keeps the known lives across a restart.
 //! docs/operations/cluster.md says what remains undetectable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -58,6 +60,8 @@ pub enum Doubt {
     Superseded(u32),
     /// The host's log was durable up to the first place, and this process' begins at the second; the doubt is final.
     Rewound(Lsn, Lsn),
+    /// An operator has given up the host's disk; the doubt is final.
+    GivenUp,
 }
 
 impl Doubt {
@@ -76,6 +80,9 @@ impl fmt::Display for Doubt {
                  that host, or wipe its directory and join with a token",
                 address.map_or("behind a relay".to_owned(), |address| format!("at {address}"))
             ),
+            Doubt::GivenUp => {
+                f.write_str("`granary recover` has given this host up, and the cluster has gone on without it")
+            }
             Doubt::Superseded(start) => write!(
                 f,
                 "another process already used incarnation {start} of this host, so the data directory was \
@@ -105,18 +112,24 @@ struct Known {
 
 /// The lives of other hosts that this one knows: which process stands for a host now.
 #[derive(Debug, Default)]
-pub struct Lives(BTreeMap<HostId, Known>);
+pub struct Lives {
+    hosts: BTreeMap<HostId, Known>,
+    given_up: BTreeSet<HostId>,
+}
 
 impl Lives {
     /// Notes a connection with a process that shows the host's identity. Unless the process is doubted, call
     /// [`Lives::part`] when the connection ends. A relayed connection has no address, and so never proves that an
     /// earlier process is dead.
     pub fn meet(&mut self, host: HostId, life: Life, address: Option<SocketAddr>) -> Result<(), Doubt> {
-        let Some(known) = self.0.get_mut(&host) else {
-            if self.0.len() >= HOSTS_MOST {
-                self.0.retain(|_, known| known.connections > 0);
+        if self.given_up.contains(&host) {
+            return Err(Doubt::GivenUp);
+        }
+        let Some(known) = self.hosts.get_mut(&host) else {
+            if self.hosts.len() >= HOSTS_MOST {
+                self.hosts.retain(|_, known| known.connections > 0);
             }
-            self.0.insert(host, Known::new(life, address, life.began));
+            self.hosts.insert(host, Known::new(life, address, life.began));
             return Ok(());
         };
         let is_known_address = address.is_some_and(|address| known.addresses.contains(&address));
@@ -140,9 +153,19 @@ impl Lives {
         Ok(())
     }
 
+    /// Refuses these hosts from now on. Only members can be given up, each by an operator, so they stay few.
+    pub fn give_up(&mut self, hosts: impl IntoIterator<Item = HostId>) {
+        self.given_up.extend(hosts);
+    }
+
+    /// The hosts that were passed to [`Lives::give_up`].
+    pub fn given_up(&self) -> &BTreeSet<HostId> {
+        &self.given_up
+    }
+
     /// Each host's life, and up to where it has called its log durable.
     pub fn remembered(&self) -> Vec<(HostId, Life, Lsn)> {
-        self.0
+        self.hosts
             .iter()
             .map(|(host, known)| (*host, known.life, known.durable))
             .collect()
@@ -152,7 +175,7 @@ impl Lives {
     pub fn recall(&mut self, remembered: Vec<(HostId, Life, Lsn)>) {
         for (host, life, durable) in remembered.into_iter().take(HOSTS_MOST) {
             let connections = 0;
-            self.0.insert(
+            self.hosts.insert(
                 host,
                 Known {
                     connections,
@@ -164,7 +187,7 @@ impl Lives {
 
     /// A connection with a life has ended.
     pub fn part(&mut self, host: HostId, life: Life) {
-        if let Some(known) = self.0.get_mut(&host).filter(|known| known.life == life) {
+        if let Some(known) = self.hosts.get_mut(&host).filter(|known| known.life == life) {
             known.connections = known.connections.saturating_sub(1);
         }
     }
@@ -172,7 +195,7 @@ impl Lives {
     /// Another host warns of a life that lacks acknowledged commits: its host was durable up to `durable`. The life
     /// isn't believed any more.
     pub fn warn(&mut self, host: HostId, rewound: Life, durable: Lsn) {
-        let Some(known) = self.0.get_mut(&host) else { return };
+        let Some(known) = self.hosts.get_mut(&host) else { return };
         known.durable = known.durable.max(durable);
         if known.life == rewound {
             // The host itself may have the same number, which it has counted in its own data directory.
@@ -188,7 +211,8 @@ impl Lives {
     /// Notes a life's message, whose log is durable up to `durable`. Returns `false` when the life is over: the message
     /// doesn't count.
     pub fn hear(&mut self, host: HostId, life: Life, durable: Lsn) -> bool {
-        let known = self.0.get_mut(&host).filter(|known| known.life == life);
+        let counts = |known: &&mut Known| known.life == life && !self.given_up.contains(&host);
+        let known = self.hosts.get_mut(&host).filter(counts);
         known.is_some_and(|known| {
             known.durable = known.durable.max(durable);
             true

@@ -58,6 +58,18 @@ impl BalanceService {
             return Err(CallFailure::before(Code::NoQuorum, detail));
         }
         let cluster = self.host.cluster().ok_or_else(alone)?.clone();
+        let (members, is_reachable) = (cluster.members(), member.reachable());
+        let (up, down): (Vec<_>, Vec<_>) = members.into_iter().partition(|host| is_reachable(*host));
+        // The cluster would shrink by both hosts, and might keep a single replica of each grain.
+        if let Some(host) = down.first().filter(|_| up.len() <= 2 && cluster.link().is_none())
+            && !self.host.parts.draining.load(Ordering::Acquire)
+        {
+            let detail = format!(
+                "host {host} is down, so a drain would leave a single replica of each grain: start that host, add \
+                 another, or run `granary remove` for it first"
+            );
+            return Err(CallFailure::before(Code::BadArguments, detail));
+        }
         let mut drain = self.drain.lock();
         if !drain.is_wanted {
             tracing::info!("draining");

@@ -1,6 +1,7 @@
 //! Whether this host takes calls. Every call depends on the log that makes commits durable, on room in memory, and, in
 //! a cluster, on the cluster task and on a quorum (`granary_protocol::readiness`).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use granary_protocol::readiness::{self, NotReady};
@@ -63,6 +64,11 @@ impl ClusterService {
         }
         if self.host.parts.modules.is_warming_up() {
             return Err("this host is still compiling the deployed modules");
+        }
+        if self.is_succeeding.load(Ordering::Relaxed) {
+            return Err(
+                "this host has rejoined with a new identity, and the replicas of its previous one are being rebuilt",
+            );
         }
         let me = self.host.id;
         readiness::check(me, cluster.config().as_deref(), &cluster.others()).map_err(NotReady::reason)

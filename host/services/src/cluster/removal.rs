@@ -2,7 +2,10 @@
 //!
 //! **Not here:** what that changes in the protocols (`granary_protocol::cluster`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use granary_cluster::{Handle, Handler, RpcError, RpcResult, rpc};
 use granary_core::api::{CallFailure, Code};
@@ -12,6 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ClusterService;
 use crate::local_host::{RPC_TIMEOUT, alone};
+
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// Removes hosts that the receiver also sees down. With `are_lost`, it no longer waits for their disks.
 #[derive(Serialize, Deserialize)]
@@ -23,7 +28,7 @@ rpc!(EvictHosts => (), Services(31, 32), since V7);
 
 impl ClusterService {
     /// Removes hosts that are down, and with `are_lost` also those whose disks are needed. Returns whether the cluster
-    /// no longer knows them. Until then the call must be repeated, because no host stores the request.
+    /// no longer knows them. Until then the call must be repeated.
     pub async fn remove(self: &Arc<Self>, hosts: &[HostId], are_lost: bool) -> Result<bool, CallFailure> {
         self.require_embedded("the database removes a host after five seconds, and no host's disk is needed")?;
         let (cluster, is_reachable) = (self.host.cluster().ok_or_else(alone)?, self.host.member()?.reachable());
@@ -38,6 +43,17 @@ impl ClusterService {
             return Ok(true);
         }
         let refused = |why| CallFailure::before(Code::BadArguments, why);
+        if let Some(host) = self
+            .host
+            .member()?
+            .skewed()
+            .into_iter()
+            .find(|host| hosts.contains(host))
+        {
+            return Err(refused(format!(
+                "host {host} is running, but its clock and this host's are more than a day apart: set the wrong one"
+            )));
+        }
         check(cluster, &config, (&hosts, are_lost), &is_reachable).map_err(refused)?;
         let request = |_| EvictHosts {
             hosts: hosts.clone(),
@@ -51,6 +67,57 @@ impl ClusterService {
                 Err(CallFailure::before(Code::NoQuorum, detail))
             }
             None => Ok(false),
+        }
+    }
+
+    /// Tells each host that appears which hosts were given up, so that those cannot come back through it.
+    pub async fn spread_given_up(self: Arc<Self>) {
+        let mut told = BTreeSet::new();
+        loop {
+            tokio::time::sleep(4 * PAUSE).await;
+            let Some((member, cluster)) = self.host.member.as_ref().zip(self.host.cluster()) else {
+                continue;
+            };
+            let (hosts, others) = (member.given_up(), cluster.others());
+            told.retain(|host| others.contains(host));
+            for host in &*others - &told {
+                let (hosts, are_lost) = (hosts.clone(), true);
+                // A failure is retried in the next round.
+                if !hosts.is_empty()
+                    && cluster
+                        .request(host, &EvictHosts { hosts, are_lost }, RPC_TIMEOUT)
+                        .await
+                        .is_ok()
+                {
+                    told.insert(host);
+                }
+            }
+        }
+    }
+
+    /// Removes the identity whose directory this host has set aside. Until its replicas are rebuilt, the cluster cannot
+    /// spare another host, so this one is not ready.
+    pub fn succeed(self: &Arc<Self>, previous: HostId) -> impl Future<Output = ()> + Send + use<> {
+        let this = self.clone();
+        this.is_succeeding.store(true, Ordering::Relaxed);
+        async move {
+            let mut logged = String::new();
+            loop {
+                let config = this.host.cluster().and_then(Handle::config);
+                if config.is_some_and(|config| config.member(this.host.id).is_some()) {
+                    match this.remove(&[previous], false).await {
+                        Ok(true) => break,
+                        Err(CallFailure { detail, .. }) if detail != logged => {
+                            tracing::warn!(%previous, why = detail, "cannot remove this host's previous identity yet");
+                            logged = detail;
+                        }
+                        _ => {}
+                    }
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+            tracing::info!(%previous, "this host has replaced its previous identity; quarantine/ is no longer needed");
+            this.is_succeeding.store(false, Ordering::Relaxed);
         }
     }
 }
@@ -95,6 +162,20 @@ fn check(
 impl Handler<EvictHosts> for ClusterService {
     async fn handle(self: &Arc<Self>, _: HostId, EvictHosts { hosts, are_lost }: EvictHosts) -> RpcResult<EvictHosts> {
         let cluster = self.host.cluster().ok_or(RpcError::Unsupported)?;
+        if are_lost {
+            let member = self.host.member().map_err(RpcError::Refused)?.clone();
+            // A host that this one can reach keeps its say here.
+            let (is_reachable, mut down) = (member.reachable(), hosts.clone());
+            down.retain(|host| !is_reachable(*host));
+            let stored = tokio::task::spawn_blocking(move || member.give_up(&down)).await;
+            stored.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
+                tracing::error!(%error, "cannot write cluster/given-up");
+                RpcError::Refused(CallFailure::before(
+                    Code::Internal,
+                    "cannot store which hosts were given up",
+                ))
+            })?;
+        }
         hosts.into_iter().for_each(|host| cluster.evict(host, are_lost));
         Ok(())
     }

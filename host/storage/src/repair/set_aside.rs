@@ -1,11 +1,13 @@
 //! Moves a cluster member's whole state into the quarantine, so that a new host can start on the same directory.
 //!
 //! An empty directory would found a cluster of its own. So the file `rejoin` says how to get back into the old one, and
-//! stays until the new host has joined. It is called `rejoin.moving` until everything has been moved.
+//! stays until the new host has taken over. It is called `rejoin.moving` until everything has been moved.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+use granary_core::id::HostId;
 
 use super::DATA_LOSS_MARKER;
 use super::quarantine::Quarantine;
@@ -35,26 +37,45 @@ const STATE: [&str; 14] = [
     DATA_LOSS_MARKER,
 ];
 
-/// Sets the state in `data` aside. `token` is the join token for the next host, or empty if it needs none.
-pub fn set_aside(data: &Path, token: &str) -> Result<PathBuf, StorageError> {
+/// How the next host of a directory gets back into the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rejoin {
+    /// Its join token, or empty if it needs none.
+    pub token: String,
+    /// The host whose state was set aside.
+    pub previous: Option<HostId>,
+    /// A hash of the `--join` that the previous host had, which is used up.
+    pub spent: String,
+}
+
+/// Sets the state in `data` aside.
+pub fn set_aside(data: &Path, rejoin: &Rejoin) -> Result<PathBuf, StorageError> {
+    let previous = rejoin.previous.map(|host| host.to_string()).unwrap_or_default();
+    let text = format!("{}\n{previous}\n{}", rejoin.token, rejoin.spent);
     let _lock = lock_folder(data)?;
-    write_atomically(&RealFiles::new(data, Sabotage::default()), "", MOVING, token.as_bytes())?;
+    write_atomically(&RealFiles::new(data, Sabotage::default()), "", MOVING, text.as_bytes())?;
     Ok(move_state(data)?)
 }
 
-/// The token of [`set_aside`], unless a host has joined since. Finishes a move that a crash has interrupted.
-pub fn pending_rejoin(data: &Path) -> Result<Option<String>, StorageError> {
+/// What was passed to [`set_aside`], unless a host has taken over since. Finishes a move that a crash has interrupted.
+pub fn pending_rejoin(data: &Path) -> Result<Option<Rejoin>, StorageError> {
     if data.join(MOVING).exists() {
         let _lock = lock_folder(data)?;
         move_state(data)?;
     }
     match fs::read_to_string(data.join(MOVED)) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
-        token => Ok(Some(token?)),
+        text => {
+            let text = text?;
+            let mut lines = text.lines().map(str::to_owned);
+            let [token, previous, spent] = [(); 3].map(|()| lines.next().unwrap_or_default());
+            let previous = previous.parse().ok();
+            Ok(Some(Rejoin { token, previous, spent }))
+        }
     }
 }
 
-/// Notes that the directory's new host has joined.
+/// Notes that the directory's new host has taken over.
 pub fn rejoined(data: &Path) -> io::Result<()> {
     match fs::remove_file(data.join(MOVED)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -85,9 +106,14 @@ mod tests {
                 .chain(&["tokens"])
                 .for_each(|name| fs::write(data.join(name), name).unwrap());
             steps::LEFT.set(step);
-            set_aside(data, "token").unwrap_err();
+            let rejoin = Rejoin {
+                token: "token".into(),
+                previous: Some(HostId([7; 16])),
+                spent: "hash".into(),
+            };
+            set_aside(data, &rejoin).unwrap_err();
             steps::LEFT.set(u32::MAX);
-            assert_eq!(pending_rejoin(data).unwrap().as_deref(), Some("token"));
+            assert_eq!(pending_rejoin(data).unwrap(), Some(rejoin));
 
             let kept: Vec<_> = fs::read_dir(data.join(QUARANTINE))
                 .unwrap()

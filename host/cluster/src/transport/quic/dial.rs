@@ -112,6 +112,7 @@ impl Dialler {
     async fn direct(&self, address: SocketAddr) -> Result<Dialled, String> {
         let connection = self.quic.connect(self.peer, address)?.await.map_err(|error| {
             self.quic.doubted();
+            self.quic.note_clock_error(self.peer, &error);
             error.to_string()
         })?;
         self.establish(Path::Direct(address), connection).await

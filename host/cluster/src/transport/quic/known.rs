@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use granary_core::id::{HostId, Lsn};
 use granary_protocol::membership::{Doubt, Life, Lives};
-use quinn::{Connection, ConnectionError, VarInt};
+use quinn::{Connection, ConnectionError, TransportErrorCode, VarInt};
 
 use super::Quic;
 use super::tls::life_of;
@@ -23,6 +23,12 @@ const RIVAL: VarInt = VarInt::from_u32(2);
 const OVER: VarInt = VarInt::from_u32(3);
 /// Close code: the peer's certificate names no life.
 const NAMELESS: VarInt = VarInt::from_u32(4);
+/// Close code: an operator has given the peer up.
+const GIVEN_UP: VarInt = VarInt::from_u32(6);
+/// The TLS alert for a certificate that has expired or is not valid yet.
+const CERTIFICATE_EXPIRED: u8 = 45;
+/// How long a refused connection counts as a sign that its host is running. Hosts that are down are dialled more often.
+const REFUSAL_LASTS: Duration = Duration::from_secs(30);
 /// How long a host that starts again somewhere else may look like a rival of its earlier process, whose connections
 /// have to end first. After that it's a rival.
 const RIVAL_PATIENCE: Duration = Duration::from_secs(10);
@@ -41,6 +47,16 @@ pub(super) struct Known {
     durable: Box<dyn Fn() -> Lsn + Send + Sync>,
     others: Mutex<Lives>,
     doubts: Mutex<Doubts>,
+    refusals: Mutex<HashMap<HostId, (Estrangement, Instant)>>,
+}
+
+/// Why a host that is running cannot be connected to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Estrangement {
+    /// One of the two has given the other up.
+    GivenUp,
+    /// Their clocks are so far apart that one rejects the other's certificate.
+    Clock,
 }
 
 /// Hosts that take another process for this one, each with its first and last doubt.
@@ -61,6 +77,8 @@ pub(super) enum Verdict {
     Rival(String),
     /// This process isn't its host any more.
     Over(String),
+    /// The other host has gone on without this one. This one may have done the same, so it must not simply follow.
+    GivenUp(String),
 }
 
 impl Known {
@@ -74,6 +92,7 @@ impl Known {
             durable,
             others: Mutex::default(),
             doubts: Mutex::default(),
+            refusals: Mutex::default(),
         }
     }
 
@@ -81,6 +100,12 @@ impl Known {
     /// may count on.
     pub(super) fn durable(&self) -> Lsn {
         (self.durable)()
+    }
+
+    fn refusals(&self) -> MutexGuard<'_, HashMap<HostId, (Estrangement, Instant)>> {
+        let mut refusals = self.refusals.lock().expect("no panic under this lock");
+        refusals.retain(|_, (_, at)| at.elapsed() < REFUSAL_LASTS);
+        refusals
     }
 
     pub(super) fn lives(&self) -> MutexGuard<'_, Lives> {
@@ -122,6 +147,11 @@ impl Quic {
             return Err(why.to_owned());
         };
         let met = known.lives().meet(host, life, address);
+        if met.is_ok() {
+            known
+                .refusals()
+                .retain(|of, (why, _)| *of != host || *why != Estrangement::Clock);
+        }
         met.map(|()| Met {
             known: known.clone(),
             host,
@@ -151,6 +181,10 @@ impl Quic {
                 });
             }
             Doubt::Rival(_) | Doubt::Superseded(_) => connection.close(code, why.as_bytes()),
+            Doubt::GivenUp => {
+                self.note_estranged(host, Some(Estrangement::GivenUp));
+                connection.close(GIVEN_UP, why.as_bytes());
+            }
         }
         let claim = format!("the peer claims to be host {host}: {why}");
         match address {
@@ -162,9 +196,16 @@ impl Quic {
 
     /// Looks why a connection with another host has ended: that host may take another process for this one.
     pub(super) fn judged(&self, by: HostId, end: &ConnectionError) {
+        self.note_clock_error(by, end);
         let mut doubts = self.known().doubts.lock().expect("no panic under this lock");
         match verdict_of(end) {
             None => doubts.clear(by),
+            Some(Verdict::GivenUp(why)) => {
+                if !self.estranged(Estrangement::GivenUp).contains(&by) {
+                    tracing::error!(%by, why, "the cluster is split: stop one side");
+                }
+                self.note_estranged(by, Some(Estrangement::GivenUp));
+            }
             Some(Verdict::Rival(why)) => {
                 tracing::error!(%by, why, "a peer is connected to another process with this host's identity");
                 if doubts.hear(Instant::now(), by) {
@@ -177,6 +218,35 @@ impl Quic {
 }
 
 impl Quic {
+    /// The hosts with which a connection has lately failed for this reason.
+    pub(crate) fn estranged(&self, why: Estrangement) -> Vec<HostId> {
+        let refusals = self.known().refusals();
+        refusals
+            .iter()
+            .filter(|(_, (own, _))| *own == why)
+            .map(|(host, _)| *host)
+            .collect()
+    }
+
+    pub(crate) fn note_estranged(&self, host: HostId, why: Option<Estrangement>) {
+        match why {
+            Some(why) => self.known().refusals().insert(host, (why, Instant::now())),
+            None => self.known().refusals().remove(&host),
+        };
+    }
+
+    /// Looks whether a connection to `host` has failed for the dates of a certificate.
+    pub(super) fn note_clock_error(&self, host: HostId, end: &ConnectionError) {
+        let code = match end {
+            ConnectionError::TransportError(error) => error.code,
+            ConnectionError::ConnectionClosed(close) => close.error_code,
+            _ => return,
+        };
+        if code == TransportErrorCode::crypto(CERTIFICATE_EXPIRED) {
+            self.note_estranged(host, Some(Estrangement::Clock));
+        }
+    }
+
     /// Whether the process at the other end belongs to this cluster, beyond having its certificate.
     pub(super) async fn admits(&self, host: HostId, connection: &Connection) -> bool {
         match life_of(connection, self.cluster()) {
@@ -214,6 +284,7 @@ pub(super) fn verdict_of(end: &ConnectionError) -> Option<Verdict> {
     match close.error_code {
         RIVAL => Some(Verdict::Rival(why)),
         OVER => Some(Verdict::Over(why)),
+        GIVEN_UP => Some(Verdict::GivenUp(why)),
         _ => None,
     }
 }
