@@ -399,11 +399,11 @@ async fn open_member(
     if before.is_none() {
         addresses::check_http_first(config.listen, cluster.listen).map_err(StartError::Refused)?;
     }
-    let link = database::connect(config, cluster, parts, before.is_some()).await;
-    let (handle, inbox) = channel_to_task();
-    let handle = handle.with_link(link.map_err(StartError::Refused)?);
-    let opened = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await;
-    let member = opened?;
+    let connected = database::connect(config, cluster, parts, before.is_some()).await;
+    let ((link, origin), (handle, inbox)) = (connected.map_err(StartError::Refused)?, channel_to_task());
+    let handle = handle.with_link(link);
+    let member = membership::open(config, cluster, parts, owner, (handle.clone(), inbox)).await?;
+    origin.keep(&config.data).map_err(StartError::Refused)?;
     // A planned restart continues a process that the peers have accepted.
     if before.is_none() {
         member.present().await;

@@ -168,20 +168,109 @@ fn a_restored_snapshot_never_votes_although_its_peers_have_restarted() {
     assert_eq!(add(&cluster.hosts[2]), value + 1);
 }
 
-#[test]
-fn a_damaged_grain_that_holds_up_the_first_handover_can_be_deleted() {
-    let mut cluster = Cluster::start_with(1, &["--scrub-interval", "200ms"]);
+/// A cluster of one host, whose only grain has the count 5 and is damaged.
+fn with_damaged_grain(flags: &[&str]) -> Cluster {
+    let mut cluster = Cluster::start_with(1, flags);
     cluster.deploy("probe");
     let first = &mut cluster.hosts[0];
     first.client().call("probe/large/churn", "[7, 20000]").expect(200);
     first.client().call("probe/large/fill", "[4000000, 1]").expect(200);
+    first.client().call("probe/large/add", "[5]").expect(200);
+    if flags.contains(&"--archive") {
+        // This waits for the archive.
+        cli::granary(first, &["restore", "--grain", "probe/large", "--at", "0s", "--dry-run"]).ok();
+    }
     assert!(first.stop().success());
     flip_in(&first.data().join("images"));
     first.start_again();
     first.until_metric("granary_damaged_grains", 1.0);
+    cluster
+}
+
+#[test]
+fn a_damaged_grain_that_holds_up_the_first_handover_can_be_deleted() {
+    let mut cluster = with_damaged_grain(&["--scrub-interval", "200ms"]);
     cluster.join();
     cluster.join();
     cli::granary(&cluster.hosts[0], &["rm", "probe/large"]).ok();
     until_whole(&cluster);
     assert_eq!(cluster.hosts[1].client().call("probe/large/add", "[1]").integer(), 1);
+}
+
+#[test]
+fn a_grain_whose_restore_was_interrupted_fails_until_it_is_repeated() {
+    let archive = tempfile::tempdir().unwrap();
+    let flags = [
+        "--scrub-interval",
+        "200ms",
+        "--archive",
+        archive.path().to_str().unwrap(),
+    ];
+    let mut cluster = with_damaged_grain(&flags);
+    // This stops the archive, whose next base needs the grain.
+    cluster.join();
+    cluster.join();
+    wait::until("the handover is stuck", || {
+        let members = cluster.hosts[0].view()["members"].take();
+        let is_receiving = |it: &&Value| it["slots"] != 0;
+        (members.as_array().unwrap().iter().filter(is_receiving).count() == 3).then_some(())
+    });
+    let (url, id) = (cluster.hosts[0].url(), cluster.id(0));
+    let point = cluster.hosts[0].view()["archive"]["recovery_point"].take();
+    let restore = ["restore", "--grain", "probe/large", "--at", point.as_str().unwrap()];
+    // Without its peers, the first host stores the placeholder but cannot commit.
+    (1..3).for_each(|at| cluster.freeze(at, true));
+    let mut command = Command::new(granary_tests::built::granary());
+    let mut interrupted = command.args(restore).args(["--host", &url]).spawn().unwrap();
+    wait::until("the placeholder is stored", || {
+        (cluster.hosts[0].metric("granary_damaged_grains") == Some(0.0)).then_some(())
+    });
+    interrupted.kill().unwrap();
+    interrupted.wait().unwrap();
+    cluster.hosts[0].kill();
+    (1..3).for_each(|at| cluster.freeze(at, false));
+    cluster.hosts[0].start_again();
+    until_whole(&cluster);
+    assert_eq!(cluster.id(0), id);
+    for host in &cluster.hosts {
+        let mut client = host.client();
+        let reply = client.call("probe/large/add", "[1]").expect(500);
+        assert!(
+            reply.text().contains("was interrupted: run it again"),
+            "{}",
+            reply.text()
+        );
+    }
+    cli::granary(&cluster.hosts[1], &restore).ok();
+    assert_eq!(cluster.hosts[2].client().call("probe/large/add", "[1]").integer(), 6);
+}
+
+#[test]
+fn a_damaged_grain_that_has_stopped_the_archive_is_restored_to_its_last_point() {
+    let archive = tempfile::tempdir().unwrap();
+    let flags = [
+        "--scrub-interval",
+        "200ms",
+        "--archive",
+        archive.path().to_str().unwrap(),
+    ];
+    let mut cluster = with_damaged_grain(&flags);
+    let host = &mut cluster.hosts[0];
+    host.kill();
+    host.start_again();
+    host.until_metric("granary_damaged_grains", 1.0);
+    cli::granary(host, &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
+    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 6);
+
+    // Damage that is found while the grain is in memory is repaired by the same commands.
+    assert!(host.stop().success());
+    host.start_again();
+    host.client().call("probe/large/add", "[1]").expect(200);
+    flip_in(&host.data().join("images"));
+    host.until_metric("granary_damaged_grains", 1.0);
+    cli::granary(host, &["restore", "--grain", "probe/large", "--at", "0s"]).ok();
+    assert_eq!(host.metric("granary_damaged_grains"), Some(0.0));
+    host.kill();
+    host.start_again();
+    assert_eq!(host.client().call("probe/large/add", "[1]").integer(), 8);
 }

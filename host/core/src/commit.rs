@@ -31,6 +31,15 @@ impl Delta {
         self.memory_len == 0
     }
 
+    /// A vacancy that stands in for a damaged state until the commit that deletes or replaces it. No instance has
+    /// globals without a memory.
+    pub fn placeholder() -> Delta {
+        Delta {
+            globals: vec![u128::MAX],
+            ..Delta::vacancy()
+        }
+    }
+
     /// Whether this delta leaves nothing of the memory after `before`, and lies over the base image instead. That is
     /// so if its memory is shorter: a vacancy, or a replacement by a smaller image.
     pub fn discards(&self, before: &Delta) -> bool {

@@ -153,10 +153,23 @@ impl HistoryService {
     pub async fn past_image(&self, grain: &GrainName, at: At) -> Result<Option<(GrainImage, Seq)>, CallFailure> {
         self.stateful(&grain.kind).await?;
         let archive = self.archive_reader().await?;
+        let at = match (at, archive.windows().last()) {
+            // The archive would wait for the grain's repair, and the repair for the archive.
+            (At::Time(time_ms), Some(last)) if self.holds_up_archive(grain) && time_ms <= clock::wall_millis() => {
+                At::Time(time_ms.min(last.through_ms))
+            }
+            _ => at,
+        };
         if let At::Time(time_ms) = at {
             check_covered(&archive, time_ms)?;
         }
         match (archive.rebuild(grain, at).await.map_err(failure)?, at) {
+            (Some(rebuilt), _) if rebuilt.stored.is_placeholder() => Err(CallFailure::before(
+                Code::NotFound,
+                format!(
+                    "`{grain}` was damaged then: choose a time before the command that was to restore or delete it"
+                ),
+            )),
             (Some(rebuilt), _) if rebuilt.stored.exists() => {
                 let seq = rebuilt.stored.head.seq;
                 Ok(Some((self.image_of(rebuilt).await?, seq)))
@@ -170,6 +183,14 @@ impl HistoryService {
                 Err(CallFailure::before(Code::NotFound, detail))
             }
         }
+    }
+
+    fn holds_up_archive(&self, grain: &GrainName) -> bool {
+        let is_stopped = self
+            .backup
+            .archive_status()
+            .is_some_and(|status| status.error.is_some());
+        is_stopped && self.host.parts.storage.damage().has(grain)
     }
 
     /// The memory of a grain that exists, with its module.

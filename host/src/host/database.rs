@@ -94,24 +94,36 @@ pub(super) async fn connect(
     cluster: &ClusterConfig,
     parts: &Parts,
     is_restart: bool,
-) -> Result<Option<Arc<Link>>, String> {
+) -> Result<(Option<Arc<Link>>, Origin), String> {
     let Some(url) = &config.database else {
         parts.metrics.watch(&FIGURES, || None);
-        return Ok(None);
+        return Ok((None, Origin(None)));
     };
     let database = Arc::new(open(url, cluster, is_restart).await?);
-    check_origin(&config.data, url, &database).await?;
+    let origin = check_origin(&config.data, url, &database).await?;
     tracing::info!(database = %url, "connected to the database");
     let limit = config.storage.pending_limit_bytes as u64;
     let link = Arc::new(Link::new(database.clone(), parts.clock, limit));
     let watched = Some((database, link.clone()));
     parts.metrics.watch(&FIGURES, move || watched.clone());
-    Ok(Some(link))
+    Ok((Some(link), origin))
+}
+
+/// What to note about the database, if that has changed.
+pub(super) struct Origin(Option<String>);
+
+impl Origin {
+    /// Call it only once the database has accepted the data directory, so that a mistaken start leaves no trace.
+    pub(super) fn keep(self, data: &Path) -> Result<(), String> {
+        let path = data.join(ORIGIN);
+        let written = self.0.map_or(Ok(()), |origin| std::fs::write(&path, origin));
+        written.map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
 }
 
 /// Refuses a copy of the database at another URL, where this host would serve the original's clients from other data. A
 /// failover changes only the URL, and a dump that is restored in place only the origin.
-async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) -> Result<(), String> {
+async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) -> Result<Origin, String> {
     let origin = database
         .origin()
         .await
@@ -127,8 +139,7 @@ async fn check_origin(data: &Path, url: &DatabaseConfig, database: &Postgres) ->
             "the data directory was used with another database, {at}: check --storage, or empty the directory, which \
              holds only caches"
         )),
-        _ if before == now => Ok(()),
-        _ => std::fs::write(&path, now).map_err(failed),
+        _ => Ok(Origin(Some(now).filter(|now| *now != before))),
     }
 }
 

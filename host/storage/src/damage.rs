@@ -32,6 +32,8 @@ pub struct Damage {
 struct Known {
     /// For each grain, the request with which an operator wants to delete or replace its state.
     grains: BTreeMap<GrainName, Option<Work>>,
+    /// The same for grains whose damaged state has already given way to a placeholder.
+    resumed: BTreeMap<GrainName, Work>,
     modules: BTreeSet<ModuleHash>,
     listener: Option<Listener>,
 }
@@ -91,6 +93,16 @@ impl Damage {
     /// What was passed to [`Damage::condemn`] for the grain since the last call of this.
     pub fn take_condemned(&self, grain: &GrainName) -> Option<Work> {
         (self.count() > 0).then(|| self.lock().grains.get_mut(grain)?.take())?
+    }
+
+    /// Lets the next activation that finds a placeholder in the grain's place discard it for `work`.
+    pub fn resume_discard(&self, grain: &GrainName, work: Work) {
+        self.lock().resumed.insert(grain.clone(), work);
+    }
+
+    /// What was passed to [`Damage::resume_discard`] for the grain since the last call of this.
+    pub fn take_resumed(&self, grain: &GrainName) -> Option<Work> {
+        self.lock().resumed.remove(grain)
     }
 
     /// Records a damaged file that was written again from a good source.

@@ -89,6 +89,11 @@ impl Stored {
         matches!(self.parts.as_slice(), [only] if only.is_vacancy())
     }
 
+    /// Whether the state is a [placeholder](Delta::placeholder), which must never be served.
+    pub fn is_placeholder(&self) -> bool {
+        matches!(self.parts.as_slice(), [only] if only.is_vacancy() && *only == Delta::placeholder())
+    }
+
     /// Applies the next commit, whose stored form hashes to `hash`. The caller has checked that it follows.
     /// Returns the state from before if the commit upgraded the grain.
     pub fn apply(state: &mut Option<Stored>, commit: Commit, hash: [u8; 16]) -> Option<Before> {

@@ -257,13 +257,22 @@ fn details(task: &Task) -> String {
 
 /// A grain's tasks that have not ended. A host of a release without tasks has no such route.
 pub(crate) fn unfinished(client: &Client, grain: &Address) -> Result<Vec<Task>, Failure> {
-    let path = format!("/v1/tasks/{}?unfinished=true", grain.segments());
-    let answer = client.answer(Method::GET, &path, Vec::new())?;
-    if answer.code() == "not_found" {
-        return Ok(Vec::new());
+    let (mut tasks, mut cursor) = (Vec::new(), String::new());
+    loop {
+        let path = format!("/v1/tasks/{}?unfinished=true{cursor}", grain.segments());
+        let answer = client.answer(Method::GET, &path, Vec::new())?;
+        if answer.code() == "not_found" {
+            return Ok(tasks);
+        }
+        if !answer.status.is_success() {
+            return Err(answer.refusal());
+        }
+        let page: TaskPage = answer.read()?;
+        if let Some(failure) = page.failures.first() {
+            return Err(Failure::Refused(escape::line(&failure.detail).to_string()));
+        }
+        tasks.extend(page.tasks);
+        let Some(next) = page.next else { return Ok(tasks) };
+        cursor = format!("&cursor={}", segment(&next));
     }
-    if !answer.status.is_success() {
-        return Err(answer.refusal());
-    }
-    Ok(answer.read::<TaskPage>()?.tasks)
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use granary_cluster::ActivationListener;
 use granary_core::api::CallFailure;
-use granary_core::commit::Commit;
+use granary_core::commit::{Commit, Head};
 use granary_core::id::{Ballot, GrainName, HostId, Lsn, Seq};
 use granary_core::resident::ResidentGrain;
 use granary_storage::{Appended, StorageError, Stored};
@@ -148,6 +148,24 @@ impl CommitPath {
         match self {
             CommitPath::Log => parts.stored_state(grain).await,
             CommitPath::Replicated(replicas) => replicas.stored_as(parts, grain, recovered.last.1).await,
+        }
+    }
+
+    /// Ends an activation that has found a placeholder, after finishing the discard if an operator has asked again.
+    pub(super) async fn finish_discard(
+        &self,
+        parts: &Parts,
+        grain: &GrainName,
+        (head, ballot): (Head, Ballot),
+        listener: Arc<dyn ActivationListener>,
+    ) -> CallFailure {
+        match (self, Discard::resume(parts, grain, head)) {
+            (CommitPath::Replicated(replicas), discard) => replicas.discard(discard, ballot, listener).await,
+            (CommitPath::Log, Err(refusal)) => refusal,
+            (CommitPath::Log, Ok(discard)) => {
+                discard.in_log(parts);
+                CallFailure::moved()
+            }
         }
     }
 

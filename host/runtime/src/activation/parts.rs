@@ -159,6 +159,14 @@ impl Parts {
         CallFailure::before(Code::Internal, detail)
     }
 
+    /// The failure of a request that needs a grain whose state is a placeholder.
+    pub fn half_discarded(grain: &GrainName) -> CallFailure {
+        let detail = format!(
+            "the stored state of {grain} was damaged, and the command to restore or delete it was interrupted: run it again"
+        );
+        CallFailure::before(Code::Internal, detail)
+    }
+
     /// The stored state of a grain that comes into memory. Few states are read at a time, since the budget isn't
     /// charged for them before.
     pub(super) async fn stored_state(&self, grain: &GrainName) -> Result<Option<Stored>, CallFailure> {

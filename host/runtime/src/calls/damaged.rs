@@ -10,6 +10,7 @@ use granary_core::id::{GrainName, RequestId};
 use granary_core::message::{Envelope, MemoryWork, Reply, Work};
 
 use super::Calls;
+use crate::activation::Parts;
 
 /// How long a rewrite may wait for the grain's turns, and the pause after the host had no room for it.
 const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,6 +69,49 @@ impl Calls {
 
     /// Serves a request that does not depend on the grain's state. If that is damaged, it is discarded first.
     pub async fn serve_discarding(&self, envelope: Envelope) -> Reply {
+        let mut reply = self.serve_damaged(envelope.clone()).await;
+        for _ in 0..REPEATS {
+            match &reply.result {
+                Err(failure) if failure.detail.contains(&Parts::half_discarded(&envelope.grain).detail) => {}
+                _ => break,
+            }
+            reply = match Box::pin(self.resume_discard(&envelope)).await {
+                Ok(()) => self.serve(envelope.clone()).await,
+                Err(failure) => return Reply::refused(failure),
+            };
+        }
+        reply
+    }
+
+    /// Tries to finish a discard that was interrupted after it had stored its placeholder.
+    async fn resume_discard(&self, envelope: &Envelope) -> Result<(), CallFailure> {
+        let (envelope, damage) = (self.with_image(envelope).await?, self.parts().storage.damage());
+        self.catalog.find(envelope.grain.id()).inspect(|driver| driver.evict());
+        tokio::time::sleep(PAUSE).await;
+        damage.resume_discard(&envelope.grain, envelope.work.clone());
+        let reply = match self.parts().cluster() {
+            Some(cluster) => self.serve_here(cluster, &envelope, None).await,
+            None => self.serve(envelope.clone()).await,
+        };
+        match (damage.take_resumed(&envelope.grain), reply.result) {
+            (None, Err(failure)) if failure.code != Code::Moved => Err(failure),
+            _ => Ok(()),
+        }
+    }
+
+    /// The request as an activation on this host needs it: with its image, and not only a claim to one.
+    async fn with_image(&self, envelope: &Envelope) -> Result<Envelope, CallFailure> {
+        let mut envelope = envelope.clone();
+        if let Work::Memory(work) = &envelope.work
+            && let MemoryWork::Replace { image, overwrites } = MemoryWork::clone(work)
+        {
+            let image = self.redeem(image).await?;
+            envelope.work = Work::Memory(Arc::new(MemoryWork::Replace { image, overwrites }));
+        }
+        Ok(envelope)
+    }
+
+    async fn serve_damaged(&self, envelope: Envelope) -> Reply {
         if let Some(cluster) = self.parts().cluster() {
             return match Box::pin(self.discard_here(cluster, &envelope)).await {
                 Ok(()) => self.serve(envelope).await,
@@ -96,29 +140,30 @@ impl Calls {
     /// Discards the grain's state if it is damaged and only this host has it. That needs an activation on this host,
     /// wherever routing would place one.
     async fn discard_here(&self, cluster: &Handle, envelope: &Envelope) -> Result<(), CallFailure> {
-        let (parts, grain, mut envelope) = (self.parts(), &envelope.grain, envelope.clone());
+        let (parts, grain) = (self.parts(), &envelope.grain);
         let damage = parts.storage.damage();
         if !damage.has(grain) || !parts.has_only_copy(grain) {
             return Ok(());
         }
-        if let Work::Memory(work) = &envelope.work
-            && let MemoryWork::Replace { image, overwrites } = MemoryWork::clone(work)
-        {
-            let image = self.redeem(image).await?;
-            envelope.work = Work::Memory(Arc::new(MemoryWork::Replace { image, overwrites }));
-        }
+        let envelope = self.with_image(envelope).await?;
         for _ in 0..REPEATS {
             if !damage.condemn(grain, envelope.work.clone()) {
-                break;
+                return Ok(());
             }
             let result = self.serve_here(cluster, &envelope, None).await.result;
             // If the order is still there, the request has met an activation that had begun before it.
             match (damage.take_condemned(grain), result) {
                 (None, Err(failure)) if failure.code != Code::Moved => return Err(failure),
-                (None, _) | (_, Ok(_)) => break,
-                (Some(_), Err(_)) => tokio::time::sleep(PAUSE).await,
+                (None, _) => return Ok(()),
+                // That one has applied the request to its memory, and its commit lies over the damaged state.
+                (Some(_), Ok(_)) => _ = self.catalog.find(grain.id()).inspect(|driver| driver.evict()),
+                (Some(_), Err(failure)) if !failure.code.is_retryable() && failure.code != Code::Internal => {
+                    return Err(failure);
+                }
+                (Some(_), Err(_)) => {}
             }
+            tokio::time::sleep(PAUSE).await;
         }
-        Ok(())
+        Err(CallFailure::before(Code::Overloaded, "the damaged grain is busy: retry").in_doubt())
     }
 }

@@ -108,6 +108,10 @@ impl Calls {
     /// Like [`Calls::system`] for a request that only looks. A grain that was activated here just for it leaves again.
     pub async fn peek<T: Encoding>(&self, grain: &GrainName, work: SystemWork) -> Result<T, CallFailure> {
         let was_here = self.catalog.find(grain.id()).is_some();
+        // Another host would wait for this one's replica until the timeout.
+        if !was_here && self.parts().storage.damage().has(grain) && self.parts().has_only_copy(grain) {
+            return Err(self.parts().damaged(grain));
+        }
         let reply = self.system(grain, work).await;
         self.evict_unless(was_here, grain);
         reply

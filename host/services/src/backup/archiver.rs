@@ -1,6 +1,7 @@
 //! The thread that writes the continuous archive. In a cluster, the lowest live host that has one writes; the others
 //! copy its status, and take over when it goes.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -23,6 +24,9 @@ use super::{ArchiveConfig, ArchiveStatus, BackupService, on_own_thread};
 
 /// The longest pause after a failure, and between two looks at the writing host.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+
+/// How often to look for new hosts between two points.
+const HOSTS_POLL: Duration = Duration::from_millis(250);
 
 /// How long a standalone host that shuts down tries to archive its last commits.
 const LAST_POINT: Duration = Duration::from_secs(5);
@@ -48,6 +52,8 @@ struct Upkeep {
     checks: Checks,
     /// Why the newest point cannot be restored, until a new base is complete.
     damage: Option<String>,
+    /// Whether the last point could not be written.
+    is_failing: bool,
     /// The time until this process writes its next point; zero once it shuts down.
     interval: Duration,
 }
@@ -63,6 +69,7 @@ impl BackupService {
             lineage: Lineage::open(data),
             checks: Checks::new(),
             damage: None,
+            is_failing: false,
             interval: config.interval,
         };
         let ended = on_own_thread("archive", move || async move {
@@ -77,10 +84,14 @@ impl BackupService {
         mut upkeep: Upkeep,
         mut stopped: oneshot::Receiver<()>,
     ) {
-        let (mut writing, mut next) = (None, Instant::now());
+        let (mut writing, mut next, mut known) = (None, Instant::now(), BTreeSet::new());
         let wants_last_point = loop {
             let step = async {
-                sleep_until(next).await;
+                // Only a point before a new host gets its slots can trust it without a base.
+                while Instant::now() < next && self.live_hosts().is_subset(&known) {
+                    sleep_until(next.min(Instant::now() + HOSTS_POLL)).await;
+                }
+                known = self.live_hosts();
                 let began = Instant::now();
                 match self.is_archive_writer().await {
                     true => began + self.archive_once(config, &mut writing, &mut upkeep).await,
@@ -147,9 +158,9 @@ impl BackupService {
             Err(error) => (writing.take(), Err(error.to_string())),
         };
         let before = self.archive_status().unwrap_or_default();
-        match (&outcome, &before.error) {
-            (Err(error), None) => tracing::warn!(error, "cannot write a recovery point; will retry"),
-            (Ok(()), Some(_)) => tracing::info!("writing recovery points again"),
+        match (&outcome, std::mem::replace(&mut upkeep.is_failing, outcome.is_err())) {
+            (Err(error), false) => tracing::warn!(error, "cannot write a recovery point; will retry"),
+            (Ok(()), true) => tracing::info!("writing recovery points again"),
             _ => {}
         }
         let mut status = ArchiveStatus {
@@ -213,8 +224,15 @@ impl BackupService {
             .archive_status()
             .filter(|it| it.newest_ms.is_some() && writer.number() == 0)
         {
-            tracing::error!("the archive has been emptied, and all its recovery points are lost; starting a new one");
-            self.damage.fetch_add(1, Ordering::Relaxed);
+            // A status that was copied from a peer may be about another URL.
+            if lineage.has_claimed() {
+                tracing::error!(
+                    "the archive has been emptied, and all its recovery points are lost; starting a new one"
+                );
+                self.damage.fetch_add(1, Ordering::Relaxed);
+            } else {
+                tracing::warn!("the archive is empty, unlike the one that another host wrote; starting a new one");
+            }
             self.set_status(ArchiveStatus {
                 oldest_ms: None,
                 newest_ms: None,

@@ -93,6 +93,11 @@ impl Lineage {
         }
     }
 
+    /// Whether this process has written to the archive, or tried to.
+    pub(super) fn has_claimed(&self) -> bool {
+        self.number > 0
+    }
+
     /// Notes durably that this process is about to write the manifest `number`.
     pub(super) fn claim(&mut self, number: u64) -> io::Result<()> {
         self.number = self.number.max(number);
@@ -153,13 +158,22 @@ impl BackupService {
         let checked = writer.check().await;
         match &checked {
             // A host of an earlier release forgets its points when it yields.
-            Err(ArchiveError::Superseded) if owner.session.is_some() && newest_ms < u64::MAX => {
+            Err(ArchiveError::Superseded) if owner.session.is_some() && newest_ms < u64::MAX && self.has_majority() => {
                 lineage.rival.get_or_insert((0, newest_ms)).0 += 1;
             }
             Ok(()) => lineage.rival = None,
             Err(_) => {}
         }
         checked
+    }
+
+    /// A host that is cut off from its cluster hears of no point either.
+    fn has_majority(&self) -> bool {
+        let Some(config) = self.host.cluster().and_then(|cluster| cluster.config()) else {
+            return true;
+        };
+        let live = self.live_hosts();
+        config.voters.iter().filter(|voter| live.contains(voter)).count() >= config.voter_quorum()
     }
 
     async fn has_heard_of_points_after(self: &Arc<Self>, since_ms: u64) -> bool {

@@ -116,7 +116,11 @@ impl ClusterService {
                 }
                 tokio::time::sleep(PAUSE).await;
             }
-            tracing::info!(%previous, "this host has replaced its previous identity; quarantine/ is no longer needed");
+            tracing::warn!(
+                %previous,
+                "this host has replaced its previous identity. If `granary recover` gave that up while it was running, \
+                 quarantine/ has the only copy of what it acknowledged since; otherwise delete quarantine/"
+            );
             this.is_succeeding.store(false, Ordering::Relaxed);
         }
     }

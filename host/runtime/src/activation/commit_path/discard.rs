@@ -29,16 +29,25 @@ pub(super) struct Discard {
 impl Discard {
     /// Makes every check that could refuse `work`, because a grain that was discarded in vain would answer as a new one.
     pub(super) async fn prepare(parts: &Parts, grain: &GrainName, work: &Work) -> Result<Discard, CallFailure> {
-        let replacement = match work {
-            Work::Memory(work) => Some(replacement(parts, grain, work)?),
-            _ => None,
-        };
         let name = grain.clone();
         let found = parts.read(move |storage| storage.head(&name)).await.map_err(|error| {
             tracing::error!(%grain, %error, "cannot discard a damaged grain");
             unreadable()
         })?;
-        let head = found.ok_or_else(unreadable)?.head;
+        Discard::after(parts, grain, found.ok_or_else(unreadable)?.head, work)
+    }
+
+    /// For an activation that has found a placeholder as the state after `head`.
+    pub(super) fn resume(parts: &Parts, grain: &GrainName, head: Head) -> Result<Discard, CallFailure> {
+        let work = parts.storage.damage().take_resumed(grain);
+        Discard::after(parts, grain, head, &work.ok_or_else(|| Parts::half_discarded(grain))?)
+    }
+
+    fn after(parts: &Parts, grain: &GrainName, head: Head, work: &Work) -> Result<Discard, CallFailure> {
+        let replacement = match work {
+            Work::Memory(work) => Some(replacement(parts, grain, work)?),
+            _ => None,
+        };
         tracing::warn!(%grain, "discarding a damaged grain's state, schedules and pending messages");
         let grain = grain.clone();
         Ok(Discard {
@@ -74,14 +83,12 @@ impl Discard {
 
     /// A replica promises only with a state that it can read, so a cluster of one host first stores one in its place.
     pub(super) async fn store_placeholder(&self, parts: &Parts) -> Result<(), CallFailure> {
-        let fits = |image: &&Image| image.module == self.head.module;
-        let state = self.replacement.as_ref().filter(fits).map(|image| image.memory.clone());
         let placeholder = Commit {
             seq: self.head.seq,
             prev_hash: NOTHING,
             change: CommitChange::Whole {
                 hash: self.head.hash,
-                state: Some(state.unwrap_or_else(Delta::vacancy)),
+                state: Some(Delta::placeholder()),
             },
             ..self.deletion(self.head.ballot)
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use granary_cluster::{ActivationEvent, ActivationListener, Handle, OpenError};
 use granary_core::api::{CallFailure, Committed};
 use granary_core::commit::{Commit, CommitChange};
-use granary_core::id::{GrainId, GrainName, HostId, Lsn, Seq};
+use granary_core::id::{Ballot, GrainId, GrainName, HostId, Lsn, Seq};
 use granary_protocol::replication::messages::{Payload, Proposal};
 use granary_storage::{Appended, StorageError, Stored};
 use tokio::sync::watch;
@@ -133,13 +133,7 @@ impl Replicas {
         // has yet.
         self.status.send_modify(|status| status.committed = seq);
         if let Some(discard) = discard {
-            let commits = discard.commits(opened.ballot);
-            let last = commits.iter().map(|commit| Seq(self.propose(commit).lsn.0)).max();
-            let settled = self.settled(last.unwrap_or(seq), timeout).await;
-            // The next activation loads the result like any other state.
-            self.cluster.close(self.grain, None);
-            listener.on_event(ActivationEvent::Over);
-            return Err(settled.map_or_else(CallFailure::in_doubt, |()| CallFailure::moved()));
+            return Err(self.discard(Ok(discard), opened.ballot, listener).await);
         }
         Ok(Recovered {
             ballot: opened.ballot,
@@ -147,6 +141,29 @@ impl Replicas {
             exists: opened.head.is_some_and(|head| !head.deleted),
             state: opened.state.map(in_place),
         })
+    }
+
+    /// Commits a discard unless it was refused, and ends the activation. The next one loads the result like any state.
+    pub(super) async fn discard(
+        &self,
+        discard: Result<Discard, CallFailure>,
+        ballot: Ballot,
+        listener: Arc<dyn ActivationListener>,
+    ) -> CallFailure {
+        let failure = match discard {
+            Err(refusal) => refusal,
+            Ok(discard) => {
+                let commits = discard.commits(ballot);
+                let last = commits.iter().map(|commit| Seq(self.propose(commit).lsn.0)).max();
+                let settled = self
+                    .settled(last.expect("a discard has a commit"), DISCARD_TIMEOUT)
+                    .await;
+                listener.on_event(ActivationEvent::Over);
+                settled.map_or_else(CallFailure::in_doubt, |()| CallFailure::moved())
+            }
+        };
+        self.cluster.close(self.grain, None);
+        failure
     }
 
     /// The state in this host's storage, which must be the one after the commit of this hash. Otherwise the activation

@@ -143,6 +143,10 @@ async fn restore<B: Before + 'static>(
     let (ballot, (seq, prev_hash)) = (recovered.ballot, recovered.last);
     parts.metrics.loads.inc();
     let stored = grain.commits.state(parts, &grain.name, recovered).await?;
+    if let Some(Stored { head, .. }) = stored.as_ref().filter(|stored| stored.is_placeholder()) {
+        let finished = (grain.commits).finish_discard(parts, &grain.name, (head.clone(), ballot), before.clone());
+        return Err(finished.await);
+    }
     let unsaved = before.unsaved();
     // Compiling an older revision takes long; others must not wait for that.
     let deployment = deployment(grain, stored.as_ref(), unsaved.as_ref()).await?;
